@@ -19,6 +19,7 @@ import type { Logger } from "../logger.ts";
 import { backoffMs } from "../retry.ts";
 import { Agenda } from "./agenda.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
+import { nextDueMs } from "./pace.ts";
 
 interface Kept {
   readonly lease: LeaseHandle;
@@ -83,7 +84,7 @@ export class KeepAlive {
   /** Starts keeping `lease` alive, and watches over its deadline. */
   add(lease: LeaseHandle): void {
     const request = LeaseKeepAliveRequest.encode({ ID: lease.id }).finish();
-    const kept: Kept = { lease, request, nextMs: nextDueMs(lease, monotonicMs()), sentMs: undefined };
+    const kept: Kept = { lease, request, nextMs: nextDueMs(lease, monotonicMs(), Math.random()), sentMs: undefined };
     const before = this.#kept.get(lease.id);
     if (before !== undefined) this.#agenda.remove(before);
     this.#kept.set(lease.id, kept);
@@ -335,21 +336,10 @@ export class KeepAlive {
     }
     lease.renewed({ ttlMs: Number(response.TTL) * 1000, sentMs });
     // The one that was sent again elsewhere, or is about to be, is still on its way to a later deadline.
-    if (fading === undefined) kept.nextMs = nextDueMs(lease, sentMs);
+    if (fading === undefined) kept.nextMs = nextDueMs(lease, sentMs, Math.random());
     this.#plan(kept);
     this.#arm();
   }
-}
-
-/**
- * A third of the TTL after the last one, or sooner where a wide margin leaves less; drawn a little earlier so that clients
- * do not move in step, and then put on a grid so that the leases of one client do.
- */
-function nextDueMs(lease: LeaseHandle, sentMs: number): number {
-  const { ttlMs, marginMs } = lease;
-  const intervalMs = Math.min(ttlMs / 3, (ttlMs - marginMs) / 2);
-  const gridMs = intervalMs / 16;
-  return Math.floor((sentMs + intervalMs * (0.85 + Math.random() * 0.15)) / gridMs) * gridMs;
 }
 
 /** Short enough that another member can still answer before the deadline. */

@@ -12,6 +12,7 @@ import { toMs, toWholeSeconds } from "../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../sdk/errors.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../sdk/keys/keys.ts";
 import { Agenda } from "../../sdk/lease/agenda.ts";
+import { nextDueMs } from "../../sdk/lease/pace.ts";
 import { backoffMs, RetryBudget } from "../../sdk/retry.ts";
 import { repositoryRoot } from "../support/paths.ts";
 
@@ -208,4 +209,16 @@ test("only what provably was not processed is repeated for writes, and only what
 test("the user agent names the package's version", () => {
   const { version } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8")) as { version: string };
   assert.equal(userAgent, `quorate-sdk/${version}`);
+});
+
+test("a keepalive is due within the last fifth of its interval, whatever is drawn and wherever the grid lies", () => {
+  const dueTimesMs = new Set<number>();
+  for (let sentMs = 0; sentMs < 1_000; sentMs++) {
+    for (const chance of [0, 0.5, 1]) {
+      const dueMs = nextDueMs({ ttlMs: 12_000, marginMs: 1_000 }, sentMs, chance);
+      assert(dueMs - sentMs >= 3_200 && dueMs - sentMs <= 4_000, `sent at ${sentMs}, due at ${dueMs}`);
+      dueTimesMs.add(dueMs);
+    }
+  }
+  assert(dueTimesMs.size < 10, "leases of one client share their moments");
 });
