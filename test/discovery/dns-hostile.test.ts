@@ -126,6 +126,17 @@ test("an upstream server that fails makes no empty list, and the next one is ask
   assert.deepEqual([new Set(found.flat()), warnings], [new Set(["10.9.9.9"]), []]);
 });
 
+test("an upstream server to which there is no way is passed over", async (t) => {
+  const port = await startUpstream(t, "NOERROR");
+  // A name with an empty label is refused by the system before anything is sent.
+  const upstream = new Upstream(
+    ["no..where", "127.0.0.1"].map((host) => ({ host, port })),
+    systemClock,
+  );
+  t.after(() => upstream.close());
+  assert.deepEqual(await upstream.resolve("host.lan", "A"), ["10.9.9.9"]);
+});
+
 test("who asks much at once and does not listen is not answered on, and hears everything later", async () => {
   const records = Array.from({ length: 4_000 }, (_, number) => ({
     type: "A" as const,
@@ -185,6 +196,6 @@ test("questions that nobody asks twice cost little memory, and each gets another
     const [first] = decode(responder.respond(query, true) as Buffer).answers!;
     firsts.add(String(first!.type === "A" && first!.data));
   }
-  assert.equal(firsts.size, 16);
+  assert.equal(firsts.size, 200);
   assert((usedBytes() - before) / 2 ** 20 < 100);
 });

@@ -18,19 +18,20 @@ export interface TestDns extends AsyncDisposable {
 }
 
 export interface TestDnsOptions {
+  readonly host?: string;
   readonly upstreamPort?: number;
   readonly skyDomains?: readonly string[];
 }
 
 export async function startDns(client: Client, options: TestDnsOptions = {}): Promise<TestDns> {
-  const { upstreamPort, skyDomains = ["example.org"] } = options;
+  const { host = "127.0.0.1", upstreamPort, skyDomains = ["example.org"] } = options;
   const server = await DiscoveryServer.start({
     client,
     prefix: "",
     losses: { share: 0.5, keepMs: 60_000 },
     datacenter: "dc1",
     dns: {
-      address: { host: "127.0.0.1", port: 0 },
+      address: { host, port: 0 },
       domain: "quorate",
       ttlSeconds: 5,
       skydns: { prefix: "/skydns", domains: skyDomains },

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { Resolver } from "node:dns/promises";
+import { lookup, Resolver } from "node:dns/promises";
 import { test } from "node:test";
 import type { DecodedPacket } from "dns-packet";
 import { Registry } from "../../recipes/index.ts";
@@ -40,7 +40,11 @@ test("a service is found by name, tag and port name, by addresses, ports and tex
   await assert.rejects(resolver.resolve4("v3.web.shop.service.quorate"), { code: "ENOTFOUND" });
   await assert.rejects(resolver.resolve6("v2.web.shop.service.quorate"), { code: "ENODATA" });
   const grpc = { name: "0a000007.addr.quorate", port: 9443, priority: 1, weight: 100 };
-  assert.deepEqual(await resolver.resolveSrv("_grpc._tcp.web.shop.service.quorate"), [grpc]);
+  const found = await resolver.resolveSrv("_grpc._tcp.web.shop.service.quorate");
+  assert.deepEqual(
+    found.map(({ name, port, priority, weight }) => ({ name, port, priority, weight })),
+    [grpc],
+  );
   assert.deepEqual(await resolver.resolve4("0a000007.addr.quorate"), ["10.0.0.7"]);
   assert.equal((await resolver.resolveSrv("web.shop.service.quorate")).length, 2);
   assert.deepEqual(await resolver.resolveTxt("v2.web.shop.service.quorate"), [["id=a", "version=2"]]);
@@ -61,10 +65,11 @@ test("an asker gets what fits, in turn, is told that there is more, and gets all
   const name = "web.service.quorate";
 
   const seen = new Set<unknown>();
-  for (let turn = 0; turn < 16; turn++) {
+  for (let turn = 0; turn < 60; turn++) {
     const answer = await ask(dns.port, name, "A");
     assert(answer.flag_tc && answer.length <= 512 && answer.answers!.length >= 25);
-    for (const address of dataOf(answer)) seen.add(address);
+    // Most programs call the first address and no other.
+    seen.add(dataOf(answer)[0]);
   }
   assert.equal(seen.size, 60);
   const larger = await ask(dns.port, name, "A", { udpBytesMax: 4_096 });
@@ -95,6 +100,60 @@ test("an answer follows the registry, and no says for how long", async () => {
   await until("one is left", async () => (await addresses()) === "10.0.0.2");
   await member.partition();
   assert.equal(await addresses(), "10.0.0.2");
+});
+
+test("a name with something below it exists, for resolvers that go down label by label", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await list(client, "eu/shop/web", 1, { ports: { grpc: 9443 } });
+  await list(client, "eu/mail", 1);
+  await list(client, "db", 1, { tags: ["v1.2", "main"] });
+  await using dns = await startDns(client);
+  const codeOf = async (name: string): Promise<string> => (await ask(dns.port, name, "A")).rcode;
+  await until("all is known", async () => dns.view.isReady && (await codeOf("example.org")) !== "SERVFAIL");
+  for (const name of [
+    "_grpc._tcp.web.shop.eu.service.dc1.quorate",
+    "_db._tcp.service.quorate",
+    "_db._main.service.quorate",
+    "v1.2.db.service.quorate",
+    "0a000001.addr.quorate",
+  ]) {
+    assert.deepEqual(dataOf(await ask(dns.port, name, "A")), ["10.0.0.1"], name);
+    for (let labels = name.split("."); labels.length > 0; labels = labels.slice(1)) {
+      assert.equal(await codeOf(labels.join(".")), "NOERROR", labels.join("."));
+    }
+  }
+  assert.equal(await codeOf("example.org"), "NOERROR", "a zone without records");
+  for (const name of ["us", "_tcp.nobody", "3.db", "_http._tcp.db"]) {
+    assert.equal(await codeOf(`${name}.service.quorate`), "NXDOMAIN", name);
+  }
+  await client.kv.delete("eu/shop/web/10.0.0.1:8080");
+  await until("it is gone", async () => (await codeOf("shop.eu.service.dc1.quorate")) === "NXDOMAIN");
+  assert.equal(await codeOf("eu.service.quorate"), "NOERROR");
+});
+
+test("instances that are registered by name take turns, also where two families are asked for each time", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, JSON.stringify({ Op: 0, Addr }));
+  await using dns = await startDns(client);
+  await dns.view.ready;
+  const seen = new Set<unknown>();
+  for (let turn = 0; turn < 10; turn++) {
+    seen.add(dataOf(await ask(dns.port, "web.service.quorate", "A"))[0]);
+    await ask(dns.port, "web.service.quorate", "AAAA");
+  }
+  assert.deepEqual(seen, new Set(["a.lan", "b.lan"]));
+});
+
+test("it listens at a host that is given by its name", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using dns = await startDns(client, { host: "localhost" });
+  const { address, family } = await lookup("localhost");
+  const resolver = new Resolver();
+  resolver.setServers([`${family === 6 ? `[${address}]` : address}:${dns.port}`]);
+  assert.equal((await resolver.resolveSoa("quorate")).nsname, "ns.quorate");
 });
 
 test("records that others have written for CoreDNS are served, the sound beside the broken", async () => {

@@ -1,5 +1,6 @@
 // Answers by UDP and TCP on one port.
 import { createSocket, type Socket as UdpSocket } from "node:dgram";
+import { lookup } from "node:dns/promises";
 import { createServer, isIPv6, type Server, type Socket } from "node:net";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
@@ -39,7 +40,9 @@ export class DnsServer {
   }
 
   static async start(options: DnsServerOptions): Promise<DnsServer> {
-    const { host, port } = options;
+    const { port } = options;
+    // Once, so that UDP and TCP listen at the same address.
+    const { address: host } = await lookup(options.host);
     for (let attempt = 1; ; attempt++) {
       const udp = await bindUdp(host, port);
       try {

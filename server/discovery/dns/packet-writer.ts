@@ -60,6 +60,10 @@ function keptBodyOf(record: DnsRecord): Buffer {
   return body;
 }
 
+/** How much these records take in a packet, without their names. */
+export const bytesOf = (records: readonly DnsRecord[]): number =>
+  records.reduce((sum, record) => sum + keptBodyOf(record).length, 0);
+
 /** The packet that answers `query`, with records from the `first` one on, round to the one before it. */
 export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer {
   const { bytes, questionEnd, hasExtensions } = query;

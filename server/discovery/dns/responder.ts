@@ -1,7 +1,7 @@
 // From a packet to the packet that answers it. Askers ask the same things again and again, byte for byte but for the packet's
 // number: their answers are kept as packets, several in turn, until what they were made of changes.
 import { isIPv6 } from "node:net";
-import { type PacketParts, type Query, responseCodes, writePacket } from "./packet-writer.ts";
+import { bytesOf, type PacketParts, type Query, responseCodes, writePacket } from "./packet-writer.ts";
 import { readQuery } from "./query-reader.ts";
 import { type DnsRecord, isWritable, type Question, type Zone, type ZoneAnswer } from "./records.ts";
 import type { Upstream } from "./upstream.ts";
@@ -15,8 +15,6 @@ export interface ResponderOptions {
   readonly ttlSeconds: number;
 }
 
-/** Ways to begin a list. More would spread calls no better, and cost memory. */
-const turnsMax = 16;
 /**
  * Of all packets that are kept. Many resolvers put something random into each question, so most of them are asked once; and to a
  * long list one answer by TCP has 64 kB.
@@ -24,13 +22,23 @@ const turnsMax = 16;
 const keptBytesMax = 64 * 1024 * 1024;
 /** What it costs to remember a question, beside its bytes and its packets. */
 const keptBytesEach = 1_024;
+/** What it costs to remember a record or a packet, beside its bytes. */
+const objectBytes = 256;
+/** Its multiples spread evenly from 0 to 1, and so do every second or tenth of them: no order of askers has favourites. */
+const goldenShare = (Math.sqrt(5) - 1) / 2;
 
 interface Kept {
   readonly version: number;
   /** What it was made of has not changed while this returns `version`. */
   readonly currentVersion: () => number;
+  /** One for each record: most programs call the first address and no other, so each must come to stand there. */
+  readonly turnCount: number;
+  /** The record that the first turn begins with. */
+  readonly first: number;
   /** Each is made when it is its turn. */
-  readonly turns: (Buffer | undefined)[];
+  readonly turns: Buffer[];
+  /** What the turns to come are made of; kept from the second time that it is asked until all are there. */
+  parts?: PacketParts | undefined;
   next: number;
 }
 
@@ -38,7 +46,7 @@ export class Responder {
   readonly #options: ResponderOptions;
   readonly #kept = new Map<string, Kept>();
   #keptBytes = 0;
-  #turn = 0;
+  #spread = 0;
 
   constructor(options: ResponderOptions) {
     this.#options = options;
@@ -52,13 +60,14 @@ export class Responder {
     const kept = known?.currentVersion() === known?.version ? known : undefined;
     const ready = kept?.turns[kept.next];
     if (kept !== undefined && ready !== undefined) {
-      kept.next = (kept.next + 1) % kept.turns.length;
+      kept.next = (kept.next + 1) % kept.turnCount;
       return numbered(ready, packet);
     }
     const read = readQuery(packet, isTcp);
     if (read.kind === "ignored") return undefined;
     const { query } = read;
     if (read.kind !== "question") return this.#refuse(query, read.kind);
+    if (kept?.parts !== undefined) return this.#writeTurn(kept, query, kept.parts);
     const answer = this.#find(read.question);
     if (answer === undefined) {
       const { upstream } = this.#options;
@@ -67,32 +76,38 @@ export class Responder {
     const { aliases = [] } = answer;
     if (aliases.length > 0) return this.#resolve(query, read.question, answer, aliases);
     const parts = this.#partsOf(answer, answer.records);
-    return answer.kind === "failed" ? writePacket(query, parts) : this.#writeTurn(key, query, parts, answer, kept);
+    if (answer.kind === "failed") return writePacket(query, parts);
+    if (kept === undefined) return this.#writeTurn(this.#keep(key, answer, parts), query, parts);
+    kept.parts = parts;
+    // Each is there twice: as it is said, and as it is written.
+    this.#countBytes(2 * (bytesOf(parts.records) + parts.records.length * objectBytes));
+    return this.#writeTurn(kept, query, parts);
   }
 
   /** Makes the packet whose turn it is, and keeps it. */
-  #writeTurn(key: string, query: Query, parts: PacketParts, { version }: ZoneAnswer, known: Kept | undefined): Buffer {
-    const { length } = parts.records;
-    let kept = known;
-    if (kept === undefined) {
-      const turns = Array.from({ length: Math.max(1, Math.min(turnsMax, length)) }, () => undefined);
-      // Who never asks the same twice gets another beginning all the same.
-      kept = { version: version(), currentVersion: version, turns, next: this.#turn++ % turns.length };
-      this.#keep(key, kept);
-    }
-    const { turns, next } = kept;
-    // The asker may cut the packet, but not the order in which everybody has their turn.
-    const written = writePacket(query, parts, Math.floor((next * length) / turns.length));
+  #writeTurn(kept: Kept, query: Query, parts: PacketParts): Buffer {
+    const written = writePacket(query, parts, kept.first + kept.next);
     // A copy has no room to spare.
-    turns[next] = Buffer.from(written);
-    kept.next = (next + 1) % turns.length;
-    this.#countBytes(written.length);
+    kept.turns.push(Buffer.from(written));
+    kept.next = (kept.next + 1) % kept.turnCount;
+    if (kept.next === 0) kept.parts = undefined;
+    this.#countBytes(written.length + objectBytes);
     return written;
   }
 
-  #keep(key: string, kept: Kept): void {
+  #keep(key: string, { version }: ZoneAnswer, { records }: PacketParts): Kept {
+    const turnCount = Math.max(1, records.length);
+    const first = this.#pick(turnCount);
+    const kept: Kept = { version: version(), currentVersion: version, turnCount, first, turns: [], next: 0 };
     this.#kept.set(key, kept);
     this.#countBytes(key.length + keptBytesEach);
+    return kept;
+  }
+
+  /** One of `count`, for an asker whose last turn is not known. */
+  #pick(count: number): number {
+    this.#spread = (this.#spread + goldenShare) % 1;
+    return Math.floor(this.#spread * count);
   }
 
   /** Forgets everything when it has become too much: what is asked often is soon there again. */
@@ -136,9 +151,10 @@ export class Responder {
   ): Promise<Buffer | undefined> {
     const { upstream, ttlSeconds } = this.#options;
     if (upstream === undefined) {
+      if (answer.hasAddresses) return this.#writeOnce(query, answer, answer.records);
       // A name can stand for one other name only, and for nothing beside it.
-      const alias: DnsRecord = { type: "CNAME", ttlSeconds, data: aliases[this.#turn++ % aliases.length]! };
-      return writePacket(query, this.#partsOf(answer, answer.hasAddresses ? answer.records : [alias]), this.#turn++);
+      const alias: DnsRecord = { type: "CNAME", ttlSeconds, data: aliases[this.#pick(aliases.length)]! };
+      return writePacket(query, this.#partsOf(answer, [alias]));
     }
     const types = type === "ANY" ? (["A", "AAAA"] as const) : [type as "A" | "AAAA"];
     const found = await Promise.all(aliases.flatMap((name) => types.map((one) => upstream.resolve(name, one))));
@@ -148,7 +164,12 @@ export class Responder {
     const all = [...answer.records, ...records];
     // An empty list would be believed.
     const kind = all.length === 0 && found.includes(undefined) ? "failed" : answer.kind;
-    return writePacket(query, this.#partsOf({ ...answer, kind }, all), this.#turn++);
+    return this.#writeOnce(query, { ...answer, kind }, all);
+  }
+
+  /** A packet that is not kept. */
+  #writeOnce(query: Query, answer: ZoneAnswer, records: readonly DnsRecord[]): Buffer {
+    return writePacket(query, this.#partsOf(answer, records), this.#pick(records.length));
   }
 }
 

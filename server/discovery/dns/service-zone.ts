@@ -16,6 +16,7 @@ import {
   authorityOf,
   below,
   type DnsRecord,
+  isDomainName,
   labelsOf,
   namesAmong,
   type Question,
@@ -56,6 +57,8 @@ export class ServiceZone implements Zone {
   readonly #authority: Authority;
   /** Services by their name in DNS. Two that differ in capital letters alone have one. */
   readonly #services = new Map<string, Set<string>>();
+  /** How many services lie below a name: `shop` has `billing.shop`. */
+  readonly #descendants = new Map<string, number>();
   /** Counts how often a name came to stand for other services. */
   #namings = 0;
 
@@ -77,6 +80,7 @@ export class ServiceZone implements Zone {
     if (last === "ns" && path.length === 1)
       return this.#answer(this.#addressRecords(this.#options.ownAddresses, question.type));
     const inner = last === this.#options.datacenter.toLowerCase() ? path.slice(0, -1) : path;
+    if (inner.length === 0 || inner.join(".") === "addr") return this.#answer([]);
     if (inner.at(-1) === "addr" && inner.length === 2) {
       const address = hexToAddress(inner[0]!);
       return this.#answer(address === undefined ? undefined : this.#addressRecords([address], question.type));
@@ -86,7 +90,9 @@ export class ServiceZone implements Zone {
     const name = inner.slice(0, -1);
     if (name.length === 0) return this.#whole(question.type === "PTR" ? this.#nameRecords() : []);
     const selection = this.#select(name);
-    if (selection === undefined || selection.instances.length === 0) return this.#whole(undefined);
+    if (selection === undefined || selection.instances.length === 0) {
+      return this.#whole(this.#hasNamesBelow(name) ? [] : undefined);
+    }
     const { services, instances } = selection;
     const records = this.#recordsOf(instances, question.type);
     const hosts = isAddressType(question.type) ? hostsOf(instances) : [];
@@ -116,10 +122,30 @@ export class ServiceZone implements Zone {
   #learn(service: string): void {
     const name = dnsNameOf(service);
     const services = this.#services.get(name) ?? new Set();
-    if (this.#view.has(service) === services.has(service)) return;
+    if (!isDomainName(name) || this.#view.has(service) === services.has(service)) return;
     this.#namings += 1;
     if (this.#view.has(service)) this.#services.set(name, services.add(service));
     else if (services.delete(service) && services.size === 0) this.#services.delete(name);
+    for (let labels = name.split(".").slice(1); labels.length > 0; labels = labels.slice(1)) {
+      const ancestor = labels.join(".");
+      const count = (this.#descendants.get(ancestor) ?? 0) + (this.#view.has(service) ? 1 : -1);
+      if (count === 0) this.#descendants.delete(ancestor);
+      else this.#descendants.set(ancestor, count);
+    }
+  }
+
+  /**
+   * "No such name" says that there is nothing below it either (RFC 8020), and resolvers that go down label by label (RFC 9156)
+   * may stop there. So a name on the way to an answer exists, without records.
+   */
+  #hasNamesBelow(name: readonly string[]): boolean {
+    if (this.#descendants.has(name.join("."))) return true;
+    const [first = "", ...rest] = name;
+    if (first.startsWith("_") && (rest.length === 0 || this.#services.has(rest.join(".")))) return true;
+    const longer = this.#tagged(name, ({ tags, port }, end) =>
+      tags.some((tag) => tag.toLowerCase().endsWith(`.${end}`)) ? port : null,
+    );
+    return longer !== undefined && longer.instances.length > 0;
   }
 
   #select(name: readonly string[]): Selection | undefined {
@@ -131,7 +157,17 @@ export class ServiceZone implements Zone {
         ? this.#named([word])
         : this.#named([word], (instance) => taggedPortOf(instance, second.slice(1)));
     }
-    return this.#named(name) ?? this.#named(name.slice(1), (instance) => taggedPortOf(instance, first));
+    return this.#named(name) ?? this.#tagged(name, taggedPortOf);
+  }
+
+  /** The longest end of `name` that is a service; what stands before it is a tag, which may have dots: `v1.2`. */
+  #tagged(name: readonly string[], choose: typeof taggedPortOf): Selection | undefined {
+    for (let at = 1; at < name.length; at++) {
+      const tag = name.slice(0, at).join(".");
+      const selection = this.#named(name.slice(at), (instance) => choose(instance, tag));
+      if (selection !== undefined) return selection;
+    }
+    return undefined;
   }
 
   /** `choose` returns the port of an instance that is wanted, and `null` for the others. `undefined`: no such service. */

@@ -77,10 +77,9 @@ export class SkyDnsZone implements Zone {
     if (zone === undefined && keys === undefined) return undefined;
     if (!this.#isReady) return { kind: "failed", records: [], zone: undefined, version: () => 0 };
     const version = (): number => this.#changes;
-    if (zone !== undefined && zone.labels.length === labels.length && type === "SOA") {
-      return { kind: "known", records: [zone.soa], zone, version };
-    }
-    if (keys === undefined) return { kind: "unknown", records: [], zone, version };
+    const isApex = zone?.labels.length === labels.length;
+    if (isApex && type === "SOA") return { kind: "known", records: [zone.soa], zone, version };
+    if (keys === undefined) return { kind: isApex ? "known" : "unknown", records: [], zone, version };
     const all = [...keys].map((key) => this.#entries.get(key)!);
     // What lies below a name takes the place of what lies at it.
     const deeper = all.filter((entry) => entry.name !== name);

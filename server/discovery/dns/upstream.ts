@@ -113,10 +113,11 @@ const askByUdp: Ask = ({ host, port }, query, take, giveUp) => {
   const socket = createSocket(isIPv6(host) ? "udp6" : "udp4");
   let isOpen = true;
   socket.on("error", giveUp);
-  // Connected, it takes no packets from others.
-  socket.connect(port, host, () => {
+  socket.once("connect", () => {
     if (isOpen) socket.send(query);
   });
+  // Connected, it takes no packets from others. A callback here would be called for a failure too, in the place of "error".
+  socket.connect(port, host);
   socket.on("message", take);
   return () => {
     if (isOpen) socket.close();
