@@ -44,8 +44,8 @@ export class BackgroundProgram implements AsyncDisposable {
   }
 
   /** Asks it to end and waits until it has; by force if it takes too long. */
-  async stop(): Promise<void> {
-    if (this.isRunning) this.#child.kill("SIGTERM");
+  async stop(signal: "SIGTERM" | "SIGKILL" = "SIGTERM"): Promise<void> {
+    if (this.isRunning) this.#child.kill(signal);
     const timer = setTimeout(() => this.#child.kill("SIGKILL"), stopTimeoutMs);
     await this.#ended;
     clearTimeout(timer);

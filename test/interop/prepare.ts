@@ -16,7 +16,7 @@ export function cacheFolder(name: string): string {
 }
 
 /** How programs are asked for their version that do not take `--version`. */
-const versionArguments: { readonly [program: string]: string } = { dig: "-v", go: "version" };
+const versionArguments: { readonly [program: string]: string } = { dig: "-v", go: "version", unbound: "-V" };
 
 const isInstalled = (program: string): boolean =>
   spawnSync(program, [versionArguments[program] ?? "--version"]).status === 0;

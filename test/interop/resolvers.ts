@@ -1,23 +1,24 @@
 // Those who ask DNS: dig, Node's resolver, and what the C libraries have, which ask only at port 53 of the servers in
 // /etc/resolv.conf. So they run with a file of their own in that place, which takes root.
 import assert from "node:assert/strict";
-import { spawn, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { Resolver } from "node:dns/promises";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "../../sdk/index.ts";
+import { goValue } from "../discovery/http-support.ts";
 import { until } from "../sdk/harness.ts";
+import { freePorts } from "../support/free-ports.ts";
 import { quorateProgram } from "../support/paths.ts";
 import type { ServerUnderTest } from "../support/server-under-test.ts";
 import { BackgroundProgram } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
-/** An address of this machine that few programs listen at. */
-const host = "127.0.0.53";
+/** An address of this machine that few programs listen at; systemd-resolved has 127.0.0.53. */
+const host = "127.0.86.53";
 const port = 53;
 const many = 60;
-const ttlSeconds = 5;
 
 export interface LookupPrograms {
   readonly glibc: string;
@@ -40,17 +41,13 @@ export async function tryResolvers(
       const Addr = `10.0.0.${number}:80`;
       await client.kv.put(`many/${Addr}`, JSON.stringify({ Op: 0, Addr }));
     }
+    await client.kv.put("shop/web/1", goValue("10.0.0.1:80", { ports: { grpc: 9443 } }));
     await client.kv.put("one/10.0.0.1:80", JSON.stringify({ Op: 0, Addr: "10.0.0.1:80" }));
     const resolver = new Resolver();
     resolver.setServers([`${host}:${port}`]);
     const isThere = async (name: string): Promise<boolean> =>
       (await resolver.resolve4(`${name}.service.quorate`).catch(() => [])).length > 0;
     await until(`the services are found\n${server.log}`, () => isThere("one"));
-    const flags = [`--endpoints=${endpoints.join(",")}`, "--address=10.0.0.99:80", `--ttl=${ttlSeconds}`];
-    const instance = spawn(process.execPath, [quorateProgram, "service", "register", "brief", ...flags], {
-      stdio: "ignore",
-    });
-    await until("the registered instance is found", () => isThere("brief"));
 
     /** By the shell's own file system, in which the configuration is another. */
     const lookup = (program: string, name: string): number => {
@@ -80,11 +77,7 @@ export async function tryResolvers(
         // Older versions take what fits; newer ones ask by TCP, and take 48 at most.
         assert(lookup(programs.musl, "many") > 20);
       }),
-      // How long that takes is for the reader to judge.
-      await outcomeOf(`gone after a kill (TTL ${ttlSeconds} s)`, async () => {
-        instance.kill("SIGKILL");
-        await until("it is gone", async () => !(await isThere("brief")));
-      }),
+      await outcomeOf("Unbound, label by label", () => tryUnbound(folder)),
       await outcomeOf("Node's resolveSrv", async () => {
         const services = await resolver.resolveSrv("many.service.quorate");
         assert.equal(services.length, many);
@@ -94,6 +87,40 @@ export async function tryResolvers(
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
+}
+
+/** A resolver in front of ours that asks for each label of a name in turn, and believes the first "no". */
+async function tryUnbound(folder: string): Promise<void> {
+  const [ownPort] = await freePorts(1);
+  const configFile = join(folder, "unbound.conf");
+  writeFileSync(
+    configFile,
+    `server:
+      interface: 127.0.0.1@${ownPort}
+      username: ""
+      chroot: ""
+      pidfile: ""
+      module-config: iterator
+      do-not-query-localhost: no
+      qname-minimisation-strict: yes
+    stub-zone:
+      name: quorate
+      stub-addr: ${host}@${port}
+    stub-zone:
+      name: .
+      stub-addr: ${host}@${port}
+    `,
+  );
+  await using unbound = new BackgroundProgram({ program: "unbound", args: ["-dd", "-c", configFile] });
+  await until("it serves", () => {
+    assert(unbound.isRunning, unbound.log);
+    return unbound.log.includes("start of service");
+  });
+  const resolver = new Resolver();
+  resolver.setServers([`127.0.0.1:${ownPort}`]);
+  const [found] = await resolver.resolveSrv("_grpc._tcp.web.shop.service.quorate");
+  assert.deepEqual([found!.port, await resolver.resolve4(found!.name)], [9443, ["10.0.0.1"]]);
+  assert.equal((await resolver.resolveSrv("many.service.quorate")).length, many);
 }
 
 function outputOf(program: string, args: readonly string[]): string {

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import type { ServerUnderTest } from "../support/server-under-test.ts";
 import { tryCoreDns } from "./coredns.ts";
 import { prepareReaders } from "./discovery.ts";
+import { tryOutage } from "./outage.ts";
 import { type Outcome, runCases } from "./outcomes.ts";
 import { tryGoPairs, tryJetcdPairs } from "./pairs.ts";
 import { canRunPostgres, findPostgres, tryPatroni } from "./patroni.ts";
@@ -120,9 +121,9 @@ const patroni: User = {
 /** Everybody who asks DNS finds services that are registered in the cluster. */
 const resolvers: User = {
   name: "resolvers",
-  implementation: "dig, and the resolvers of glibc, musl and Node, on `quorate discovery`",
+  implementation: "dig, Unbound, and the resolvers of glibc, musl and Node, on `quorate discovery`",
   missing() {
-    const missing = firstMissing("dig", "gcc", "musl-gcc", "unshare");
+    const missing = firstMissing("dig", "gcc", "musl-gcc", "unshare", "unbound");
     return missing ?? (process.getuid?.() === 0 ? undefined : "root, to put a file in the place of /etc/resolv.conf");
   },
   prepare() {
@@ -144,6 +145,13 @@ const discovery: User = {
   prepare: prepareReaders,
 };
 
+const outage: User = {
+  name: "outage",
+  implementation: "Node's resolver, npm's consul and Prometheus' list, while instances and the store die",
+  missing: () => undefined,
+  prepare: () => tryOutage,
+};
+
 export const users: readonly User[] = [
   go,
   recipes,
@@ -154,5 +162,6 @@ export const users: readonly User[] = [
   coreDns,
   resolvers,
   discovery,
+  outage,
   patroni,
 ];
