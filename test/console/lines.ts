@@ -5,7 +5,7 @@ import type { ConsoleServer } from "../../server/console/console-server.ts";
 export async function lineThat<T>(
   { url }: ConsoleServer,
   path: string,
-  isIt: (line: T) => boolean = () => true,
+  isIt: (line: T) => boolean | Promise<boolean> = () => true,
   cookie = "",
 ): Promise<T> {
   const leaving = new AbortController();
@@ -19,7 +19,7 @@ export async function lineThat<T>(
       for (const part of parts) {
         if (part === "") continue;
         const line = JSON.parse(part) as T;
-        if (isIt(line)) return line;
+        if (await isIt(line)) return line;
       }
     }
   } finally {

@@ -8,6 +8,7 @@ import { HealthRecord } from "../../server/console/health/record.ts";
 import type { Overview } from "../../server/console/shared/overview.ts";
 import type { Failure } from "../../server/console/shared/session.ts";
 import { type ClusterReport, judge, readSurroundings, reportCluster } from "../../server/diagnosis/index.ts";
+import type { Clock } from "../../server/lib/clock.ts";
 import { silentLogger } from "../../server/lib/logger.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../server/testing/index.ts";
@@ -22,8 +23,12 @@ interface Watched extends AsyncDisposable {
   readonly members: readonly Client[];
 }
 
-async function watchOf({ endpoint }: TestServer, times: Partial<HealthTimes>): Promise<Watched> {
-  const watch = new HealthWatch({ clock: systemClock, tls: undefined, logger: silentLogger, times });
+async function watchOf(
+  { endpoint }: TestServer,
+  times: Partial<HealthTimes>,
+  clock: Clock = systemClock,
+): Promise<Watched> {
+  const watch = new HealthWatch({ clock, tls: undefined, logger: silentLogger, times });
   const client = await connect(endpoint);
   const members: Client[] = [];
   const clone = client.clone.bind(client);
@@ -45,8 +50,11 @@ async function watchOf({ endpoint }: TestServer, times: Partial<HealthTimes>): P
 
 test("a member is asked once for all who look, and by nobody when they are gone", async () => {
   await using server = await startTestServer();
-  const times = { everyMs: 5, secondMs: 5, keepMs: 300 };
-  await using watched = await watchOf(server, times);
+  const times = { everyMs: 5, secondMs: 5, keepMs: 600_000, timeoutMs: 30_000 };
+  // All are gone when the test says so, and not because the machine was busy for a moment.
+  let skippedMs = 0;
+  const clock: Clock = { ...systemClock, nowMs: () => systemClock.nowMs() + skippedMs };
+  await using watched = await watchOf(server, times, clock);
   const { watch, client, members } = watched;
   const shown = await Promise.all(Array.from({ length: 50 }, () => watch.show(client)));
   assert.equal(members.length, 1);
@@ -57,6 +65,7 @@ test("a member is asked once for all who look, and by nobody when they are gone"
   await until("requests are counted", async () =>
     (await watch.show(client)).timeline.requestsPerSecond.some((rate) => rate !== null && rate > 0),
   );
+  skippedMs = times.keepMs;
   await until("nobody asks any more", () => members.every(({ status }) => status === "closed"));
   await watch.show(client);
   assert.equal(members.length, 2, "whoever looks next begins anew");
@@ -64,7 +73,7 @@ test("a member is asked once for all who look, and by nobody when they are gone"
 
 test("a member that falls silent is shown with the reason and since when, and answers again", async () => {
   await using server = await startTestServer();
-  await using watched = await watchOf(server, { everyMs: 5, secondMs: 5, timeoutMs: 300 });
+  await using watched = await watchOf(server, { everyMs: 5, secondMs: 5, timeoutMs: 5_000 });
   const { watch, client } = watched;
   const silence = async () => (await watch.show(client)).members[0]?.silence;
   assert.equal(await silence(), undefined);

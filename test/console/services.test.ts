@@ -37,10 +37,15 @@ test("services are listed with what their instances say, and news come as things
   ]);
   assert.deepEqual(zones, [{ name: "eu-1", count: 3 }]);
 
-  const gone = lineThat<ServicesNews>(server, "/services", (line) => line.gone.includes("legacy"));
-  await one.close();
-  await client.kv.delete("legacy/b:1");
-  assert.equal((await gone).isWhole, false);
+  const gone = await lineThat<ServicesNews>(server, "/services", async (line) => {
+    // Only what a page has been shown can go from it.
+    if (line.isWhole) {
+      await one.close();
+      await client.kv.delete("legacy/b:1");
+    }
+    return line.gone.includes("legacy");
+  });
+  assert.equal(gone.isWhole, false);
   const { services } = await lineThat<ServicesNews>(server, "/services");
   assert.deepEqual([services.length, services[0]?.instances, services[0]?.changeSource], [1, 2, "seen"]);
 });

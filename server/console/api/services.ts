@@ -172,6 +172,8 @@ function changeOf(view: ServiceView, name: string, endpoints: readonly Endpoint[
 }
 
 async function serviceNews(view: ServiceView, name: string, clock: Clock): Promise<ServiceNews> {
+  // First: whoever leaves while the leases are asked for would be both listed and gone.
+  const departures = view.departures(name);
   const instances = await view.inspect(name);
   const nowMs = clock.nowMs();
   return {
@@ -183,7 +185,7 @@ async function serviceNews(view: ServiceView, name: string, clock: Clock): Promi
       .flatMap(({ instance: { key, address, instanceId }, atMs }) =>
         instanceId === undefined ? [] : [{ key, address, instanceId, sinceMs: nowMs - atMs }],
       ),
-    departures: view.departures(name).map(({ endpoint, isFarewell, atMs, revision }): Departure => {
+    departures: departures.map(({ endpoint, isFarewell, atMs, revision }): Departure => {
       const { address, id, metadata, zone } = endpoint;
       return {
         address,
