@@ -1,5 +1,5 @@
 // What happens to keys now, for somebody who looks: not every event where there are thousands, but always the newest.
-import { bytes, type Client, type WatchEvent } from "../../../sdk/index.ts";
+import { bytes, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { pause } from "../../lib/pause.ts";
@@ -20,14 +20,41 @@ export async function* followChanges(
   signal: AbortSignal,
 ): AsyncGenerator<ChangeNews> {
   // Nothing is remembered of the keys: a member that has forgotten what was missed ends it, and the page begins anew.
-  const watch = client.watch(rangeOf(spanOf(prefix)), { codec: bytes, resync: "error", overflow: "latest", signal });
+  await using watch = client.watch(rangeOf(spanOf(prefix)), { codec: bytes, resync: "error", signal });
   await watch.ready;
-  // So the page knows that it is followed, though nothing happens.
-  yield { changes: [], left: 0 };
-  for await (const { events } of watch) {
-    const newest = events.slice(-changesMax);
-    yield { changes: newest.map(toChange), left: events.length - newest.length };
+  const untold = new Untold();
+  const collected = untold.collect(watch);
+  // It is thrown below, unless the page has gone by then.
+  collected.catch(() => undefined);
+  // The first line tells the page that it is followed, though nothing happens.
+  let wasLive = false;
+  while (!watch.isEnded) {
+    const news = { ...untold.take(), isLive: watch.staleForMs() === 0 };
+    if (news.changes.length > 0 || news.isLive !== wasLive) yield news;
+    wasLive = news.isLive;
     await pause(clock, pauseMs, signal);
+  }
+  await collected;
+}
+
+/** Reads as fast as changes come, whatever the page does: left in the watch they would grow old, with their whole values. */
+class Untold {
+  readonly #changes: KeyChange[] = [];
+  #count = 0;
+
+  async collect(watch: Watch<Uint8Array>): Promise<void> {
+    for await (const { events } of watch) {
+      this.#count += events.length;
+      this.#changes.push(...events.slice(-changesMax).map(toChange));
+      this.#changes.splice(0, Math.max(0, this.#changes.length - changesMax));
+    }
+  }
+
+  take(): Pick<ChangeNews, "changes" | "left"> {
+    const changes = this.#changes.splice(0);
+    const left = this.#count - changes.length;
+    this.#count = 0;
+    return { changes, left };
   }
 }
 

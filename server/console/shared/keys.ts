@@ -105,6 +105,8 @@ export interface ChangeNews {
   readonly changes: readonly KeyChange[];
   /** More happened than is told. */
   readonly left: number;
+  /** Whether a member watches now. What happens while none does comes afterwards. */
+  readonly isLive: boolean;
 }
 
 export interface KeyChange extends NamedKey {

@@ -7,7 +7,7 @@ import { useLines } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { Link } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
-import { Trouble } from "../../ui/notice.tsx";
+import { Notice, Trouble } from "../../ui/notice.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
 import { toKey } from "./places.ts";
 
@@ -17,6 +17,9 @@ const text = texts({
     start: "Watch",
     stop: "Stop watching",
     hint: "Shows what happens to these keys while you look.",
+    beginning: "Waiting for the cluster…",
+    away: "The cluster does not answer. What changes meanwhile is shown when it does.",
+    interrupted: "Watching was interrupted: what changed meanwhile is missing here.",
     waiting: "Nothing has changed since you began to watch.",
     kinds: { create: "created", update: "written", delete: "deleted" },
     ago: (time: string) => `${time} ago`,
@@ -27,6 +30,9 @@ const text = texts({
     start: "开始监视",
     stop: "停止监视",
     hint: "在您查看时实时显示这些键的变化。",
+    beginning: "正在等待集群……",
+    away: "集群没有响应。其间的更改将在恢复后显示。",
+    interrupted: "监视曾经中断：其间的更改未在此显示。",
     waiting: "开始监视以来没有任何更改。",
     kinds: { create: "创建", update: "写入", delete: "删除" },
     ago: (time: string) => `${time}前`,
@@ -44,21 +50,25 @@ interface SeenChange extends KeyChange {
 interface Seen {
   readonly changes: readonly SeenChange[];
   readonly left: number;
+  /** How often the watch has begun. Each begins with what happens from then on. */
+  readonly starts: number;
+  readonly isLive: boolean;
 }
 
-const nothing: Seen = { changes: [], left: 0 };
+const nothing: Seen = { changes: [], left: 0, starts: 0, isLive: true };
 
 export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element {
   const [isOn, setOn] = useState(false);
   const [seen, setSeen] = useState(nothing);
   const path = isOn ? `/keys/changes?${new URLSearchParams({ prefix })}` : undefined;
   const error = useLines<ChangeNews>(path, {
-    onStart: () => undefined,
-    onLine: ({ changes, left }) => {
-      if (changes.length === 0) return;
+    onStart: () => setSeen((old) => ({ ...old, starts: old.starts + 1 })),
+    onLine: ({ changes, left, isLive }) => {
       const atMs = Date.now();
       const newest = changes.toReversed().map((change) => ({ ...change, atMs }));
       setSeen((old) => ({
+        ...old,
+        isLive,
         changes: [...newest, ...old.changes].slice(0, changesMax),
         left: old.left + left,
       }));
@@ -68,6 +78,7 @@ export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element
     setOn(!isOn);
     if (!isOn) setSeen(nothing);
   };
+  const isWhole = error === undefined && seen.isLive && seen.starts <= 1;
   return (
     <Section
       title={text().title}
@@ -78,7 +89,12 @@ export function ChangesView({ prefix }: { readonly prefix: KeyId }): JSX.Element
       }
     >
       {isOn && <Trouble error={error} loadedAtMs={0} />}
-      {seen.changes.length === 0 && <p class="quiet">{isOn ? text().waiting : text().hint}</p>}
+      {isOn && !seen.isLive && <Notice level="warning">{text().away}</Notice>}
+      {seen.starts > 1 && <Notice level="note">{text().interrupted}</Notice>}
+      {seen.changes.length === 0 && !isOn && <p class="quiet">{text().hint}</p>}
+      {seen.changes.length === 0 && isOn && isWhole && (
+        <p class="quiet">{seen.starts === 0 ? text().beginning : text().waiting}</p>
+      )}
       {seen.left > 0 && <p class="quiet">{text().left(seen.left)}</p>}
       {seen.changes.length > 0 && (
         <ol class="changes">
