@@ -1,5 +1,6 @@
 // Who looks, and with whose rights. Without accounts in the cluster everybody is nobody in particular; with them everybody
 // logs in, and each acts through a client of their own.
+import { setMaxListeners } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { type Client, ClientError, type Credentials } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -50,6 +51,8 @@ export class Visitors {
 
   constructor(options: VisitorsOptions) {
     this.#options = options;
+    // Every request that waits listens to it, for a moment.
+    setMaxListeners(0, this.#ending.signal);
     this.#logins = new Logins(options.clock, options.rules);
     this.#anybody = options.connect();
     this.#anybody.catch(() => undefined);

@@ -32,8 +32,9 @@ const toJson = (value: unknown): string =>
 export class Answering {
   readonly #options: AnsweringOptions;
   readonly #router = new Router(routes);
-  readonly #ending = new AbortController();
-  readonly #underWay = new Set<Promise<void>>();
+  /** Each with what ends it. `AbortSignal.any` would leave something of every request on a signal that lives as long as we do. */
+  readonly #underWay = new Map<Promise<void>, AbortController>();
+  #isClosed = false;
 
   constructor(options: AnsweringOptions) {
     this.#options = options;
@@ -41,24 +42,29 @@ export class Answering {
 
   /** `path` is what comes after the API's own. */
   answer(request: IncomingMessage, response: ServerResponse, path: string): void {
-    const answered = this.#answer(request, response, path).catch((error: unknown) =>
+    const ending = new AbortController();
+    // Before anything is waited for: the page may leave meanwhile.
+    response.once("close", () => ending.abort());
+    if (this.#isClosed) ending.abort();
+    const answered = this.#answer(request, response, path, ending.signal).catch((error: unknown) =>
       this.#fail(request, response, error),
     );
-    this.#underWay.add(answered);
+    this.#underWay.set(answered, ending);
     void answered.finally(() => this.#underWay.delete(answered));
   }
 
   async close(timeoutMs: number): Promise<void> {
-    this.#ending.abort();
+    this.#isClosed = true;
+    for (const ending of this.#underWay.values()) ending.abort();
     let timer: Timer | undefined;
     const late = new Promise<void>((resolve) => {
       timer = this.#options.clock.setTimer(timeoutMs, resolve);
     });
-    await Promise.race([Promise.all(this.#underWay), late]);
+    await Promise.race([Promise.all(this.#underWay.keys()), late]);
     timer?.cancel();
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse, path: string): Promise<void> {
+  async #answer(request: IncomingMessage, response: ServerResponse, path: string, signal: AbortSignal): Promise<void> {
     response.setHeader("cache-control", "no-store");
     const { visitors, health, mayWrite, version, clock } = this.#options;
     const { method = "GET" } = request;
@@ -89,9 +95,7 @@ export class Answering {
     }
     const { client, user } = await visitors.identify(request, request.headers[pageHeader] !== background);
     const body = method === "POST" ? await readJson(request, bodyBytesMax) : undefined;
-    const gone = new AbortController();
-    response.once("close", () => gone.abort());
-    const signal = AbortSignal.any([gone.signal, this.#ending.signal]);
+    signal.throwIfAborted();
     const query = new URL(request.url ?? "/", "http://console").searchParams;
     const language = languageOf(request);
     const visit: Visit = { client, user, signal, clock, health, params, query, body, language };
@@ -128,7 +132,7 @@ export class Answering {
   }
 
   #fail(request: IncomingMessage, response: ServerResponse, error: unknown): void {
-    if (response.destroyed || this.#ending.signal.aborted) {
+    if (response.destroyed || this.#isClosed) {
       response.destroy();
       return;
     }
