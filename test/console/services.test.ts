@@ -106,6 +106,17 @@ test("an instance is drained and put back; a console that only shows does neithe
   );
 });
 
+test("a page that is opened while the cluster is away is shown how the services were", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("legacy/b:1", goValue("b:1"));
+  await lineThat(server, "/services");
+  member.partition();
+  const { services, staleMs } = await lineThat<ServicesNews>(server, "/services");
+  assert.deepEqual([services[0]?.name, staleMs > 0], ["legacy", true]);
+});
+
 test("whoever may not read all services is told where to look", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);

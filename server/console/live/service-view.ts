@@ -11,6 +11,7 @@ import {
 } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { toApiError } from "../http/api-error.ts";
 import { isDenied } from "./denied.ts";
 import { type Shareable, Shared } from "./shared.ts";
 import type { Touched } from "./touched.ts";
@@ -36,6 +37,8 @@ const departuresInAllMax = 5_000;
 /** What several people look at at the same time is asked for once. */
 const freshMs = 1_000;
 const firstWordMs = 5_000;
+/** So long a page waits for a cluster that seems to be away. */
+const awayMs = 1_000;
 
 export class ServiceView implements Shareable {
   readonly catalogue: Catalogue;
@@ -188,7 +191,21 @@ const views = new Shared((client, prefix, clock) => ServiceView.start(client, pr
  *
  * @throws {ClientError} `PERMISSION_DENIED` where the person may not read all that begins with it.
  */
-export const takeServiceView = (client: Client, prefix: string, clock: Clock) => views.take(client, prefix, clock);
+export async function takeServiceView(client: Client, prefix: string, clock: Clock) {
+  const taken = await views.take(client, prefix, clock);
+  const patienceMs = taken.shared.catalogue.staleForMs() === 0 ? firstWordMs : awayMs;
+  try {
+    // Members judge a watch only when it begins, and the view's may be older than the person's rights.
+    await using watch = client.watch({ prefix }, { resync: "error", signal: AbortSignal.timeout(patienceMs) });
+    await watch.ready;
+  } catch (error) {
+    // Whoever was allowed to know sees how it was while the cluster does not answer.
+    if (toApiError(error)?.code === "UNAVAILABLE") return taken;
+    taken.release();
+    throw error;
+  }
+  return taken;
+}
 
 /** As wide a view as the person may have that shows this service. */
 export async function takeViewOf(client: Client, service: string, clock: Clock) {
