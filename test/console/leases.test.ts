@@ -9,6 +9,7 @@ import type { Failure } from "../../server/console/shared/session.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../server/testing/index.ts";
 import { until } from "../sdk/harness.ts";
+import { VirtualClock } from "../support/virtual-clock.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
@@ -87,6 +88,26 @@ test("however many pages are open, the cluster is asked for each lease once in a
   assert(found.every((lease) => lease?.ttlMs === 60_000));
   assert.equal(questions, 1);
   await counting.close();
+});
+
+test("what a leader proclaims later is shown with its lease", async () => {
+  const session = await openSession(client, { ttl: "60s" });
+  const leadership = await new Election(client, "moving", { session }).campaign("here");
+  const clock = new VirtualClock();
+  const reader = new LeaseReader(client, clock);
+  const owner = async () => (await reader.read(session.id, 3))?.keys[0]?.owner;
+  assert.equal(await owner(), "here");
+  await leadership.proclaim("there");
+  await clock.advance(60_000);
+  assert.equal(await owner(), "there");
+});
+
+test("whoever is about to revoke a lease is told the keys that it has now", async () => {
+  const { id } = await client.lease.grant({ ttl: "60s" });
+  await client.kv.put("growing/1", "x", { leaseId: id });
+  assert.equal((await usesBelow("growing/")).length, 1);
+  await client.kv.put("growing/2", "x", { leaseId: id });
+  assert.equal((await ask<LeaseView>(shown, `/leases/${formatLeaseId(id)}`)).body.keyCount, 2);
 });
 
 test("a lease is revoked with its keys, once", async () => {

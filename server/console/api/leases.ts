@@ -46,7 +46,7 @@ export const leaseRoutes: readonly Route[] = [
     method: "GET",
     path: "/leases/:id",
     async answer(visit): Promise<LeaseView> {
-      const lease = await readerOf(visit).read(idOf(visit), keysInDetail);
+      const lease = await readerOf(visit).readAnew(idOf(visit), keysInDetail);
       if (lease === undefined) throw gone(visit);
       return lease;
     },

@@ -7,8 +7,10 @@ import { useOf } from "./key-use.ts";
 
 const freshMs = 2_500;
 const questionsMax = 16;
-/** Of keys whose use is known; it never changes while they live under one lease. */
+/** Of keys whose use is known. */
 const usesMax = 5_000;
+/** A use seldom changes, but it does: a leader proclaims something else. */
+const useFreshMs = 15_000;
 /** A value that says what its key is for is short. */
 const valueBytesMax = 16 * 1024;
 
@@ -28,7 +30,7 @@ export class LeaseReader {
   #underWay = 0;
   #ids: Answer<readonly bigint[]> | undefined;
   readonly #leases = new Map<bigint, Answer<FoundLease | undefined>>();
-  readonly #uses = new Map<string, LeasedKey>();
+  readonly #uses = new Map<string, { readonly atMs: number; readonly use: LeasedKey }>();
 
   constructor(client: Client, clock: Clock) {
     this.#client = client;
@@ -59,6 +61,12 @@ export class LeaseReader {
     };
   }
 
+  /** Not as of a moment ago: people decide by its keys whether to revoke it. */
+  readAnew(id: bigint, keysMax: number): Promise<LeaseView | undefined> {
+    this.#leases.delete(id);
+    return this.read(id, keysMax);
+  }
+
   /** Forgets what is known of it, after it was changed. */
   forget(id: bigint): void {
     this.#leases.delete(id);
@@ -82,11 +90,13 @@ export class LeaseReader {
   async #use(key: string, id: bigint): Promise<LeasedKey> {
     const place = `${id} ${key}`;
     const known = this.#uses.get(place);
-    if (known !== undefined) return known;
+    const atMs = this.#clock.nowMs();
+    if (known !== undefined && atMs - known.atMs < useFreshMs) return known.use;
     const use = useOf(key, id, await this.#ask(() => readText(this.#client, key)));
+    this.#uses.delete(place);
     const oldest = this.#uses.size >= usesMax ? this.#uses.keys().next().value : undefined;
     if (oldest !== undefined) this.#uses.delete(oldest);
-    this.#uses.set(place, use);
+    this.#uses.set(place, { atMs, use });
     return use;
   }
 
