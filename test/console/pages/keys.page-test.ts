@@ -74,6 +74,8 @@ test("an edit that meets another one shows both, and goes on from there; what wa
   await page.getByText("Saved").waitFor();
   assert.equal((await client.kv.get("limits"))?.value, '{"burst":1000}');
 
+  // The history begins anew, without what was picked, when the page learns of the write.
+  await page.getByText("3 times").waitFor();
   await page.getByText("History").click();
   const first = page.getByRole("row").filter({ hasText: "created" });
   await first.getByRole("checkbox").check();
@@ -84,6 +86,48 @@ test("an edit that meets another one shows both, and goes on from there; what wa
   await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
   await page.getByText("Restored").waitFor();
   assert.equal((await client.kv.get("limits"))?.value, '{"burst":900}');
+});
+
+test("a key that is written while somebody is asked whether to delete it stays", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("limits", "unused");
+  await using seen = await look(keysUrl(server.url, "?key=limits"));
+  const { page, complaints } = seen;
+  await page.getByRole("button", { name: "Delete" }).click();
+  await client.kv.put("limits", "needed again");
+  await page.getByText("needed again").waitFor();
+  const answered = page.waitForResponse("**/keys/delete");
+  await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+  await answered;
+  assert.equal((await client.kv.get("limits"))?.value, "needed again");
+  await page.getByText("Somebody has written it since you looked").waitFor();
+  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes("409")));
+});
+
+test("a value that cannot be kept up to date is said to be old, and is fetched when that works again", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("limits", "as it was");
+  await using seen = await look(keysUrl(server.url, "?key=limits"));
+  const { page, complaints } = seen;
+  await page.getByText("as it was").waitFor();
+  let failing: string | undefined;
+  await page.route("**/api/keys/*", (route) =>
+    route.request().url().includes(`/${failing}?`)
+      ? route.fulfill({ status: 503, json: { error: { code: "UNAVAILABLE", message: `no ${failing}` } } })
+      : route.continue(),
+  );
+  failing = "revision";
+  await page.getByText(/What you see is .* old: no revision/).waitFor();
+  failing = "key";
+  await client.kv.put("limits", "as it is");
+  await page.getByText(/What you see is .* old: no key/).waitFor();
+  failing = undefined;
+  await page.getByText("as it is").waitFor();
+  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes("503")));
 });
 
 test("a login that ends while somebody types loses nothing of it", async () => {

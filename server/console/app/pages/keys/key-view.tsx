@@ -80,8 +80,10 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
   const query = new URLSearchParams({ key: id });
   const { value: stored, error, loadedAtMs, reload } = useLoaded<StoredKey>(`/keys/key?${query}`);
   const [isEditing, setEditing] = useState(() => draftOf(id) !== undefined);
-  const [isRemoving, setRemoving] = useState(false);
-  const latest = useLoaded<KeyRevision>(`/keys/revision?${query}`, { everyMs: lookAgainMs }).value?.revision;
+  // As it was when the question was put: what is written behind the dialog nobody has seen.
+  const [removed, setRemoved] = useState<StoredKey>();
+  const looked = useLoaded<KeyRevision>(`/keys/revision?${query}`, { everyMs: lookAgainMs });
+  const latest = looked.value?.revision;
   const isGone = error?.code === "NOT_FOUND";
   const shownRevision = isGone ? 0 : stored?.modRevision;
   // What was asked for before the last write may come after it.
@@ -93,6 +95,14 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
     // A large value is fetched again only when it is another one.
     if (isOld && !isEditing) reload();
   }, [latest, isOld, isEditing]);
+  useEffect(() => {
+    // The cluster answers again.
+    if (error !== undefined && !isGone) reload();
+  }, [looked.loadedAtMs]);
+  const trouble =
+    error === undefined
+      ? { error: looked.error, loadedAtMs: Math.max(loadedAtMs, looked.loadedAtMs) }
+      : { error, loadedAtMs };
 
   const done = (): void => {
     setEditing(false);
@@ -107,7 +117,7 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
       <div class="row">
         <Link to={toFolder(folder)}>{`${text().up}: ${folder === "" ? "/" : folder.slice(0, 200)}`}</Link>
       </div>
-      {isGone ? <Notice level="warning">{text().gone}</Notice> : <Trouble error={error} loadedAtMs={loadedAtMs} />}
+      {isGone ? <Notice level="warning">{text().gone}</Notice> : <Trouble {...trouble} />}
       {stored !== undefined && !isGone && <Facts stored={stored} />}
       {edited !== undefined ? (
         <ValueEditor stored={edited} latest={latest} onSaved={done} onCancel={done} />
@@ -124,7 +134,7 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
               )}
               {stored.value.encoding === "utf-8" && <CopyButton text={stored.value.text}>{text().copy}</CopyButton>}
               {mayWrite && (
-                <button type="button" class="danger" onClick={() => setRemoving(true)}>
+                <button type="button" class="danger" onClick={() => setRemoved(stored)}>
                   {text().remove}
                 </button>
               )}
@@ -140,12 +150,12 @@ export function KeyView({ id, onTreeChanged }: KeyViewProps): JSX.Element {
           onTreeChanged();
         }}
       />
-      {isRemoving && stored !== undefined && (
+      {removed !== undefined && (
         <RemoveKey
-          stored={stored}
-          onClose={() => setRemoving(false)}
+          stored={removed}
+          onClose={() => setRemoved(undefined)}
           onRemoved={() => {
-            setRemoving(false);
+            setRemoved(undefined);
             onTreeChanged();
             reload();
           }}
