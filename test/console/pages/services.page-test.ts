@@ -99,3 +99,25 @@ test("an instance is drained after asking, and put back; who may only look finds
   await shown.page.getByRole("button", { name: "a:1", exact: true }).waitFor();
   assert.equal(await shown.page.getByRole("button", { name: "摘除" }).count(), 0);
 });
+
+test("tabs that nobody sees leave the browser's six connections to others, and catch up when they are seen", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using seen = await look(`${server.url}services`);
+  // A browser without a screen shows all its tabs at once.
+  const setHidden = (isHidden: boolean): string => `{
+    Object.defineProperty(document, "hidden", { value: ${isHidden}, configurable: true });
+    document.dispatchEvent(new Event("visibilitychange"));
+  }`;
+  let tab = seen.page;
+  for (let count = 0; count < 6; count++) {
+    await tab.getByText("No service is registered").waitFor();
+    await tab.evaluate(setHidden(true));
+    tab = await tab.context().newPage();
+    await tab.goto(`${server.url}services`);
+  }
+  await new Registry(client).register({ service: "shop/cart", address: "a:1" });
+  await seen.page.evaluate(setHidden(false));
+  await seen.page.getByRole("link", { name: "shop/cart" }).waitFor();
+});

@@ -1,4 +1,5 @@
 // What pages show: asked for once, again after a while, or followed. What was good last stays when an answer does not come.
+import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { get, lines, loginCount, type RequestError, toRequestError } from "./api.ts";
 
@@ -55,6 +56,15 @@ export function useLoaded<T>(path: string | undefined, { everyMs }: { readonly e
     reload: () => setRound((count) => count + 1),
   };
 }
+
+const isHidden = signal(document.hidden);
+
+document.addEventListener("visibilitychange", () => {
+  isHidden.value = document.hidden;
+});
+
+/** A path to follow only while somebody can see the page: a browser has six connections to the console for all its tabs. */
+export const whileSeen = (path: string): string | undefined => (isHidden.value ? undefined : path);
 
 const retryMs = 2_000;
 

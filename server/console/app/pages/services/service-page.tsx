@@ -5,7 +5,7 @@ import { shellWord } from "../../../../lib/shell-word.ts";
 import type { InstanceRow, ServiceNews } from "../../../shared/services.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
-import { useLines } from "../../lib/load.ts";
+import { useLines, whileSeen } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { Link } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
@@ -110,7 +110,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
   const [{ news, atMs }, setNews] = useState<{ readonly news?: ServiceNews; readonly atMs: number }>({ atMs: 0 });
   const [openKey, setOpenKey] = useState<string>();
   const [leaving, setLeaving] = useState<InstanceRow>();
-  const error = useLines<ServiceNews>(`/services/${encodeURIComponent(name)}`, {
+  const error = useLines<ServiceNews>(whileSeen(`/services/${encodeURIComponent(name)}`), {
     onStart: () => undefined,
     onLine: (line) => setNews({ news: line, atMs: Date.now() }),
   });

@@ -4,7 +4,7 @@ import { useRef, useState } from "preact/hooks";
 import type { ServiceRow, ServicesNews } from "../../../shared/services.ts";
 import type { RequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
-import { useLines } from "../../lib/load.ts";
+import { useLines, whileSeen } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { Link, navigate, pathTo, query } from "../../lib/router.tsx";
 import { duration, now } from "../../lib/time.ts";
@@ -92,7 +92,7 @@ function ServiceList(): JSX.Element {
   const [state, setState] = useState<{ readonly leftOut: number; readonly staleMs: number; readonly atMs: number }>();
   const prefix = query.value.get("prefix") ?? "";
   const search = query.value.get("search") ?? "";
-  const error = useLines<ServicesNews>(`/services?prefix=${encodeURIComponent(prefix)}`, {
+  const error = useLines<ServicesNews>(whileSeen(`/services?prefix=${encodeURIComponent(prefix)}`), {
     onStart: () => undefined,
     onLine: ({ isWhole, services: rows, gone, leftOut, staleMs }) => {
       const atMs = Date.now();
