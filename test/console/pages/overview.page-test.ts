@@ -6,6 +6,7 @@ import { rejection } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, look } from "./browser.ts";
+import { overviewAt } from "./busy-overview.ts";
 
 test("the overview shows the cluster, in both colour schemes and languages, on a narrow screen too", async () => {
   await using member = await startTestServer();
@@ -21,6 +22,20 @@ test("the overview shows the cluster, in both colour schemes and languages, on a
   await using seen = await look(server.url, { locale: "zh-CN" });
   await seen.page.getByRole("heading", { name: "概览" }).waitFor();
   await seen.page.getByRole("row", { name: /领导者/ }).waitFor();
+});
+
+test("charts begin at one height, below their scales, whatever their captions take", async () => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using seen = await look("about:blank", { viewport: { width: 960, height: 800 } });
+  const { page } = seen;
+  await page.route("**/api/overview", (route) => route.fulfill({ json: overviewAt(0) }));
+  await page.goto(server.url);
+  const boxesOf = (selector: string) =>
+    Promise.all([0, 1, 2].map(async (index) => (await page.locator(selector).nth(index).boundingBox())!));
+  const plots = await boxesOf(".chart svg");
+  assert.equal(new Set(plots.map(({ y }) => y)).size, 1);
+  for (const { y, height } of await boxesOf(".chart .top")) assert(y + height <= plots[0]!.y);
 });
 
 test("a member of three that dies while one looks is named, and what to do about it", async () => {

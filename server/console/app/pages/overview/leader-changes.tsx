@@ -36,7 +36,7 @@ export function LeaderChanges({ changes, watchedMs }: LeaderChangesProps): JSX.E
     <Section title={text().title}>
       <p class="quiet">{changes.length === 0 ? text().none(watched) : text().some(watched)}</p>
       {changes.length > 0 && (
-        <ul class="changes">
+        <ul class="leader-changes">
           {changes.map((change, index) => (
             <li key={`${change.from} ${change.to} ${changes.length - index}`}>
               <small>{text().ago(duration(change.ageMs))}</small> {describe(change)}
