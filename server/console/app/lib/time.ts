@@ -16,10 +16,16 @@ const units: readonly (readonly [unit: "day" | "hour" | "minute" | "second", ms:
   ["second", 1_000],
 ];
 
+/** Making one costs far more than using it, and lists say hundreds of ages every second. */
+const formats = new Map<string, Intl.NumberFormat>();
+
 /** Such as "3 min" or "2 天": the largest unit alone, rounded down. */
 export function duration(ms: number): string {
   const [unit, unitMs] = units.find(([, size]) => Math.abs(ms) >= size) ?? units[units.length - 1]!;
-  const format = new Intl.NumberFormat(language.value, { style: "unit", unit, unitDisplay: "short" });
+  const name = `${language.value} ${unit}`;
+  const format =
+    formats.get(name) ?? new Intl.NumberFormat(language.value, { style: "unit", unit, unitDisplay: "short" });
+  formats.set(name, format);
   return format.format(Math.trunc(ms / unitMs));
 }
 
