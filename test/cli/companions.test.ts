@@ -24,7 +24,9 @@ test("what was asked for runs beside the member, and is gone when that was kille
   const isConsoleThere = async (): Promise<boolean> => {
     const headers = { "quorate-console": "page" };
     const response = await fetch(`http://127.0.0.1:${consolePort}/ui/api/session`, { headers }).catch(() => undefined);
-    return response?.status === 200 && ((await response.json()) as SessionState).mayWrite;
+    // It may end in the middle of an answer.
+    const state = (await response?.json().catch(() => undefined)) as SessionState | undefined;
+    return response?.status === 200 && state?.mayWrite === true;
   };
   const isDnsThere = async (): Promise<boolean> => {
     const soa = await resolver.resolveSoa("shop.example").catch(() => undefined);

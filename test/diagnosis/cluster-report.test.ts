@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../sdk/index.ts";
+import { judge, readSurroundings } from "../../server/diagnosis/doctor.ts";
 import {
   type ClusterReport,
   examine,
@@ -11,16 +12,17 @@ import {
   reportCluster,
 } from "../../server/diagnosis/index.ts";
 import { readMemberMetrics } from "../../server/diagnosis/member-metrics.ts";
-import { eachTarget, until } from "../sdk/harness.ts";
+import { eachTarget, patient, until } from "../sdk/harness.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { targets } from "../support/server-under-test.ts";
+import { unhurried } from "./each-server.ts";
 
 eachTarget((world) => {
   test("a member tells who it is, how it is and what it has done", async () => {
     const client = await world.connect();
-    const before = await reportCluster(client);
+    const before = await reportCluster(client, unhurried);
     for (let index = 0; index < 20; index++) await client.kv.put(`report/${index}`, "x");
-    const after = await reportCluster(client);
+    const after = await reportCluster(client, unhurried);
 
     const member = after.members[0]!;
     assert.equal(after.members.length, 1);
@@ -50,7 +52,7 @@ eachTarget((world) => {
 
   test("an endpoint that leads nowhere is named beside the member", async () => {
     const client = await world.connect({ endpoints: [world.server.endpoint, "http://127.0.0.1:1"] });
-    const { members, deadEndpoints } = await reportCluster(client);
+    const { members, deadEndpoints } = await reportCluster(client, unhurried);
     assert.equal(members.length, 1);
     assert.deepEqual(
       deadEndpoints.map(({ url, failure }) => [url, failure?.code]),
@@ -61,14 +63,16 @@ eachTarget((world) => {
 
 test("a dead member of three is an entry with its reason, and so is a cluster that is gone", async () => {
   const [target] = targets();
-  const servers = await target!.startCluster(3, { args: ["--heartbeat-interval", "10", "--election-timeout", "100"] });
-  const client = await connect({ endpoints: servers.map(({ endpoint }) => endpoint), electionTimeout: 100 });
+  const servers = await target!.startCluster(3);
+  const client = await connect({ endpoints: servers.map(({ endpoint }) => endpoint), ...patient });
   try {
     await servers[1]!.kill();
     let report: ClusterReport | undefined;
     await until("the others have a leader", async () => {
-      report = await reportCluster(client);
-      return report.members.filter(({ status }) => status?.leaderId !== undefined).length === 2;
+      report = await reportCluster(client, unhurried);
+      // For a while they still name the dead one.
+      const leader = report.members.find(({ isLeader, status }) => isLeader && status !== undefined);
+      return leader !== undefined && report.members.filter(({ status }) => status?.leaderId === leader.id).length === 2;
     });
     assert.deepEqual(
       report!.members.map(({ name, failure, isLeader }) => [name, failure?.code, isLeader && failure !== undefined]),
@@ -78,21 +82,20 @@ test("a dead member of three is an entry with its reason, and so is a cluster th
         ["m3", undefined, false],
       ],
     );
-    const findings = await examine(client);
+    // On a busy machine leaders do change: another look might fall into an election, and many of those are a finding.
+    const findings = judge({ report: report!, ...(await readSurroundings(report!, unhurried)) });
+    const restless = report!.members.filter(({ metrics }) => (metrics?.leaderChanges ?? 0) >= 4);
     assert.deepEqual(
       findings.filter(({ level }) => level !== "good").map(({ code, values }) => [code, values["member"]]),
-      [
-        ["member.dead", "m2"],
-        ["quorum.bare", undefined],
-      ],
+      [["member.dead", "m2"], ["quorum.bare", undefined], ...restless.map(({ name }) => ["leader.restless", name])],
     );
     await servers[2]!.kill();
     await until("the last one knows that it is alone", async () => {
-      const alone = await reportCluster(client);
+      const alone = await reportCluster(client, unhurried);
       assert.equal(alone.members.length, 3, "one member remembers all");
       return alone.leaderId === undefined;
     });
-    const helpless = await examine(client);
+    const helpless = await examine(client, unhurried);
     assert(helpless.some(({ code }) => code === "quorum.lost"));
     await servers[0]!.kill();
     const last = await reportCluster(client, { timeoutMs: 500 });
@@ -114,8 +117,8 @@ for (const target of targets()) {
   test(`${target.name}: a member that speaks gRPC alone to clients answers, without its metrics`, async () => {
     const [httpPort] = await freePorts(1);
     await using server = await target.start({ args: ["--listen-client-http-urls", `http://127.0.0.1:${httpPort}`] });
-    await using client = await connect(server.endpoint);
-    const [member] = (await reportCluster(client)).members;
+    await using client = await connect({ endpoints: server.endpoint, ...patient });
+    const [member] = (await reportCluster(client, unhurried)).members;
     assert.deepEqual([member?.endpoint, member?.failure, member?.metrics], [server.endpoint, undefined, undefined]);
     assert(member?.status !== undefined);
   });

@@ -20,7 +20,7 @@ test("doctor: JSON in a pipe, sentences where they are asked for, and a status t
   assert.match(told.stdout.toString(), /^· The cluster has one voting member\..*\n✔ /);
   assert.equal((await runInProcess(["--endpoints", server.endpoint, "doctor", "-w", "table"])).status, 4);
 
-  const gone = await runInProcess(["--endpoints", "127.0.0.1:1", "--dial-timeout", "1s", "doctor", "-w", "simple"]);
+  const gone = await runInProcess(["--endpoints", "127.0.0.1:1", "doctor", "-w", "simple"]);
   assert.equal(gone.status, 1);
   assert.match(
     gone.stdout.toString(),

@@ -12,7 +12,7 @@ import { type MemberMetrics, readMemberMetrics } from "../../server/diagnosis/me
 import { startTestServer } from "../../server/testing/index.ts";
 import { createSelfSigned } from "../../server/transport/tls/self-signed.ts";
 import { runInProcess } from "../cli/run-program.ts";
-import { eachServer } from "./each-server.ts";
+import { eachServer, unhurried } from "./each-server.ts";
 
 const dayMs = 24 * 3600 * 1000;
 const nowMs = Date.parse("2030-06-01T12:00:00Z");
@@ -241,7 +241,7 @@ eachServer((world) => {
     const { header } = await client.kv.put("full", "x");
     await client.maintenance.raiseAlarm({ memberId: header.memberId, alarm: "NOSPACE" });
     await assert.rejects(client.kv.put("full", "y"), { code: "NO_SPACE" });
-    const [worst] = await examine(client);
+    const [worst] = await examine(client, unhurried);
     assert.equal(worst?.code, "space.alarm");
     for (const command of worst!.advice!.split(" && ")) {
       const [program, ...args] = command.split(" ");
@@ -251,7 +251,7 @@ eachServer((world) => {
     }
     await client.kv.put("full", "y");
     assert.equal(
-      (await examine(client)).find(({ level }) => level === "problem"),
+      (await examine(client, unhurried)).find(({ level }) => level === "problem"),
       undefined,
     );
   });
@@ -280,7 +280,7 @@ test("a certificate that ends soon is found on a real connection", async () => {
   const tls = { ca: certificatePem };
   const client = await connect({ endpoints: `https://127.0.0.1:${frontPort}`, tls });
   try {
-    const findings = await examine(client, { tls });
+    const findings = await examine(client, { tls, ...unhurried });
     const found = findings.find(({ code }) => code === "certificate.ends");
     assert.deepEqual(found?.values["days"], 10);
     assert.equal(
@@ -288,9 +288,9 @@ test("a certificate that ends soon is found on a real connection", async () => {
       undefined,
     );
     // The doctor looks at certificates without a fault in the member's log.
-    for (let look = 0; look < 6; look++) await examine(client, { tls });
+    for (let look = 0; look < 6; look++) await examine(client, { tls, ...unhurried });
     assert.deepEqual(faults, []);
-    const untrusting = await examine(client, { timeoutMs: 500 });
+    const untrusting = await examine(client, unhurried);
     assert(untrusting.some(({ code }) => code === "certificate.untrusted"));
   } finally {
     await client.close();

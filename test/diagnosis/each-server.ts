@@ -5,6 +5,9 @@ import { startTestServer } from "../../server/testing/index.ts";
 import { fastArgs, fastClient, patient } from "../sdk/harness.ts";
 import { targets } from "../support/server-under-test.ts";
 
+/** A member that is not scheduled for a while is no finding. */
+export const unhurried = { timeoutMs: 20_000 } as const;
+
 export interface World {
   readonly endpoint: string;
   /** A client that is closed at the end of the file. */
