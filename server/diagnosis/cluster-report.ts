@@ -144,11 +144,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     client.clone({ endpoints: url, connectTimeout: timeoutMs, deadline: timeoutMs });
   const { clientOf = own } = options;
   const visitor = { signal, timeoutMs, tls: await readTls(options.tls), clientOf, isOwner: clientOf === own };
-  const listed = await listMembers(client, visitor);
-  const advertised = listed.members.flatMap(({ clientUrls }) => clientUrls);
-  const given = client.inspect().endpoints.map(({ url }) => url);
-  const urls = [...new Set([...advertised, ...given].map((url) => url.replace(/\/$/, "")))];
-  const visits = await Promise.all(urls.map((url) => visit(url, visitor)));
+  const { listed, visits } = await visitAll(client, visitor);
   const members = listed.members.length > 0 ? listed.members : strangers(visits);
   const alarms = visits.some(({ status }) => (status?.errors.length ?? 0) > 0) ? await readAlarms(client, visitor) : [];
   signal?.throwIfAborted();
@@ -180,11 +176,26 @@ interface Listed {
   readonly failure: Failure | undefined;
 }
 
+/** The list of members, and what each of their addresses and of the client's endpoints says. */
+async function visitAll(client: Client, visitor: Visitor): Promise<{ listed: Listed; visits: readonly Visit[] }> {
+  const look = async (listed: Listed, earlier: readonly Visit[]) => {
+    const advertised = listed.members.flatMap(({ clientUrls }) => clientUrls);
+    const given = client.inspect().endpoints.map(({ url }) => url);
+    const urls = [...new Set([...advertised, ...given].map((url) => url.replace(/\/$/, "")))];
+    const visits = urls.map((url) => earlier.find((one) => one.url === url) ?? visit(url, visitor));
+    return { listed, visits: await Promise.all(visits) };
+  };
+  const first = await look(await listMembers(client, visitor, listTimeoutMsMax), []);
+  // The list has little time, so that a cluster that is gone is told soon. One that turns out to be only slow gets all of it.
+  const isSlow = first.listed.failure !== undefined && first.visits.some(({ status }) => status?.isLearner === false);
+  return isSlow ? look(await listMembers(client, visitor, visitor.timeoutMs), first.visits) : first;
+}
+
 /** As the cluster has agreed on them; without a quorum, as one member remembers them. */
-async function listMembers(client: Client, { signal, timeoutMs }: Visitor): Promise<Listed> {
-  const deadline = Math.min(timeoutMs, listTimeoutMsMax);
+async function listMembers(client: Client, { signal, timeoutMs }: Visitor, rememberedMsMax: number): Promise<Listed> {
   let failure: Failure | undefined;
   for (const serializable of [false, true]) {
+    const deadline = Math.min(timeoutMs, serializable ? rememberedMsMax : listTimeoutMsMax);
     try {
       const { header, members } = await client.cluster.list({ serializable, signal, deadline });
       return { clusterId: header.clusterId, members, failure: undefined };

@@ -12,9 +12,11 @@ import {
   reportCluster,
 } from "../../server/diagnosis/index.ts";
 import { readMemberMetrics } from "../../server/diagnosis/member-metrics.ts";
+import { startTestServer } from "../../server/testing/index.ts";
 import { eachTarget, patient, until } from "../sdk/harness.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { targets } from "../support/server-under-test.ts";
+import { TcpProxy } from "../support/tcp-proxy.ts";
 import { unhurried } from "./each-server.ts";
 
 eachTarget((world) => {
@@ -123,6 +125,17 @@ for (const target of targets()) {
     assert(member?.status !== undefined);
   });
 }
+
+test("a cluster that is slow to answer has its list of members all the same", async () => {
+  await using server = await startTestServer();
+  await using proxy = await TcpProxy.start(server.endpoint);
+  await using client = await connect({ endpoints: proxy.endpoint, ...patient });
+  await using near = await connect({ endpoints: server.endpoint, ...patient });
+  proxy.delay(1100, "toClient");
+  const { failure, members } = await reportCluster(client, { ...unhurried, clientOf: async () => near });
+  assert.equal(failure, undefined);
+  assert.notEqual(members[0]!.name, "");
+});
 
 test("a signal ends a report", async () => {
   const client = await connect({ endpoints: "http://127.0.0.1:1", lazy: true });
