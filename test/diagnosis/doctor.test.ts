@@ -235,7 +235,28 @@ for (const [what, change, codes, advice] of cases) {
   });
 }
 
+test("members of one machine may call it by different names", () => {
+  const members = ["localhost", "127.0.0.1", "127.0.0.2"].map((host, index) => {
+    const endpoint = `http://${host}:${index + 1}2379`;
+    return member(index + 1, { endpoint, clientUrls: [endpoint], peerUrls: [`http://${host}:${index + 1}2380`] });
+  });
+  assert.deepEqual(
+    judge(patient({ members })).filter(({ level }) => level !== "good"),
+    [],
+  );
+});
+
 eachServer((world) => {
+  test("the alarm of one that is no member any more is found", async () => {
+    const client = await world.connect();
+    const alarm = { memberId: 0xabcn, alarm: "NOSPACE" } as const;
+    await client.maintenance.raiseAlarm(alarm);
+    await assert.rejects(client.kv.put("full", "y"), { code: "NO_SPACE" });
+    const [worst] = await examine(client, unhurried);
+    await runInProcess(["--endpoints", world.endpoint, "alarm", "disarm"]);
+    assert.deepEqual([worst?.code, worst?.values], ["space.alarm", { member: "abc" }]);
+  });
+
   test("an alarm is found with the way out of it, and the way leads out", async () => {
     const client = await world.connect();
     const { header } = await client.kv.put("full", "x");

@@ -4,7 +4,9 @@ import { hostOf, isLoopback, nameOf, type Patient } from "./patient.ts";
 
 export function checkAddresses({ report, peerPorts }: Patient): readonly Finding[] {
   const { members } = report;
-  const hosts = new Set(members.flatMap(({ peerUrls }) => peerUrls.map(hostOf)));
+  // localhost, 127.0.0.1 and 127.0.0.2 are one machine.
+  const machineOf = (url: string): string | undefined => (isLoopback(url) ? "localhost" : hostOf(url));
+  const hosts = new Set(members.flatMap(({ peerUrls }) => peerUrls.map(machineOf)));
   const isSpread = hosts.size > 1;
   const findings: Finding[] = [];
   for (const member of members) {

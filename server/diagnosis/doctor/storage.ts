@@ -9,18 +9,12 @@ const looseShare = 0.5;
 const looseBytesMin = 100 * 1024 * 1024;
 
 export function checkAlarms({ report }: Patient): readonly Finding[] {
-  const raised = (member: MemberReport, alarm: "NOSPACE" | "CORRUPT"): boolean =>
-    report.alarms.some((one) => one.memberId === member.id && one.alarm === alarm);
-  return report.members.flatMap((member) => {
-    const name = nameOf(member);
-    return [
-      ...(raised(member, "NOSPACE")
-        ? [finding("problem", "space.alarm", { member: name }, makeRoom(report.members))]
-        : []),
-      ...(raised(member, "CORRUPT")
-        ? [finding("problem", "store.corrupt", { member: name }, "quorate endpoint hashkv --cluster -w table")]
-        : []),
-    ];
+  return report.alarms.map(({ memberId, alarm }) => {
+    // An alarm stays in force when its member is removed.
+    const member = nameOf(report.members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" });
+    return alarm === "NOSPACE"
+      ? finding("problem", "space.alarm", { member }, makeRoom(report.members))
+      : finding("problem", "store.corrupt", { member }, "quorate endpoint hashkv --cluster -w table");
   });
 }
 
