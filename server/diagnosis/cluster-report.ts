@@ -55,6 +55,8 @@ export interface AddressReport {
   readonly url: string;
   /** `undefined`: the member answers there. */
   readonly failure: Failure | undefined;
+  /** Of an endpoint: a member runs there whose metrics say that it has no leader, without which nobody can log in. */
+  readonly isLeaderless?: boolean;
 }
 
 export interface MemberReport {
@@ -165,7 +167,9 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     leaderId: leaderId?.toString(16),
     members: reports.sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)),
     alarms,
-    deadEndpoints: visits.filter(({ url }) => !led.has(url)).map(({ url, failure }) => ({ url, failure })),
+    deadEndpoints: visits
+      .filter(({ url }) => !led.has(url))
+      .map(({ url, failure, metrics }) => ({ url, failure, isLeaderless: metrics?.isLeaderless === true })),
     failure: listed.failure,
   };
 }

@@ -21,6 +21,8 @@ export interface MemberMetrics {
   readonly latency: Histogram | undefined;
   /** Writing the log to the disk: what each write waits for. */
   readonly diskSync: Histogram | undefined;
+  /** Whether it says that it knows of no leader. */
+  readonly isLeaderless: boolean;
   readonly leaderChanges: number | undefined;
   readonly descriptorsOpen: number | undefined;
   readonly descriptorsMax: number | undefined;
@@ -57,6 +59,7 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     requestsHandled: first("grpc_server_handled_total"),
     latency: histogramOf(samples, "grpc_server_handling_seconds", 'grpc_type="unary"'),
     diskSync: histogramOf(samples, "etcd_disk_wal_fsync_duration_seconds", ""),
+    isLeaderless: first("etcd_server_has_leader") === 0,
     leaderChanges: first("etcd_server_leader_changes_seen_total"),
     descriptorsOpen: first("os_fd_used", "process_open_fds"),
     descriptorsMax: first("os_fd_limit", "process_max_fds"),

@@ -71,6 +71,8 @@ export const textsZh = {
 
   // --- the doctor: who answers ---
   "endpoint.dead": "{endpoint} 没有响应：{reason}。",
+  "endpoint.leaderless":
+    "{endpoint} 上的成员正在运行，但不知道领导者是谁：它与其他成员断开了，或运行中的成员太少。请重新启动其他成员。",
   "cluster.silent": "无法从任何成员获取成员列表：{reason}",
   "member.dead": "{member} 在 {endpoint} 没有响应：{reason}。",
   "member.closed": "{member} 有响应，但不提供其状态：{reason}",

@@ -76,6 +76,8 @@ export const texts = {
 
   // --- the doctor: who answers ---
   "endpoint.dead": "{endpoint} does not answer: {reason}.",
+  "endpoint.leaderless":
+    "The member at {endpoint} runs and knows of no leader: it is cut off, or too few of the others run. Start them again.",
   "cluster.silent": "No member can be asked for the list of members: {reason}",
   "member.dead": "{member} does not answer at {endpoint}: {reason}.",
   "member.closed": "{member} answers, but does not tell its status: {reason}",

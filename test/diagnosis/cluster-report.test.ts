@@ -137,6 +137,29 @@ test("a cluster that is slow to answer has its list of members all the same", as
   assert.notEqual(members[0]!.name, "");
 });
 
+test("with accounts and without a quorum nobody can log in, and the doctor says why", async () => {
+  const servers = await targets()[0]!.startCluster(2);
+  await using survivor = servers[0]!;
+  await using other = servers[1]!;
+  await using client = await connect({ endpoints: survivor.endpoint, ...patient });
+  // A change of leader leaves open whether a step was taken; the last one is taken only after the others.
+  await until("there are accounts", async () => {
+    await client.auth.users.add("root", "secret").catch(() => undefined);
+    await client.auth.users.grantRole("root", "root").catch(() => undefined);
+    await client.auth.enable().catch(() => undefined);
+    return (await examine(client, unhurried))[0]?.code === "login.missing";
+  });
+  await other.kill();
+  const credentials = { name: "root", password: "secret" };
+  await using root = await connect({ endpoints: survivor.endpoint, credentials, lazy: true });
+  for (const asker of [client, root]) {
+    await until("the leader is missed, and nothing else", async () => {
+      const findings = await examine(asker, { timeoutMs: 1000 });
+      return findings.length === 1 && findings[0]?.code === "endpoint.leaderless";
+    });
+  }
+});
+
 test("a signal ends a report", async () => {
   const client = await connect({ endpoints: "http://127.0.0.1:1", lazy: true });
   await assert.rejects(reportCluster(client, { signal: AbortSignal.abort(new Error("enough")) }), /enough/);

@@ -9,8 +9,12 @@ const hasStarted = ({ name, clientUrls, endpoint }: MemberReport): boolean =>
 
 export function checkAnswers({ report }: Patient): readonly Finding[] {
   const { members, deadEndpoints, failure } = report;
-  const refusals = [failure, ...deadEndpoints.map(({ failure: dead }) => dead)];
-  // Nobody gets further than this without a login.
+  // Nobody gets further than this without a login; but to ask for one helps only where there is a leader to grant it.
+  const isLeaderMissed = deadEndpoints.some(({ isLeaderless }) => isLeaderless);
+  const refusals = [
+    ...(isLeaderMissed ? [] : [failure]),
+    ...deadEndpoints.filter(({ isLeaderless }) => !isLeaderless).map(({ failure: dead }) => dead),
+  ];
   if (members.length === 0 && refusals.some((refusal) => refusal !== undefined && isLoginFailure(refusal))) {
     const isUnknown = refusals.some((refusal) => refusal?.code === "AUTH_FAILED");
     const code = isUnknown ? "login.refused" : "login.missing";
@@ -21,8 +25,12 @@ export function checkAnswers({ report }: Patient): readonly Finding[] {
   const isExplained = deadEndpoints.some(({ failure: dead }) => dead !== undefined);
   if (failure !== undefined && !isExplained)
     findings.push(finding("problem", "cluster.silent", { reason: failure.reason }));
-  for (const { url, failure: dead } of deadEndpoints) {
+  for (const { url, failure: dead, isLeaderless } of deadEndpoints) {
     if (dead === undefined) continue;
+    if (isLeaderless) {
+      findings.push(finding("problem", "endpoint.leaderless", { endpoint: url }));
+      continue;
+    }
     // Without an address of the cluster the doctor has looked on its own machine.
     const advice =
       members.length === 0 && dead.code === "ECONNREFUSED" && isLoopback(url)
