@@ -320,6 +320,11 @@ function reportMember(
   );
   const best = own.find(({ status }) => status !== undefined) ?? own.find(({ version }) => version !== undefined);
   const failure = best === undefined ? own[0]?.failure : best.failure;
+  // Without a visit of its own it has no address yet, or only such as lead to others.
+  const absence =
+    advertised.length === 0
+      ? { code: "NOT_STARTED", reason: "it has never started" }
+      : { code: "OTHER_MEMBER", reason: "another member answers there" };
   return {
     id: member.id.toString(16),
     name: member.name,
@@ -328,7 +333,7 @@ function reportMember(
     isLearner: member.isLearner,
     isLeader: member.id === leaderId,
     endpoint: best?.url,
-    failure: failure ?? (best === undefined ? { code: "NOT_STARTED", reason: "it has never started" } : undefined),
+    failure: failure ?? (best === undefined ? absence : undefined),
     addresses: own.map(({ url, failure: problem }) => ({ url, failure: problem })),
     version: best?.version,
     status: best?.status === undefined ? undefined : statusOf(best.status, best.metrics, committed),

@@ -160,6 +160,15 @@ test("with accounts and without a quorum nobody can log in, and the doctor says 
   }
 });
 
+test("a member whose address leads to another is not said to have never started", async () => {
+  await using server = await startTestServer();
+  await using other = await targets()[0]!.start();
+  await using client = await connect({ endpoints: server.endpoint, ...patient });
+  await using astray = await connect({ endpoints: other.endpoint, ...patient });
+  const { members } = await reportCluster(client, { ...unhurried, clientOf: async () => astray });
+  assert.equal(members[0]?.failure?.code, "OTHER_MEMBER");
+});
+
 test("a signal ends a report", async () => {
   const client = await connect({ endpoints: "http://127.0.0.1:1", lazy: true });
   await assert.rejects(reportCluster(client, { signal: AbortSignal.abort(new Error("enough")) }), /enough/);
