@@ -49,6 +49,7 @@ export const textsZh = {
   "service.instanceSince": "{address} 已登记 {listedSeconds}。若无心跳，其租约 {lease} 将在 {leftSeconds}后到期。",
   "service.permanent": "{address} 的登记没有租约：即使实例已不存在，该登记也会保留。",
   "service.leaving": "{address} 正在注销。",
+  "service.more": "另有 {count} 个实例已注册。",
   "service.left": "{address} 已正常注销，修订版本为 {revision}。",
   "service.lost": "{address} 未注销就消失了，修订版本为 {revision}：它可能已崩溃、断网时间超过租约，或被他人删除。",
 
@@ -57,6 +58,7 @@ export const textsZh = {
   "lease.badName": "{name} 不是租约编号：应为十六进制数字，如 quorate lease list 所示。",
   "lease.left": "租约 {lease} 还剩 {leftSeconds}（共 {ttlSeconds}），除非续期。",
   "lease.empty": "没有键绑定到该租约。",
+  "lease.hidden": "该租约绑定了当前用户无权读取的键。",
   "lease.key": "键 {key} 绑定到该租约。",
   "lease.moreKeys": "另有 {count} 个键绑定到该租约。",
   "lease.end": "此命令会立即结束该租约并删除其所有键。",

@@ -53,6 +53,7 @@ export const texts = {
     "{address} has been listed for {listedSeconds}. Its lease {lease} has {leftSeconds} left unless it gives a sign of life.",
   "service.permanent": "{address} is listed without a lease: it stays though nobody may be there.",
   "service.leaving": "{address} is saying farewell.",
+  "service.more": "Further instances that are listed: {count}.",
   "service.left": "{address} left in good order, at revision {revision}.",
   "service.lost":
     "{address} went without a word, at revision {revision}: it died, was cut off for longer than its lease, or was deleted.",
@@ -62,6 +63,7 @@ export const texts = {
   "lease.badName": "{name} is no lease: expected hexadecimal digits, as quorate lease list shows them.",
   "lease.left": "The lease {lease} has {leftSeconds} of {ttlSeconds} left unless it is renewed.",
   "lease.empty": "No key lives with it.",
+  "lease.hidden": "Keys live with it that the user may not read.",
   "lease.key": "{key} lives with it.",
   "lease.moreKeys": "So do {count} more keys.",
   "lease.end": "This ends the lease and deletes its keys at once.",

@@ -90,6 +90,7 @@ eachServer((world) => {
     assert.equal(asLock.isThere, false);
     assert.equal(adviceFor(asLock, "near.election"), `quorate explain election ${name}`);
     await leadership.resign();
+    assert.deepEqual((await explain(client, "lock", name)).parties, [], "who led has held no lock");
     await Promise.all(sessions.map((session) => session.close()));
   });
 
@@ -136,6 +137,7 @@ eachServer((world) => {
     const lease = await explain(client, "lease", id);
     assert.deepEqual(codes(lease), ["lease.left", "lease.key", "lease.end"]);
     assert.equal(adviceFor(lease, "lease.key"), `quorate explain lock '${name}'`);
+    assert.equal(adviceFor(await explain(client, "lease", `0x${id}`), "lease.end"), `quorate lease revoke ${id}`);
     const key = await explain(client, "key", lock.key);
     assert.deepEqual(codes(key), ["key.value", "key.lease", "near.lock"]);
     assert.equal(adviceFor(key, "key.lease"), `quorate explain lease ${id}`);
@@ -184,10 +186,23 @@ test("who may not look is told which grant is missing", async () => {
   await root.auth.users.add("ann", "secret");
   await root.auth.roles.add("reports");
   await root.auth.users.grantRole("ann", "reports");
+  const { id } = await root.lease.grant({ ttl: 600_000 });
+  await root.kv.put("secret", "x", { leaseId: id });
   await root.auth.enable();
   const credentials = { name: "ann", password: "secret" };
   await using client = await connect({ endpoints: server.endpoint, credentials });
   const explanation = await explain(client, "lock", "orders/42", { user: "ann" });
   assert.deepEqual(codes(explanation), ["name.denied"]);
   assert.equal(adviceFor(explanation, "name.denied"), "quorate role grant-permission reports read orders/42/ --prefix");
+  assert.deepEqual(codes(await explain(client, "lease", id.toString(16))), ["lease.left", "lease.hidden"]);
+});
+
+test("instances that are not told one by one are counted", async () => {
+  await using server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  for (let port = 1; port <= 23; port++) {
+    await client.kv.put(`billing/127.0.0.1:${port}`, JSON.stringify({ Op: 0, Addr: `127.0.0.1:${port}` }));
+  }
+  const last = (await explain(client, "service", "billing")).findings.at(-1);
+  assert.deepEqual([last?.values, last?.advice], [{ count: 3 }, "quorate service show billing"]);
 });

@@ -1,5 +1,5 @@
 // A lease: how long yet, and what lives and dies with it.
-import { bytes, type LeaseInfo } from "../../../sdk/index.ts";
+import { bytes, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
 import { shellArgument } from "../../lib/shell-word.ts";
 import { finding } from "../finding.ts";
 import { type Explanation, isDenied, type Look, toldMax } from "./explanation.ts";
@@ -30,21 +30,31 @@ export async function explainLease(look: Look): Promise<Explanation> {
     }),
   );
   const count = lease.keys.length - told.length;
+  // Other commands take no 0x.
+  const typable = formatLeaseId(id);
   const values = { lease: name, leftSeconds: lease.remainingMs / 1000, ttlSeconds: lease.grantedTtlMs / 1000 };
+  if (lease.areKeysHidden) {
+    const hidden = finding("note", "lease.hidden", {}, `quorate explain lease ${typable} --user=root`);
+    return answer(true, [finding("good", "lease.left", values), hidden]);
+  }
   return answer(true, [
     finding("good", "lease.left", values),
     ...(lease.keys.length === 0 ? [finding("note", "lease.empty", {})] : told),
-    ...(count > 0 ? [finding("note", "lease.moreKeys", { count }, `quorate lease timetolive ${name} --keys`)] : []),
-    finding("note", "lease.end", {}, `quorate lease revoke ${name}`),
+    ...(count > 0 ? [finding("note", "lease.moreKeys", { count }, `quorate lease timetolive ${typable} --keys`)] : []),
+    finding("note", "lease.end", {}, `quorate lease revoke ${typable}`),
   ]);
 }
 
 /** Its keys are told only to whoever may read all of them. */
-async function readLease({ client, signal }: Look, id: bigint): Promise<LeaseInfo | undefined> {
+async function readLease(
+  { client, signal }: Look,
+  id: bigint,
+): Promise<(LeaseInfo & { readonly areKeysHidden?: true }) | undefined> {
   try {
     return await client.lease.timeToLive(id, { keys: true, signal });
   } catch (error) {
     if (!isDenied(error)) throw error;
-    return client.lease.timeToLive(id, { signal });
+    const lease = await client.lease.timeToLive(id, { signal });
+    return lease === undefined ? undefined : { ...lease, areKeysHidden: true };
   }
 }

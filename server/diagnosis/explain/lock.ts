@@ -42,6 +42,8 @@ export async function explainLock(look: Look): Promise<Explanation | undefined> 
   const past = departures.flatMap(({ key, revision, last }) => {
     if (last === undefined || !isOfLock(name, { key, leaseId: last.leaseId })) return [];
     const { leaseId, createRevision: token, value } = last;
+    // A candidate of an election, which lay in the same place.
+    if (isContender(name, { key, leaseId }) && value.length > 0 && holderOf(value) === undefined) return [];
     return [{ ...partyOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) }];
   });
   const waiters = queue.waiters.map((waiter) => partyOf("waiting", waiter));
