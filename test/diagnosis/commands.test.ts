@@ -63,3 +63,10 @@ test("names cannot break a line or move the cursor", () => {
   const finding: Finding = { code: "near.lock", level: "note", values: { name: text }, text, advice: `x ${text}` };
   assert.equal(findingsText([finding]), "· a\\u000ab\\u001b[2Jc\\u202ed\n    x a\\u000ab\\u001b[2Jc\\u202ed\n");
 });
+
+test("who is sent to the doctor is sent to the same cluster, in the same way", async () => {
+  const flags = ["--endpoints=127.0.0.1:1", "--endpoints=127.0.0.1:2", "--insecure-skip-tls-verify"];
+  const { stderr } = await runInProcess([...flags, "--dial-timeout=200ms", "explain", "key", "a"]);
+  const advice = "type quorate --endpoints=127.0.0.1:1,127.0.0.1:2 --insecure-skip-tls-verify=true doctor";
+  assert(stderr.includes(advice), stderr);
+});

@@ -23,13 +23,25 @@ export async function printFindings(
 }
 
 /** What leads to the cluster and is no secret. */
-const connectionFlags = ["endpoints", "cacert", "cert", "key", "discovery-srv"] as const;
+const connectionFlags = [
+  "endpoints",
+  "cacert",
+  "cert",
+  "key",
+  "insecure-transport",
+  "insecure-skip-tls-verify",
+  "discovery-srv",
+  "discovery-srv-name",
+  "insecure-discovery",
+] as const;
 /** Where a cluster has accounts, only root may do these. */
 const rootCommands = /^quorate (?:alarm|compaction|defrag|endpoint|member|role) /;
 
 /** Advice with the flags that were typed for this command: the next one needs them as well. */
-export function withFlags({ flags }: CommandContext, findings: readonly Finding[]): readonly Finding[] {
-  const typed = connectionFlags.filter((name) => flags.isTyped(name)).map((name) => [name, flags.text(name)] as const);
+export function adviceWithFlags({ flags }: CommandContext, advice: string): string {
+  const typed = connectionFlags
+    .filter((name) => flags.isTyped(name))
+    .map((name) => [name, name === "endpoints" ? flags.list(name).join(",") : flags.text(name)] as const);
   const [user = ""] = flags.text("user").split(":");
   const complete = (command: string): string => {
     if (!command.startsWith("quorate ")) return command;
@@ -40,8 +52,10 @@ export function withFlags({ flags }: CommandContext, findings: readonly Finding[
       .map(([name, value]) => `--${name}=${shellWord(value)}`);
     return ["quorate", ...words, command.slice("quorate ".length)].join(" ");
   };
-  return findings.map((finding) => {
-    const { advice } = finding;
-    return advice === undefined ? finding : { ...finding, advice: advice.split(" && ").map(complete).join(" && ") };
-  });
+  return advice.split(" && ").map(complete).join(" && ");
 }
+
+export const withFlags = (context: CommandContext, findings: readonly Finding[]): readonly Finding[] =>
+  findings.map((finding) =>
+    finding.advice === undefined ? finding : { ...finding, advice: adviceWithFlags(context, finding.advice) },
+  );

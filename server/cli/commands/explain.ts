@@ -3,13 +3,15 @@ import { ClientError } from "../../../sdk/index.ts";
 import { explain, type Kind } from "../../diagnosis/index.ts";
 import type { CommandModule } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
-import { printFindings, withFlags } from "../client/diagnosis-output.ts";
+import type { CommandContext } from "../client/context.ts";
+import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-output.ts";
 
 /** A cluster that does not answer is explained by another command. */
-function sendToDoctor(error: unknown): never {
+function sendToDoctor(context: CommandContext, error: unknown): never {
   const isSilent = error instanceof ClientError && ["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(error.code);
   if (!isSilent) throw error;
-  throw new CommandError(`${error.message}: type quorate doctor to see why`, exitStatus.badConnection, {
+  const doctor = adviceWithFlags(context, "quorate doctor");
+  throw new CommandError(`${error.message}: type ${doctor} to see why`, exitStatus.badConnection, {
     cause: error,
   });
 }
@@ -24,7 +26,7 @@ const explains = (kind: Kind): CommandModule => ({
     const found = await context
       .client()
       .then((client) => explain(client, kind, name, user === "" ? {} : { user }))
-      .catch(sendToDoctor);
+      .catch((error: unknown) => sendToDoctor(context, error));
     const findings = withFlags(context, found.findings);
     await printFindings(context, findings, { kind: "explanation", explanation: { ...found, findings } });
     if (!found.isThere) throw new SilentExit(1);
