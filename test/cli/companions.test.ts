@@ -1,6 +1,8 @@
 // The console and the DNS server that a member was asked for live with it, and die with it.
+import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
 import { test } from "node:test";
+import { resolveConfig } from "../../server/cli/serve/resolve-config.ts";
 import type { SessionState } from "../../server/console/shared/session.ts";
 import { until } from "../sdk/harness.ts";
 import { freePorts } from "../support/free-ports.ts";
@@ -10,6 +12,8 @@ test("what was asked for runs beside the member, and is gone when that was kille
   const [consolePort, dnsPort, httpPort] = (await freePorts(3)) as [number, number, number];
   const quorate = targets().find(({ name }) => name === "quorate")!;
   const server = await quorate.start({
+    // As in the shell of somebody who uses etcdctl.
+    env: { ETCDCTL_USER: "root:secret" },
     args: [
       "--console",
       "--console-write",
@@ -45,4 +49,13 @@ test("what was asked for runs beside the member, and is gone when that was kille
   } finally {
     await server.dispose();
   }
+});
+
+test("what is no address for a companion keeps the member from starting", async () => {
+  const resolved = await resolveConfig(["--registry-dns-addr=8600", "--registry-http-addr=http://127.0.0.1:8500"], {});
+  assert(resolved.kind === "problems");
+  assert.deepEqual(
+    resolved.problems.map(({ type }) => type),
+    ["--registry-dns-addr=127.0.0.1:8600", "--registry-http-addr=127.0.0.1:8500"],
+  );
 });

@@ -1,10 +1,12 @@
 // A client command that lives and dies with the member that started it.
+import { variablesOf } from "../client/global-flags.ts";
 import { processIo } from "../client/io.ts";
 import { runClient } from "../client/run.ts";
 
 process.once("disconnect", () => process.kill(process.pid, "SIGTERM"));
-// What the member was told about a user is for its own commands: people log in to the console by themselves.
-const { QUORATECTL_USER: _user, QUORATECTL_PASSWORD: _password, ...rest } = process.env;
 const [name] = process.argv.slice(2);
-const io = processIo();
-process.exit(await runClient(process.argv.slice(2), name === "console" ? { ...io, environment: rest } : io));
+// Variables for the operator's own commands must not lead to another cluster, and people log in to the console by themselves.
+const flags = ["discovery-srv", ...(name === "console" ? ["user", "password", "auth-jwt-token"] : [])];
+const unwanted = new Set(flags.flatMap(variablesOf));
+const environment = Object.fromEntries(Object.entries(process.env).filter(([variable]) => !unwanted.has(variable)));
+process.exit(await runClient(process.argv.slice(2), { ...processIo(), environment }));

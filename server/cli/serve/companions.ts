@@ -5,12 +5,29 @@ import { fileURLToPath } from "node:url";
 import type { MemberConfig } from "../../config.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import type { SettingsTable } from "./settings-table.ts";
+import { readHostPort } from "./flag-value.ts";
+import type { Problem } from "./setting.ts";
+import { type SettingsTable, typedAs } from "./settings-table.ts";
 
 export interface Companion {
   /** The command that it runs. */
   readonly name: "console" | "discovery";
   readonly flags: readonly string[];
+}
+
+const addressExamples = {
+  "console-addr": "127.0.0.1:2390",
+  "registry-dns-addr": "127.0.0.1:8600",
+  "registry-http-addr": "127.0.0.1:8500",
+} as const;
+
+/** A companion would refuse these again and again, by the name of a flag that nobody has typed. */
+export function checkCompanions(table: SettingsTable): readonly Problem[] {
+  return Object.entries(addressExamples).flatMap(([name, example]) => {
+    const { label = "", text = "" } = table.setting(name) ?? {};
+    if (text === "" || readHostPort(text) !== undefined) return [];
+    return [{ label, found: `"${text}"`, expected: "host:port", type: typedAs(label, example) }];
+  });
 }
 
 export function resolveCompanions(table: SettingsTable): readonly Companion[] {

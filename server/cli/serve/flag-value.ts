@@ -78,3 +78,15 @@ export function isDefault(flag: Flag, text: string): boolean {
   const { parse } = readings[flag.type];
   return JSON.stringify(parse(text)) === JSON.stringify(parse(flag.default));
 }
+
+/** Reads `host:port`, `[::1]:port` or `:port`; without a default the port must be there. `undefined` for anything else. */
+export function readHostPort(
+  text: string,
+  defaultPort?: number,
+): { readonly host: string; readonly port: number } | undefined {
+  const parts = /^(?:\[([0-9a-fA-F:.%]+)\]|([^:[\]/]*))(?::(\d{1,5}))?\/?$/.exec(text);
+  const port = parts?.[3] === undefined ? defaultPort : Number(parts[3]);
+  if (parts === null || port === undefined || port > 65_535) return undefined;
+  const host = parts[1] ?? parts[2] ?? "";
+  return { host: host === "" && defaultPort === undefined ? "::" : host, port };
+}

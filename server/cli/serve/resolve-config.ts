@@ -5,7 +5,7 @@ import { apiVersionDefault, type MemberConfig, quotaBytesDefault } from "../../c
 import { upkeepTimes } from "../../replica/upkeep-times.ts";
 import { parseListenUrl } from "../../transport/listen-url.ts";
 import type { Discovery } from "../discovery/settings.ts";
-import { type Companion, resolveCompanions } from "./companions.ts";
+import { type Companion, checkCompanions, resolveCompanions } from "./companions.ts";
 import type { Environment } from "./environment.ts";
 import { parseEnvironment } from "./environment.ts";
 import { clusterOf } from "./initial-cluster.ts";
@@ -57,7 +57,7 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
   const { member, problems: memberProblems } = resolveMember(merged.table, environment, warnings);
   const { log, problems: logProblems } = resolveLog(merged.table);
   const discovery = resolveDiscovery(merged.table, problems);
-  problems.push(...memberProblems, ...logProblems);
+  problems.push(...memberProblems, ...logProblems, ...checkCompanions(merged.table));
   if (problems.length > 0) return { kind: "problems", problems };
   return {
     kind: "config",
