@@ -246,6 +246,16 @@ test("members of one machine may call it by different names", () => {
   );
 });
 
+test("other names are no problem in a certificate that a member has made for its peers by itself", () => {
+  const levelOf = (isPeer: boolean, distrust: string) => {
+    const findings = judge(patient({ certificates: [{ ...certificate, isForHost: false, isPeer, distrust }] }));
+    return findings.find(({ code }) => code === "certificate.name")?.level;
+  };
+  assert.equal(levelOf(true, "DEPTH_ZERO_SELF_SIGNED_CERT"), "note");
+  assert.equal(levelOf(true, "SELF_SIGNED_CERT_IN_CHAIN"), "problem");
+  assert.equal(levelOf(false, "DEPTH_ZERO_SELF_SIGNED_CERT"), "problem");
+});
+
 eachServer((world) => {
   test("the alarm of one that is no member any more is found", async () => {
     const client = await world.connect();

@@ -83,10 +83,12 @@ export function checkCertificates(patient: Patient): readonly Finding[] {
   const findings = certificates.flatMap(({ url, isPeer, endsAtMs, names, isForHost, distrust }) => {
     const days = daysLeft(endsAtMs);
     const date = dateOf(endsAtMs);
+    // With --peer-auto-tls each member signs its own, and the others do not look at its names.
+    const isAutomatic = isPeer && distrust === "DEPTH_ZERO_SELF_SIGNED_CERT";
     return [
       ...(days < 0 ? [finding("problem", "certificate.ended", { url, date })] : []),
       ...(days >= 0 && days < daysMin ? [finding("warning", "certificate.ends", { url, date, days })] : []),
-      ...(isForHost ? [] : [finding("problem", "certificate.name", { url, names })]),
+      ...(isForHost ? [] : [finding(isAutomatic ? "note" : "problem", "certificate.name", { url, names })]),
       // Members may trust an authority that clients have never heard of.
       ...(distrust === undefined || isPeer
         ? []
