@@ -148,7 +148,11 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
   const visitor = { signal, timeoutMs, tls: await readTls(options.tls), clientOf, isOwner: clientOf === own };
   const { listed, visits } = await visitAll(client, visitor);
   const members = listed.members.length > 0 ? listed.members : strangers(visits);
-  const alarms = visits.some(({ status }) => (status?.errors.length ?? 0) > 0) ? await readAlarms(client, visitor) : [];
+  // Only a cluster with a leader tells its alarms: without one the question would take its whole time for nothing.
+  const isAlarmed = visits.some(
+    ({ status }) => status !== undefined && status.leaderId !== 0n && status.errors.length > 0,
+  );
+  const alarms = isAlarmed ? await readAlarms(client, visitor) : [];
   signal?.throwIfAborted();
   const statuses = visits.flatMap(({ status }) => (status === undefined ? [] : [status]));
   const leaderId = mostKnownLeader(statuses);

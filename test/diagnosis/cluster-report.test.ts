@@ -63,7 +63,7 @@ eachTarget((world) => {
   });
 });
 
-test("a dead member of three is an entry with its reason, and so is a cluster that is gone", async () => {
+test("a dead member of three is an entry with its reason, and so is a cluster that is gone", async (context) => {
   const [target] = targets();
   const servers = await target!.startCluster(3);
   const client = await connect({ endpoints: servers.map(({ endpoint }) => endpoint), ...patient });
@@ -97,7 +97,9 @@ test("a dead member of three is an entry with its reason, and so is a cluster th
       assert.equal(alone.members.length, 3, "one member remembers all");
       return alone.leaderId === undefined;
     });
+    const alarms = context.mock.method(client.maintenance, "alarms");
     const helpless = await examine(client, unhurried);
+    assert.equal(alarms.mock.callCount(), 0, "nobody could answer");
     assert(helpless.some(({ code }) => code === "quorum.lost"));
     await servers[0]!.kill();
     const last = await reportCluster(client, { timeoutMs: 500 });
