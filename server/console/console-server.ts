@@ -3,18 +3,18 @@
 import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import type { AddressInfo } from "node:net";
-import type { Client, Credentials, TlsSource } from "../../sdk/index.ts";
+import type { Client, TlsSource } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { HealthWatch } from "./health/health-watch.ts";
 import { Answering } from "./http/answering.ts";
 import { Assets } from "./http/assets.ts";
 import { type HostNames, strangeHost } from "./http/request-guard.ts";
-import { Visitors } from "./visitors.ts";
+import { type Identity, Visitors } from "./visitors.ts";
 
 export interface ConsoleOptions {
-  /** A client of the cluster with these credentials, or without any. */
-  connect(credentials?: Credentials): Promise<Client>;
+  /** A client of the cluster that says so who it is. */
+  connect(identity: Identity): Promise<Client>;
   /** How members' pages of metrics are asked for: as the clients connect. */
   readonly clusterTls?: TlsSource | undefined;
   readonly host: string;
@@ -83,7 +83,7 @@ export class ConsoleServer {
     });
     const { port: boundPort } = server.address() as AddressInfo;
     const visitors = new Visitors({
-      connect: (credentials) => options.connect(credentials),
+      connect: (identity) => options.connect(identity),
       // Cookies know no ports: two consoles on one machine keep apart by the name.
       cookieName: `quorate-console-${boundPort}`,
       isSecure: tls !== undefined,

@@ -8,9 +8,18 @@ import { pause } from "../lib/pause.ts";
 import { ApiError, toApiError } from "./http/api-error.ts";
 import { type Login, type LoginRules, Logins } from "./logins.ts";
 
+/** Options of a client. There is always one of them: see {@link nobody}. */
+export type Identity = { readonly credentials: Credentials } | { readonly token: string };
+
+/**
+ * A call without a token has the rights of the account that the console's own certificate names. This one is passed over by a
+ * cluster without accounts, and refused by one that has some.
+ */
+const nobody: Identity = { token: "nobody" };
+
 export interface VisitorsOptions {
-  /** A client with these credentials, or with none. It need not wait for the cluster. */
-  connect(credentials?: Credentials): Promise<Client>;
+  /** A client that says so who it is. It need not wait for the cluster. */
+  connect(identity: Identity): Promise<Client>;
   readonly cookieName: string;
   readonly isSecure: boolean;
   readonly rules: LoginRules;
@@ -54,7 +63,7 @@ export class Visitors {
     // Every request that waits listens to it, for a moment.
     setMaxListeners(0, this.#ending.signal);
     this.#logins = new Logins(options.clock, options.rules);
-    this.#anybody = options.connect();
+    this.#anybody = options.connect(nobody);
     this.#anybody.catch(() => undefined);
   }
 
@@ -98,7 +107,7 @@ export class Visitors {
     return this.#loginOf(request, false)?.user;
   }
 
-  /** Returns the cookie that stands for the login. */
+  /** Returns the cookie that stands for the login. Without accounts there is none: nobody would have checked its password. */
   async logIn(request: IncomingMessage, body: unknown): Promise<string> {
     const { name, password } = readCredentials(body);
     const address = request.socket.remoteAddress ?? "";
@@ -109,7 +118,9 @@ export class Visitors {
     }
     underWay.push(address);
     try {
-      const client = await this.#options.connect({ name, password });
+      // Before and after the password is sent: accounts may be switched either way meanwhile.
+      if (!(await this.#askForAccounts())) return this.logOut(request);
+      const client = await this.#options.connect({ credentials: { name, password } });
       try {
         await prove(client);
       } catch (error) {
@@ -118,8 +129,6 @@ export class Visitors {
         await pause(this.#options.clock, failedLoginMs, this.#ending.signal);
         throw new ApiError("LOGIN_FAILED", "no account has this name and password");
       }
-      // They may have been switched on a moment ago.
-      this.#accounts = undefined;
       // The browser forgets the one that it had.
       const before = this.#loginOf(request, false);
       if (before !== undefined) this.#logins.end(before.id);
@@ -178,7 +187,8 @@ function readCredentials(body: unknown): Credentials {
 /** Whoever may not ask for the state of the accounts is known nevertheless. */
 async function prove(client: Client): Promise<void> {
   try {
-    await client.auth.status({ deadline: loginDeadlineMs });
+    const { isEnabled } = await client.auth.status({ deadline: loginDeadlineMs });
+    if (!isEnabled) throw new ApiError("LOGIN_FAILED", "the cluster has no accounts any more: load the page again");
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
   }

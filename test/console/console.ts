@@ -1,26 +1,28 @@
 // A console of its own for each test, in this process.
 import { join } from "node:path";
-import { connect } from "../../sdk/index.ts";
+import { connect, type TlsSource } from "../../sdk/index.ts";
 import { ConsoleServer } from "../../server/console/console-server.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { repositoryRoot } from "../support/paths.ts";
 
 export interface TestConsoleOptions {
   readonly endpoints: string | readonly string[];
+  readonly tls?: TlsSource;
   readonly mayWrite?: boolean;
   readonly loginIdleMsMax?: number;
   readonly hostNames?: readonly string[];
 }
 
 export async function startConsole(options: TestConsoleOptions): Promise<ConsoleServer & AsyncDisposable> {
-  const { endpoints, mayWrite = true, loginIdleMsMax, hostNames = [] } = options;
+  const { endpoints, tls, mayWrite = true, loginIdleMsMax, hostNames = [] } = options;
   const server = await ConsoleServer.start({
-    connect: (credentials) =>
+    connect: (identity) =>
       connect({
         endpoints,
+        ...(tls === undefined ? {} : { tls }),
         lazy: true,
         onStoreReplaced: "follow",
-        ...(credentials === undefined ? {} : { credentials }),
+        ...identity,
       }),
     host: "127.0.0.1",
     port: 0,

@@ -2,11 +2,13 @@
 import assert from "node:assert/strict";
 import type { IncomingMessage } from "node:http";
 import { test } from "node:test";
-import { type Client, connect } from "../../sdk/index.ts";
+import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import { Logins } from "../../server/console/logins.ts";
 import { Visitors } from "../../server/console/visitors.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../server/testing/index.ts";
+import { TestPki } from "../transport/support/certificates.ts";
+import { startMember } from "../transport/support/member.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
@@ -19,8 +21,11 @@ async function startWithAccounts(): Promise<TestServer> {
   return member;
 }
 
-async function switchOn(member: TestServer): Promise<void> {
-  const client = await connect(member.endpoint);
+async function switchOn(
+  { endpoint }: Pick<TestServer, "endpoint">,
+  options: Partial<ClientOptions> = {},
+): Promise<void> {
+  const client = await connect({ endpoints: endpoint, ...options });
   await client.auth.roles.add("root");
   await client.auth.users.add(root.name, root.password);
   await client.auth.users.grantRole("root", "root");
@@ -61,6 +66,22 @@ test("whoever follows services without a login is not told more once the cluster
   assert.match(await restOf(reader), /LOGIN_NEEDED/);
 });
 
+test("the console's own certificate gives no visitor the rights of the account that it names", async () => {
+  using pki = new TestPki();
+  const authority = pki.authority("authority");
+  const { certFile, keyFile } = authority.issue({ commonName: "root", hosts: ["127.0.0.1"] });
+  const tls = { caFile: authority.certFile, certFile, keyFile };
+  const args = [`--cert-file=${certFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${tls.caFile}`];
+  await using member = await startMember({ clientScheme: "https", args: [...args, "--client-cert-auth"] });
+  await using server = await startConsole({ endpoints: member.endpoint, tls });
+  const statusOf = async (cookie?: string): Promise<number> => (await ask(server, "/accounts", { cookie })).status;
+  const early = await ask(server, "/login", { body: { name: "somebody", password: "unchecked" } });
+  assert.equal(await statusOf(), 200);
+  await switchOn(member, { tls });
+  assert.deepEqual([await statusOf(), await statusOf(early.cookie)], [401, 401]);
+  assert.equal(await statusOf((await ask(server, "/login", { body: root })).cookie), 200);
+});
+
 test("a browser that logs in anew gives up the login that it had", async () => {
   await using member = await startWithAccounts();
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -84,8 +105,7 @@ test("whoever logs in again and again ends no logins but their own", async () =>
 test("guesses from one address keep nobody out who comes from another", async () => {
   await using member = await startWithAccounts();
   const visitors = new Visitors({
-    connect: (credentials) =>
-      connect({ endpoints: member.endpoint, lazy: true, ...(credentials === undefined ? {} : { credentials }) }),
+    connect: (identity) => connect({ endpoints: member.endpoint, lazy: true, ...identity }),
     cookieName: "test",
     isSecure: false,
     rules,

@@ -26,10 +26,10 @@ export async function run(context: CommandContext): Promise<void> {
   await runService(context, async (logger) => {
     const server = await ConsoleServer.start({
       // It starts before the cluster, and survives that another store takes its place.
-      connect: (credentials) =>
+      connect: (identity) =>
         connectTo(endpoints, flags, {
           ...options,
-          ...(credentials === undefined ? {} : { credentials }),
+          ...identity,
           lazy: true,
           onStoreReplaced: "follow",
         }),
