@@ -51,11 +51,14 @@ test("what was asked for runs beside the member, and is gone when that was kille
   }
 });
 
-test("what is no address for a companion keeps the member from starting", async () => {
-  const resolved = await resolveConfig(["--registry-dns-addr=8600", "--registry-http-addr=http://127.0.0.1:8500"], {});
+test("what is no address or domain for a companion keeps the member from starting", async () => {
+  const resolved = await resolveConfig(
+    ["--registry-dns-addr=8600", "--registry-http-addr=http://127.0.0.1:8500", "--registry-domain=a..b"],
+    {},
+  );
   assert(resolved.kind === "problems");
   assert.deepEqual(
     resolved.problems.map(({ type }) => type),
-    ["--registry-dns-addr=127.0.0.1:8600", "--registry-http-addr=127.0.0.1:8500"],
+    ["--registry-dns-addr=127.0.0.1:8600", "--registry-http-addr=127.0.0.1:8500", "--registry-domain=quorate"],
   );
 });

@@ -3,6 +3,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import type { MemberConfig } from "../../config.ts";
+import { isDomainName } from "../../discovery/dns/records.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { readHostPort } from "./flag-value.ts";
@@ -15,18 +16,21 @@ export interface Companion {
   readonly flags: readonly string[];
 }
 
-const addressExamples = {
-  "console-addr": "127.0.0.1:2390",
-  "registry-dns-addr": "127.0.0.1:8600",
-  "registry-http-addr": "127.0.0.1:8500",
-} as const;
+const address = { expected: "host:port", isGood: (text: string) => text === "" || readHostPort(text) !== undefined };
+const domain = { expected: "a domain", isGood: (text: string) => isDomainName(text.replace(/^\.|\.$/g, "")) };
+const checks = [
+  { name: "console-addr", example: "127.0.0.1:2390", ...address },
+  { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
+  { name: "registry-http-addr", example: "127.0.0.1:8500", ...address },
+  { name: "registry-domain", example: "quorate", ...domain },
+] as const;
 
 /** A companion would refuse these again and again, by the name of a flag that nobody has typed. */
 export function checkCompanions(table: SettingsTable): readonly Problem[] {
-  return Object.entries(addressExamples).flatMap(([name, example]) => {
-    const { label = "", text = "" } = table.setting(name) ?? {};
-    if (text === "" || readHostPort(text) !== undefined) return [];
-    return [{ label, found: `"${text}"`, expected: "host:port", type: typedAs(label, example) }];
+  return checks.flatMap(({ name, example, expected, isGood }) => {
+    const setting = table.setting(name);
+    if (setting === undefined || isGood(setting.text)) return [];
+    return [{ label: setting.label, found: `"${setting.text}"`, expected, type: typedAs(setting.label, example) }];
   });
 }
 
