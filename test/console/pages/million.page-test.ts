@@ -1,8 +1,10 @@
 // A member with a million keys. Filling it takes a while: `npm run test:pages -- million`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Locator } from "playwright-core";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
+import { until } from "../../sdk/harness.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, look } from "./browser.ts";
 
@@ -28,12 +30,18 @@ test("a million keys are looked through as quickly as a few", async (context) =>
   await using client = await connect({ endpoints: member.endpoint, deadline: "60s" });
   await fill(client);
   await using server = await startConsole({ endpoints: member.endpoint });
-  const startMs = performance.now();
-  await using seen = await look(new URL("keys", server.url).href);
+  await using seen = await look("about:blank");
   const { page } = seen;
   const row = (name: string) => page.getByRole("treeitem", { name, exact: true });
-  await row("zebra").waitFor();
-  context.diagnostic(`first page: ${Math.round(performance.now() - startMs)} ms`);
+  // From the address to what people came for; the start of the browser is not ours.
+  const open = async (path: string, wanted: Locator): Promise<void> => {
+    const startMs = performance.now();
+    await page.goto(new URL(path, server.url).href);
+    await until(`/ui/${path} is shown`, () => wanted.isVisible());
+    context.diagnostic(`/ui/${path}: ${Math.round(performance.now() - startMs)} ms`);
+  };
+  await open("", page.getByText("Members that answer", { exact: true }));
+  await open("keys", row("zebra"));
 
   await row("flat/").click();
   await row("item-0").waitFor();
