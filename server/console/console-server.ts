@@ -15,8 +15,8 @@ import { type Identity, Visitors } from "./visitors.ts";
 export interface ConsoleOptions {
   /** A client of the cluster that says so who it is. */
   connect(identity: Identity): Promise<Client>;
-  /** How members' pages of metrics are asked for: as the clients connect. */
-  readonly clusterTls?: TlsSource | undefined;
+  /** As the clients connect. Members' pages of metrics are asked for in the same way. */
+  readonly clusterTls: TlsSource | undefined;
   readonly host: string;
   /** 0 for a free one. */
   readonly port: number;
@@ -84,6 +84,7 @@ export class ConsoleServer {
     const { port: boundPort } = server.address() as AddressInfo;
     const visitors = new Visitors({
       connect: (identity) => options.connect(identity),
+      hasCertificate: hasCertificate(options.clusterTls),
       // Cookies know no ports: two consoles on one machine keep apart by the name.
       cookieName: `quorate-console-${boundPort}`,
       isSecure: tls !== undefined,
@@ -116,6 +117,9 @@ export class ConsoleServer {
     await this.#visitors.close();
   }
 }
+
+const hasCertificate = (tls: TlsSource | undefined): boolean =>
+  typeof tls === "function" || (tls?.cert ?? tls?.certFile) !== undefined;
 
 function respond(
   request: IncomingMessage,

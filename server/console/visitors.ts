@@ -2,24 +2,26 @@
 // logs in, and each acts through a client of their own.
 import { setMaxListeners } from "node:events";
 import type { IncomingMessage } from "node:http";
-import { type Client, ClientError, type Credentials } from "../../sdk/index.ts";
+import { type Client, ClientError, type ClientOptions, type Credentials } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import { pause } from "../lib/pause.ts";
 import { ApiError, toApiError } from "./http/api-error.ts";
 import { type Login, type LoginRules, Logins } from "./logins.ts";
 
-/** Options of a client. There is always one of them: see {@link nobody}. */
-export type Identity = { readonly credentials: Credentials } | { readonly token: string };
+export type Identity = Pick<ClientOptions, "credentials" | "token">;
 
 /**
  * A call without a token has the rights of the account that the console's own certificate names. This one is passed over by a
- * cluster without accounts, and refused by one that has some.
+ * cluster without accounts, and refused by one that has some. etcd before 3.5.10 refuses it always, so it is sent only
+ * where it is needed.
  */
 const nobody: Identity = { token: "nobody" };
 
 export interface VisitorsOptions {
   /** A client that says so who it is. It need not wait for the cluster. */
   connect(identity: Identity): Promise<Client>;
+  /** Whether those clients may show the cluster a certificate. */
+  readonly hasCertificate: boolean;
   readonly cookieName: string;
   readonly isSecure: boolean;
   readonly rules: LoginRules;
@@ -45,6 +47,8 @@ const loginsAtOnceInAllMax = 50;
 /** A cluster without a quorum cannot tell whether a password is right. */
 const loginDeadlineMs = 10_000;
 
+const tooOld = "the cluster is too old: the console needs etcd 3.5, and 3.5.10 where it is started with --cert";
+
 /** What a page sends that asks by itself, without somebody who did something. */
 export const background = "background";
 
@@ -63,7 +67,7 @@ export class Visitors {
     // Every request that waits listens to it, for a moment.
     setMaxListeners(0, this.#ending.signal);
     this.#logins = new Logins(options.clock, options.rules);
-    this.#anybody = options.connect(nobody);
+    this.#anybody = options.connect(options.hasCertificate ? nobody : {});
     this.#anybody.catch(() => undefined);
   }
 
@@ -188,7 +192,8 @@ function readCredentials(body: unknown): Credentials {
 async function prove(client: Client): Promise<void> {
   try {
     const { isEnabled } = await client.auth.status({ deadline: loginDeadlineMs });
-    if (!isEnabled) throw new ApiError("LOGIN_FAILED", "the cluster has no accounts any more: load the page again");
+    if (!isEnabled)
+      throw new ApiError("LOGIN_FAILED", `the cluster has no accounts: load the page again. If this stays, ${tooOld}`);
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
   }
@@ -200,11 +205,12 @@ async function isAccountNeeded(client: Client): Promise<boolean> {
     return (await client.auth.status({ deadline: accountsDeadlineMs })).isEnabled;
   } catch (error) {
     if (isRefusal(error)) return true;
+    if (error instanceof ClientError && error.code === "UNIMPLEMENTED") throw new ApiError("FAILED", tooOld);
     if (toApiError(error)?.code !== "UNAVAILABLE") throw error;
   }
   try {
-    // This a member tells without the others; with accounts, not to nobody.
-    await client.maintenance.status({ deadline: accountsDeadlineMs });
+    // This a member tells without the others; with accounts, not to nobody. Its status would not do: older etcds tell it to all.
+    await client.kv.count("/", { serializable: true, deadline: accountsDeadlineMs });
     return false;
   } catch (error) {
     if (isRefusal(error)) return true;

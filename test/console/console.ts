@@ -24,6 +24,7 @@ export async function startConsole(options: TestConsoleOptions): Promise<Console
         onStoreReplaced: "follow",
         ...identity,
       }),
+    clusterTls: tls,
     host: "127.0.0.1",
     port: 0,
     hostNames: new Set(hostNames),

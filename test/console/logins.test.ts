@@ -2,14 +2,18 @@
 import assert from "node:assert/strict";
 import type { IncomingMessage } from "node:http";
 import { test } from "node:test";
+import { StatusResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { grpcStatus } from "../../sdk/connection/grpc-status.ts";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import { Logins } from "../../server/console/logins.ts";
 import { Visitors } from "../../server/console/visitors.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../server/testing/index.ts";
+import { until } from "../sdk/harness.ts";
+import { ScriptedServer } from "../sdk/scripted-server.ts";
 import { TestPki } from "../transport/support/certificates.ts";
 import { startMember } from "../transport/support/member.ts";
-import { ask } from "./ask.ts";
+import { ask, textOf } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
 const root = { name: "root", password: "first" };
@@ -82,6 +86,29 @@ test("the console's own certificate gives no visitor the rights of the account t
   assert.equal(await statusOf((await ask(server, "/login", { body: root })).cookie), 200);
 });
 
+test("an old etcd is sent no token without need, and one that is too old is called so", async () => {
+  await using old = await ScriptedServer.start();
+  const tokens: unknown[] = [];
+  old.on("/etcdserverpb.Auth/AuthStatus", (call) => {
+    tokens.push(call.metadata["token"]);
+    call.end(grpcStatus.unimplemented, "unknown method");
+  });
+  await using server = await startConsole({ endpoints: old.endpoint });
+  await until("it says so", async () => /needs etcd 3\.5/.test(await textOf(server, "/session")));
+  assert.deepEqual(new Set(tokens), new Set([undefined]));
+});
+
+test("a member without a quorum that tells its status to everybody has accounts all the same", async () => {
+  await using old = await ScriptedServer.start();
+  const status = StatusResponse.encode(StatusResponse.fromPartial({ header: old.header })).finish();
+  old.on("/etcdserverpb.Maintenance/Status", (call) => call.answer(status));
+  old.on("/etcdserverpb.Auth/AuthStatus", (call) => call.end(grpcStatus.unavailable, "etcdserver: no leader"));
+  old.on("/etcdserverpb.KV/Range", (call) => call.end(grpcStatus.invalidArgument, "etcdserver: user name is empty"));
+  await using server = await startConsole({ endpoints: old.endpoint });
+  await until("it knows", async () => (await ask(server, "/session")).status === 200);
+  assert.match(await textOf(server, "/session"), /"isLoginNeeded":true/);
+});
+
 test("a browser that logs in anew gives up the login that it had", async () => {
   await using member = await startWithAccounts();
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -106,6 +133,7 @@ test("guesses from one address keep nobody out who comes from another", async ()
   await using member = await startWithAccounts();
   const visitors = new Visitors({
     connect: (identity) => connect({ endpoints: member.endpoint, lazy: true, ...identity }),
+    hasCertificate: false,
     cookieName: "test",
     isSecure: false,
     rules,
