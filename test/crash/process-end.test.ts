@@ -42,31 +42,45 @@ async function damagedFolder(t: TestContext): Promise<string> {
   return dataDir;
 }
 
-test("a member that meets damage while it applies ends at once, for certain, saying why", async (t) => {
+/** A member takes so many large writes, then meets the damage and ends. Returns its folder. */
+async function endByDamage(t: TestContext, largeWrites: number): Promise<string> {
   const dataDir = await damagedFolder(t);
   const member = await startProcess(t, dataDir);
   const wire = openWire(member.url);
   await wire.kv.put({ key: bytes("b"), value: bytes("y") });
-  // More than waits in memory: the thread that writes the store is there, and at work.
-  const writes = Array.from({ length: 60 }, (_, i) =>
-    wire.kv.put({ key: bytes(`c${i}`), value: Buffer.alloc(200_000) }),
+  // Waited for, or the small request might overtake them.
+  await Promise.all(
+    Array.from({ length: largeWrites }, (_, i) => wire.kv.put({ key: bytes(`c${i}`), value: Buffer.alloc(200_000) })),
   );
-  const outcomes = Promise.allSettled([...writes, wire.kv.put({ key: bytes("a"), value: bytes("z") })]);
+  const outcomes = Promise.allSettled([wire.kv.put({ key: bytes("a"), value: bytes("z") })]);
   const ended = await endOf(member);
   wire.close();
   assert.deepEqual([ended.status, ended.signal], [null, "SIGKILL"]);
   const last = linesOf(ended.log).at(-1);
   assert.equal(last?.level, "fatal");
   assert.match(last?.msg ?? "", /the member cannot go on: the data in .* is damaged/);
-  const settled = await outcomes;
-  const put = settled.at(-1);
-  assert(put?.status === "rejected" && put.reason instanceof ClientError && put.reason.code === Status.UNAVAILABLE);
+  const [put] = await outcomes;
+  assert(put.status === "rejected" && put.reason instanceof ClientError && put.reason.code === Status.UNAVAILABLE);
+  return dataDir;
+}
 
-  // The command is in the log, so the next start meets the damage again. It must say so and leave the store as it is.
-  const before = contentOf(join(dataDir, "member", "store"));
+/** The command is in the log, so the next start meets the damage again. */
+async function expectNoStart(t: TestContext, dataDir: string): Promise<void> {
   const again = await endOf(await startProcess(t, dataDir));
   assert.deepEqual([again.status, again.signal], [1, null]);
   assert.match(linesOf(again.log).at(-1)?.msg ?? "", /could not be started: the data in .* is damaged/);
+}
+
+test("a member that meets damage while it applies ends at once, for certain, saying why", async (t) => {
+  // A little more than waits in memory: the thread that writes the store is there, and at work.
+  await expectNoStart(t, await endByDamage(t, 45));
+});
+
+test("a start that meets damage leaves the store as it is", async (t) => {
+  // Too little for an ordinary flush of what is replayed before the damage.
+  const dataDir = await endByDamage(t, 2);
+  const before = contentOf(join(dataDir, "member", "store"));
+  await expectNoStart(t, dataDir);
   assert.equal(contentOf(join(dataDir, "member", "store")), before);
 });
 
