@@ -105,7 +105,8 @@ const replacements: readonly (readonly [RegExp, string])[] = [
   [/, \d+(\.\d)? [kM]?B, /g, ", SIZE, "],
   [/ \d+(\.\d)? [kM]?B │/g, " SIZE │"],
   [/true, false, \d+, \d+, \d+, /g, "true, false, N, N, N, "],
-  [/│ +\d+ │ +\d+ │ +\d+ │/g, "│ N │ N │ N │"],
+  // Term and indexes, behind "is learner". A snapshot's row has three numbers too, when its hash happens to have no letter.
+  [/(?<=(?:true|false) +)│ +\d+ │ +\d+ │ +\d+ │/g, "│ N │ N │ N │"],
   [/PORT, \d+$/gm, "PORT, HASH"],
   [/│ +\d{5,} │/g, "│ HASH │"],
   [/─+/g, "─"],

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { quorateProgram, repositoryRoot } from "../../support/paths.ts";
-import type { Answered } from "../etcdctl-rows.ts";
+import { type Answered, answeredBy } from "../etcdctl-rows.ts";
 import { withoutDifferences } from "./differences.ts";
 import { readSteps, Session, type Step } from "./session.ts";
 
@@ -41,6 +41,11 @@ test(`a tutorial's session reads as on etcd ${recorded.version}`, async () => {
     if (!isDeepStrictEqual(found, expected)) differences.push({ step: text, found, expected });
   }
   assert.deepEqual(differences, []);
+});
+
+test("a snapshot's revision and keys are compared also where its hash has digits alone", () => {
+  const stdout = Buffer.from("│ 12345678 │       23 │         28 │      20 kB │");
+  assert.equal(answeredBy({ status: 0, stdout, stderr: "" }).stdout, "│HASH │23 │28 │SIZE │");
 });
 
 async function answerOf(session: Session, step: Step, expected: Answered): Promise<Answered> {
