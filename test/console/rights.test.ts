@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { connect } from "../../sdk/index.ts";
 import type { ServicesNews } from "../../server/console/shared/services.ts";
 import type { Failure } from "../../server/console/shared/session.ts";
+import { goValue } from "../discovery/http-support.ts";
 import { targets } from "../support/server-under-test.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
@@ -14,7 +15,7 @@ for (const target of targets()) {
     const member = await target.start();
     context.after(() => member.dispose());
     await using client = await connect(member.endpoint);
-    await client.kv.put("shop/cart/a:1", JSON.stringify({ Op: 0, Addr: "a:1", Metadata: null }));
+    await client.kv.put("shop/cart/a:1", goValue("a:1"));
     await client.auth.roles.add("root");
     for (const name of ["root", "ann"]) {
       await client.auth.users.add(name, "secret");

@@ -5,6 +5,7 @@ import { Election, Mutex, openSession, Queue, ReadWriteLock, Registry, Semaphore
 import { type Client, connect } from "../../sdk/index.ts";
 import { type Explanation, explain } from "../../server/diagnosis/index.ts";
 import { startTestServer } from "../../server/testing/index.ts";
+import { goValue } from "../discovery/http-support.ts";
 import { until } from "../sdk/harness.ts";
 import { eachServer } from "./each-server.ts";
 
@@ -201,7 +202,7 @@ test("instances that are not told one by one are counted", async () => {
   await using server = await startTestServer();
   await using client = await connect(server.endpoint);
   for (let port = 1; port <= 23; port++) {
-    await client.kv.put(`billing/127.0.0.1:${port}`, JSON.stringify({ Op: 0, Addr: `127.0.0.1:${port}` }));
+    await client.kv.put(`billing/127.0.0.1:${port}`, goValue(`127.0.0.1:${port}`));
   }
   const last = (await explain(client, "service", "billing")).findings.at(-1);
   assert.deepEqual([last?.values, last?.advice], [{ count: 3 }, "quorate service show billing"]);

@@ -9,6 +9,7 @@ import { until } from "../sdk/harness.ts";
 import { seedFromEnvironment } from "../support/seed.ts";
 import { ask, send, startDns } from "./dns-support.ts";
 import { fuzzDns } from "./fuzz/dns-fuzzer.ts";
+import { goValue } from "./http-support.ts";
 
 /** Instances as Go's naming/endpoints has them: quick to write in great numbers. */
 async function list(client: Client, service: string, count: number, metadata?: unknown): Promise<void> {
@@ -135,7 +136,7 @@ test("a name with something below it exists, for resolvers that go down label by
 test("instances that are registered by name take turns, also where two families are asked for each time", async () => {
   await using member = await startTestServer();
   await using client = await connect(member.endpoint);
-  for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, JSON.stringify({ Op: 0, Addr }));
+  for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, goValue(Addr));
   await using dns = await startDns(client);
   await dns.view.ready;
   const seen = new Set<unknown>();

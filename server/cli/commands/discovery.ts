@@ -1,6 +1,6 @@
 // `discovery`: see server/discovery.
 import { DiscoveryServer, type DnsOptions, type HttpOptions } from "../../discovery/discovery-server.ts";
-import { isDomainName } from "../../discovery/dns/records.ts";
+import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { discoveryDescriptions } from "../../services/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../services/metrics.ts";
@@ -67,10 +67,7 @@ function readHttp(flags: FlagValues): HttpOptions | undefined {
 
 function readDns(flags: FlagValues): DnsOptions | undefined {
   if (flags.text("dns-addr") === "") return undefined;
-  const domain = flags
-    .text("domain")
-    .toLowerCase()
-    .replace(/^\.|\.$/g, "");
+  const domain = canonicalDomain(flags.text("domain"));
   if (!isDomainName(domain)) {
     throw badArguments(`--domain: expected a name such as quorate, found ${domain === "" ? "none" : domain}`);
   }

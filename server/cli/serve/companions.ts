@@ -3,7 +3,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import type { MemberConfig } from "../../config.ts";
-import { isDomainName } from "../../discovery/dns/records.ts";
+import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { readHostPort } from "./flag-value.ts";
@@ -17,7 +17,7 @@ export interface Companion {
 }
 
 const address = { expected: "host:port", isGood: (text: string) => text === "" || readHostPort(text) !== undefined };
-const domain = { expected: "a domain", isGood: (text: string) => isDomainName(text.replace(/^\.|\.$/g, "")) };
+const domain = { expected: "a domain", isGood: (text: string) => isDomainName(canonicalDomain(text)) };
 const checks = [
   { name: "console-addr", example: "127.0.0.1:2390", ...address },
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },

@@ -102,6 +102,9 @@ export const isDomainName = (name: string): boolean =>
   Buffer.byteLength(name) <= nameBytesMax &&
   name.split(".").every((label) => label !== "" && Buffer.byteLength(label) <= labelBytesMax);
 
+/** `Example.org.` is `example.org`. Empty labels inside stay, for {@link isDomainName} to refuse. */
+export const canonicalDomain = (text: string): string => text.toLowerCase().replace(/^\.|\.$/g, "");
+
 /** A domain as people write it: `Example.org.` is `["example", "org"]`. */
 export const labelsOf = (domain: string): readonly string[] =>
   domain

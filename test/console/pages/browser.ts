@@ -52,6 +52,11 @@ export async function look(url: string, options: BrowserContextOptions = {}): Pr
   };
 }
 
+/** Takes out what the browser says of answers with an HTTP status that the test has brought about. */
+export function excuseStatus(complaints: string[], status: number): void {
+  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes(`${status}`)));
+}
+
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
 interface AxeResults {

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { connect, op } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { startConsole } from "../console.ts";
-import { expectAccessible, look } from "./browser.ts";
+import { excuseStatus, expectAccessible, look } from "./browser.ts";
 
 const keysUrl = (url: string, query = ""): string => new URL(`keys${query}`, url).href;
 
@@ -65,7 +65,7 @@ test("an edit that meets another one shows both, and goes on from there; what wa
   await page.getByText("Somebody else has written this key while").waitFor();
   await page.getByText('"rate": 5').waitFor();
   await expectAccessible(page);
-  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes("409")));
+  excuseStatus(complaints, 409);
 
   await page.getByRole("button", { name: "Go on with my text" }).click();
   assert.equal(await page.getByRole("textbox", { name: "New value" }).inputValue(), '{"burst":1000}');
@@ -103,7 +103,7 @@ test("a key that is written while somebody is asked whether to delete it stays",
   await answered;
   assert.equal((await client.kv.get("limits"))?.value, "needed again");
   await page.getByText("Somebody has written it since you looked").waitFor();
-  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes("409")));
+  excuseStatus(complaints, 409);
 });
 
 test("a value that cannot be kept up to date is said to be old, and is fetched when that works again", async () => {
@@ -127,7 +127,7 @@ test("a value that cannot be kept up to date is said to be old, and is fetched w
   await page.getByText(/What you see is .* old: no key/).waitFor();
   failing = undefined;
   await page.getByText("as it is").waitFor();
-  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes("503")));
+  excuseStatus(complaints, 503);
 });
 
 test("a login that ends while somebody types loses nothing of it", async () => {
@@ -159,7 +159,7 @@ test("a login that ends while somebody types loses nothing of it", async () => {
   await page.getByRole("button", { name: "Review the change" }).click();
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByText("Saved").waitFor();
-  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes("401")));
+  excuseStatus(complaints, 401);
 });
 
 test("a key is made, and what happens to others is seen as it happens", async () => {
@@ -187,7 +187,7 @@ test("a key is made, and what happens to others is seen as it happens", async ()
   await dialog.getByRole("textbox", { name: "Value" }).fill("3");
   await dialog.getByRole("button", { name: "Create" }).click();
   await dialog.getByText("There is such a key already").waitFor();
-  complaints.splice(0, complaints.length, ...complaints.filter((text) => !text.includes("409")));
+  excuseStatus(complaints, 409);
   await name.fill("/app/new");
   await dialog.getByRole("button", { name: "Create" }).click();
   await page.getByRole("heading", { name: "/app/new" }).waitFor();
