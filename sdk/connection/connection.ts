@@ -11,6 +11,7 @@ import {
   type OutgoingHttpHeaders,
 } from "node:http2";
 import type { Socket } from "node:net";
+import { setImmediate as afterReading } from "node:timers/promises";
 import { monotonicMs, onAbort, timerMsMax } from "../abort.ts";
 import type { TlsSource } from "../options.ts";
 import type { Address } from "./address.ts";
@@ -70,9 +71,14 @@ export class Connection {
   #watchdog: NodeJS.Timeout | undefined;
   #bytesSeen = 0;
   #heardMs = monotonicMs();
-  /** When the member was last known to be there. Unlike `#heardMs` it is not moved by silence that nobody minds. */
+  /**
+   * The member was there at this time or later. Never the time at which something was read: it may have lain in the socket for as
+   * long as this process stood still. Unlike `#heardMs` it is not moved by silence that nobody minds.
+   */
   #aliveMs = monotonicMs();
   #tickMs = 0;
+  /** What the next tick finds has come after this, the tick before the last: the socket was read between those two. */
+  #readAfterMs = 0;
   #isProbing = false;
 
   private constructor(
@@ -159,6 +165,7 @@ export class Connection {
   /** One request, one response. Rejects with a {@link CallFailure}. */
   unary(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
+      const sentMs = monotonicMs();
       let response: Uint8Array | undefined;
       let stopListening = (): void => undefined;
       const onMessage = (received: Uint8Array): void => {
@@ -167,7 +174,7 @@ export class Connection {
       const onEnd = (failure: CallFailure | undefined): void => {
         clearTimeout(timer);
         stopListening();
-        if (failure === undefined) this.#aliveMs = monotonicMs();
+        if (failure === undefined) this.#aliveMs = Math.max(this.#aliveMs, sentMs);
         if (failure !== undefined) reject(failure);
         else if (response !== undefined) resolve(response);
         else reject(new CallFailure(grpcStatus.internal, "the answer holds no message", "sent"));
@@ -196,18 +203,29 @@ export class Connection {
    * connection is given up. Rejects with a {@link CallFailure} that says `unsent`.
    */
   async prove(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    const endMs = monotonicMs() + timeoutMs;
+    // Bytes of another call will do, but only the second time: the first ones may have lain in the socket since long before.
+    if ((await this.#probe(timeoutMs, signal)) === "bytes")
+      await this.#probe(Math.max(1, endMs - monotonicMs()), signal);
+  }
+
+  /** What came after the member was asked for a sign of life. Rejects like {@link prove}. */
+  async #probe(timeoutMs: number, signal: AbortSignal | undefined): Promise<"answer" | "bytes"> {
     const sentMs = monotonicMs();
     const bytesBefore = this.#socket.bytesRead;
     const patienceMs = this.#options.deadAfterMs - this.#options.probeAfterMs;
     try {
       await this.unary(probePath, none, { timeoutMs: Math.min(timeoutMs, patienceMs), signal });
+      return "answer";
     } catch (error) {
       const { status, message, progress } = error as CallFailure;
-      // Any answer will do, and so will bytes of another call.
-      if (progress === "answered" || this.#socket.bytesRead !== bytesBefore) return;
+      if (progress === "answered") return "answer";
       if (status !== grpcStatus.deadlineExceeded || timeoutMs <= patienceMs) {
         throw new CallFailure(status, message, "unsent", error);
       }
+      // After a stall timers come first, and the answer may be there.
+      await afterReading();
+      if (this.#socket.bytesRead !== bytesBefore) return "bytes";
       const silentMs = Math.round(monotonicMs() - sentMs);
       const text = `connection to ${this.address.url} lost: no sign of life within ${silentMs} ms after a silence`;
       const silence = new SilenceFailure(text);
@@ -343,11 +361,12 @@ export class Connection {
   #watch(): void {
     const now = monotonicMs();
     const lateMs = now - this.#tickMs;
-    this.#tickMs = now;
     const bytesRead = this.#socket.bytesRead;
+    if (bytesRead !== this.#bytesSeen) this.#aliveMs = Math.max(this.#aliveMs, this.#readAfterMs);
+    this.#readAfterMs = this.#tickMs;
+    this.#tickMs = now;
     // After a stall of our own event loop the answers may lie unread in the socket: that silence is our own.
     if (bytesRead !== this.#bytesSeen || lateMs > this.#options.probeAfterMs) {
-      if (bytesRead !== this.#bytesSeen) this.#aliveMs = now;
       this.#bytesSeen = bytesRead;
       this.#heardMs = now;
       return;

@@ -6,7 +6,7 @@
 // Made for thousands of leases: one timer for all, keepalives in batches, and no step that an answer takes looks at more
 // than its own lease. What looks at all of them happens when a stream opens or fails.
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { monotonicMs, sleep, timerMsMax } from "../abort.ts";
+import { monotonicMs, onAbort, sleep, timerMsMax } from "../abort.ts";
 import type { Caller } from "../call/caller.ts";
 import { leaseMethods } from "../call/methods.ts";
 import { isTokenRefused, isTransient } from "../call/server-errors.ts";
@@ -355,6 +355,7 @@ export async function renewOnce(
   const ready = caller.pool.ready ?? (await caller.pool.acquire(timeoutMs, signal));
   const { metadata } = await caller.metadata({ signal });
   const waiting = new AbortController();
+  const stopListening = onAbort(signal, () => waiting.abort());
   let call: StreamCall | undefined;
   try {
     return await new Promise((resolve, reject) => {
@@ -373,13 +374,13 @@ export async function renewOnce(
       });
       sentMs = monotonicMs();
       call.write(LeaseKeepAliveRequest.encode({ ID: id }).finish());
-      const combined = signal === undefined ? waiting.signal : AbortSignal.any([waiting.signal, signal]);
-      void sleep(timeoutMs, combined).then(() => {
+      void sleep(timeoutMs, waiting.signal).then(() => {
         const status = signal?.aborted ? grpcStatus.canceled : grpcStatus.deadlineExceeded;
         reject(new CallFailure(status, "the keepalive was not answered", "sent"));
       });
     });
   } finally {
+    stopListening();
     waiting.abort();
     call?.cancel();
   }

@@ -39,6 +39,12 @@ async function connectToFirst(
   return client;
 }
 
+/** In this order: a probe that a slow call has set off may still be answered after that call, and would end the silence. */
+async function dropAndLetFallSilent(proxy: TcpProxy): Promise<void> {
+  proxy.blackhole();
+  await pause(150);
+}
+
 eachTarget(
   (world) => {
     test("a half-open connection is noticed by its silence; calls and watches go on through another endpoint", async (t) => {
@@ -87,8 +93,7 @@ eachTarget(
       const client = await connectToFirst(world, first, second, { liveness: { probeAfter: "100ms", deadAfter: "3s" } });
       const prefix = world.prefix();
       await client.kv.put(`${prefix}before`, "1");
-      await pause(150);
-      first.blackhole();
+      await dropAndLetFallSilent(first);
       const writes = ["a", "b", "c"].map((name) => client.kv.put(prefix + name, "1", { deadline: "60s" }));
       await Promise.all(writes);
       assert.deepEqual(
@@ -105,8 +110,7 @@ eachTarget(
         liveness: { probeAfter: "100ms", deadAfter: "10m" },
       });
       await client.kv.get("a");
-      await pause(150);
-      proxy.blackhole();
+      await dropAndLetFallSilent(proxy);
       const [aborted, late] = await Promise.all([
         rejection(client.kv.put("a", "1", { signal: AbortSignal.timeout(50) })),
         rejection(client.kv.put("a", "1", { deadline: "50ms" })),

@@ -36,12 +36,14 @@ export async function readCertificate(
     rejectUnauthorized: false,
   });
   const limit = AbortSignal.timeout(timeoutMs);
-  const over = signal === undefined ? limit : AbortSignal.any([limit, signal]);
   try {
     const isOpen = await new Promise<boolean>((resolve) => {
       socket.on("secureConnect", () => resolve(true));
       socket.on("error", () => resolve(false));
-      over.addEventListener("abort", () => resolve(false), { once: true });
+      const giveUp = (): void => resolve(false);
+      limit.addEventListener("abort", giveUp);
+      signal?.addEventListener("abort", giveUp);
+      socket.on("close", () => signal?.removeEventListener("abort", giveUp));
     });
     return isOpen ? describe(url, host, socket.getPeerCertificate(), socket.authorizationError, isPeer) : undefined;
   } finally {

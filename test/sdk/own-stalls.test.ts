@@ -1,0 +1,89 @@
+// A process that stood still reads late what came meanwhile: that says neither that the member is there now, nor that it is gone.
+import assert from "node:assert/strict";
+import { type AddressInfo, connect as connectTcp, createServer, type Socket } from "node:net";
+import { type TestContext, test } from "node:test";
+import { parseAddress } from "../../sdk/connection/address.ts";
+import { Connection } from "../../sdk/connection/connection.ts";
+import { stall } from "../recipes/support.ts";
+import { pause } from "./harness.ts";
+import { ScriptedServer } from "./scripted-server.ts";
+
+const probeAfterMs = 100;
+const deadAfterMs = 1_600;
+const timeoutMs = 60_000;
+const none = new Uint8Array(0);
+
+/** A connection whose incoming bytes pass through the test's hands. */
+async function relayed(t: TestContext) {
+  const server = await ScriptedServer.start();
+  server.on("/echo", (call, message) => call.answer(message));
+  server.on("/stream", (call, message) => call.send(message));
+  const sockets: Socket[] = [];
+  let onPassed = (): void => undefined;
+  let isDropped = false;
+  const relay = createServer({ noDelay: true }, (client) => {
+    const member = connectTcp(Number(new URL(server.endpoint).port), "127.0.0.1");
+    for (const socket of [client, member]) sockets.push(socket.on("error", () => undefined));
+    client.pipe(member).on("data", (bytes) => {
+      if (isDropped) return;
+      client.write(bytes);
+      onPassed();
+    });
+  });
+  await new Promise<void>((resolve) => relay.listen(0, "127.0.0.1", resolve));
+  const connection = await Connection.open(
+    parseAddress(`http://127.0.0.1:${(relay.address() as AddressInfo).port}`),
+    { tls: undefined, connectTimeoutMs: timeoutMs, probeAfterMs, deadAfterMs, messageBytesMax: 1024 },
+    () => undefined,
+  );
+  t.after(async () => {
+    connection.close();
+    for (const socket of sockets) socket.destroy();
+    relay.close();
+    await server[Symbol.asyncDispose]();
+  });
+  await connection.unary("/echo", none, { timeoutMs });
+  return {
+    connection,
+    /** Resolves when the next bytes lie in the client's socket, before it has read them. */
+    unread: () =>
+      new Promise<void>((resolve) => {
+        onPassed = resolve;
+      }),
+    drop: () => {
+      isDropped = true;
+    },
+  };
+}
+
+/** Something came on a stream; then the process stood still, and the connection was dropped without a word. */
+async function droppedDuringStall(t: TestContext): Promise<Connection> {
+  const { connection, unread, drop } = await relayed(t);
+  connection.stream("/stream", {}, { onMessage: () => undefined, onEnd: () => undefined }).write(none);
+  await unread();
+  drop();
+  stall(2 * probeAfterMs);
+  return connection;
+}
+
+test("what lay unread during a stall does not end the silence", async (t) => {
+  const connection = await droppedDuringStall(t);
+  for (let look = 0; look < 20; look++) {
+    assert.equal(connection.isSilent, true);
+    await pause(5);
+  }
+});
+
+test("what lay unread during a stall is no sign of life for a write", async (t) => {
+  const connection = await droppedDuringStall(t);
+  await assert.rejects(connection.prove(timeoutMs, undefined), { progress: "unsent" });
+});
+
+test("a sign of life that lies unread during a stall keeps the connection", async (t) => {
+  const { connection, unread } = await relayed(t);
+  const proof = connection.prove(timeoutMs, undefined);
+  await unread();
+  stall(deadAfterMs);
+  await proof;
+  assert.equal(connection.isUsable, true);
+});
