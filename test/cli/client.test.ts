@@ -302,7 +302,12 @@ test("TLS: an endpoint without a scheme follows the flags, and certificates are 
   assert.deepEqual([good.status, good.stdout.toString(), good.stderr], [0, "OK\n", ""]);
   const skipped = await runQuorate(["--endpoints", bare, "--insecure-skip-tls-verify", "get", "a"]);
   assert.equal(skipped.stdout.toString(), "a\n1\n");
-  const unknown = await runQuorate(["--endpoints", url, "--dial-timeout=1s", "get", "a"]);
+  const [unknown, mirror] = await Promise.all([
+    runQuorate(["--endpoints", url, "--dial-timeout=5s", "get", "a"]),
+    runQuorate(["--endpoints", url, "--dial-timeout=5s", "--cacert", certFile, "make-mirror", url]),
+  ]);
+  assert.match(mirror.stderr, /give that authority as --dest-cacert/);
   assert.equal(unknown.status, 2);
-  assert.match(unknown.stderr, /certificate/);
+  assert.match(unknown.stderr, /certificate .* give that authority as --cacert/);
+  assert.doesNotMatch(unknown.stderr, /To start a member/);
 });

@@ -8,10 +8,11 @@ import {
   type Logger,
   type TlsOptions,
 } from "../../../sdk/index.ts";
-import { badArguments } from "./command-error.ts";
+import { badArguments, CommandError, exitStatus } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import { askPassword } from "./prompt.ts";
+import { type Side, withTlsFlags } from "./tls-advice.ts";
 
 /** Endpoints as given, or as the DNS domain of --discovery-srv names them. */
 export async function findEndpoints(flags: FlagValues): Promise<readonly string[]> {
@@ -76,11 +77,11 @@ export async function connectToDestination(endpoint: string, flags: FlagValues, 
     endpoints: endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`,
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),
+  }).catch((error: Error) => {
+    const message = withTlsFlags(error.message, "dest-");
+    throw message === error.message ? error : new CommandError(message, exitStatus.badConnection, { cause: error });
   });
 }
-
-/** `--dest-` in front of a flag's name means the cluster that is written to. */
-type Side = "" | "dest-";
 
 /** TLS as the flags describe it; undefined where they do not. */
 export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {

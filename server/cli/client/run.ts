@@ -11,6 +11,7 @@ import { globalFlags } from "./global-flags.ts";
 import type { Io } from "./io.ts";
 import { Output } from "./output.ts";
 import { flagsOf, type Parsed, parseCommand, UsageError } from "./parse-command.ts";
+import { withTlsFlags } from "./tls-advice.ts";
 
 /** Resolves with the exit status. */
 export async function runClient(args: readonly string[], io: Io): Promise<number> {
@@ -68,13 +69,16 @@ function adviceFor(error: unknown): string {
     return "The cluster has accounts: say who you are with --user NAME.\n";
   }
   if (error instanceof CommandError || !isUnreached(error)) return "";
+  // Whoever finds fault with a certificate has found a member.
+  if (messageOf(error).includes("certificate")) return "";
   return "To start a member, type quorate; to use another one, say where it listens with --endpoints.\n";
 }
 
 function messageOf(error: unknown): string {
   // What the SDK adds is for those who write programs; who types commands knows `--user`.
   if (error instanceof AuthError && error.cause instanceof Error) return error.cause.message;
-  if (error instanceof CommandError || error instanceof ClientError) return error.message;
+  if (error instanceof CommandError) return error.message;
+  if (error instanceof ClientError) return withTlsFlags(error.message, "");
   return error instanceof Error ? (error.stack ?? error.message) : String(error);
 }
 
