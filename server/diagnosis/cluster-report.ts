@@ -20,6 +20,8 @@ export interface ReportOptions {
   readonly tls?: TlsSource | undefined;
   /** A client for this address, which stays the caller's: for those who look often. Default: a new one for each look. */
   readonly clientOf?: ((url: string) => Promise<Client>) | undefined;
+  /** Where members were before: they are looked for there when nobody tells who belongs to the cluster. */
+  readonly knownUrls?: readonly string[] | undefined;
   /** Time that each step with one member may take. Default 3 s. */
   readonly timeoutMs?: number;
 }
@@ -146,7 +148,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     client.clone({ endpoints: url, connectTimeout: timeoutMs, deadline: timeoutMs });
   const { clientOf = own } = options;
   const visitor = { signal, timeoutMs, tls: await readTls(options.tls), clientOf, isOwner: clientOf === own };
-  const { listed, visits } = await visitAll(client, visitor);
+  const { listed, visits } = await visitAll(client, visitor, options.knownUrls ?? []);
   const members = listed.members.length > 0 ? listed.members : strangers(visits);
   // Only a cluster with a leader tells its alarms: without one the question would take its whole time for nothing.
   const isAlarmed = visits.some(
@@ -185,9 +187,13 @@ interface Listed {
 }
 
 /** The list of members, and what each of their addresses and of the client's endpoints says. */
-async function visitAll(client: Client, visitor: Visitor): Promise<{ listed: Listed; visits: readonly Visit[] }> {
+async function visitAll(
+  client: Client,
+  visitor: Visitor,
+  knownUrls: readonly string[],
+): Promise<{ listed: Listed; visits: readonly Visit[] }> {
   const look = async (listed: Listed, earlier: readonly Visit[]) => {
-    const advertised = listed.members.flatMap(({ clientUrls }) => clientUrls);
+    const advertised = listed.members.length === 0 ? knownUrls : listed.members.flatMap(({ clientUrls }) => clientUrls);
     const given = client.inspect().endpoints.map(({ url }) => url);
     const urls = [...new Set([...advertised, ...given].map((url) => url.replace(/\/$/, "")))];
     const visits = urls.map((url) => earlier.find((one) => one.url === url) ?? visit(url, visitor));

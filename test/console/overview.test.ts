@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect } from "../../sdk/index.ts";
 import { type HealthTimes, HealthWatch } from "../../server/console/health/health-watch.ts";
+import { withKnownMembers } from "../../server/console/health/known-members.ts";
 import { withoutThePast } from "../../server/console/health/recent.ts";
 import { HealthRecord } from "../../server/console/health/record.ts";
 import type { Overview } from "../../server/console/shared/overview.ts";
@@ -12,7 +13,9 @@ import type { Clock } from "../../server/lib/clock.ts";
 import { silentLogger } from "../../server/lib/logger.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../server/testing/index.ts";
-import { until } from "../sdk/harness.ts";
+import { enableAccounts } from "../diagnosis/enable-accounts.ts";
+import { patient, until } from "../sdk/harness.ts";
+import { targets } from "../support/server-under-test.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
@@ -83,6 +86,33 @@ test("a member that falls silent is shown with the reason and since when, and an
   assert(found !== undefined && found.reason !== "" && !found.isOlder);
   server.heal();
   await until("it answers", async () => (await silence()) === undefined);
+});
+
+test("with accounts and without a quorum, a member that runs is not said to be dead", async () => {
+  const servers = await targets()[0]!.startCluster(2);
+  await using survivor = servers[0]!;
+  await using other = servers[1]!;
+  await using client = await connect({ endpoints: survivor.endpoint, ...patient });
+  await until("both have said where they listen", async () =>
+    (await client.cluster.list()).members.every(({ clientUrls }) => clientUrls.length > 0),
+  );
+  const before = await reportCluster(client, { timeoutMs: 30_000 });
+  await enableAccounts(client);
+  await other.kill();
+  await using root = client.clone({ credentials: { name: "root", password: "secret" } });
+  let report = before;
+  await until("the leader is missed", async () => {
+    report = await reportCluster(root, { timeoutMs: 1_000, knownUrls: [other.endpoint] });
+    return report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
+  });
+  const known = withKnownMembers(report, before);
+  const findings = judge({ report: known, ...(await readSurroundings(known, {})) });
+  assert.deepEqual(
+    known.members.map(({ endpoint }) => endpoint),
+    [survivor.endpoint, undefined],
+  );
+  assert(findings.some(({ code }) => code === "endpoint.leaderless"));
+  assert.equal(known.members[1]?.failure?.code, "ECONNREFUSED");
 });
 
 test("rights that were lent to the watch end with the login that lent them", async () => {

@@ -18,6 +18,7 @@ import { freePorts } from "../support/free-ports.ts";
 import { targets } from "../support/server-under-test.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { unhurried } from "./each-server.ts";
+import { enableAccounts } from "./enable-accounts.ts";
 
 eachTarget((world) => {
   test("a member tells who it is, how it is and what it has done", async () => {
@@ -144,13 +145,7 @@ test("with accounts and without a quorum nobody can log in, and the doctor says 
   await using survivor = servers[0]!;
   await using other = servers[1]!;
   await using client = await connect({ endpoints: survivor.endpoint, ...patient });
-  // A change of leader leaves open whether a step was taken; the last one is taken only after the others.
-  await until("there are accounts", async () => {
-    await client.auth.users.add("root", "secret").catch(() => undefined);
-    await client.auth.users.grantRole("root", "root").catch(() => undefined);
-    await client.auth.enable().catch(() => undefined);
-    return (await examine(client, unhurried))[0]?.code === "login.missing";
-  });
+  await enableAccounts(client);
   await other.kill();
   const credentials = { name: "root", password: "secret" };
   await using root = await connect({ endpoints: survivor.endpoint, credentials, lazy: true });

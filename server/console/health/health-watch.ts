@@ -128,6 +128,7 @@ export class HealthWatch {
       tls: this.#tls,
       timeoutMs: this.#times.timeoutMs,
       clientOf: async (url: string) => members.of(url),
+      knownUrls: record.report?.members.flatMap(({ clientUrls }) => clientUrls),
     };
     const report = withKnownMembers(await reportCluster(members.origin, options), record.report);
     const surroundings = await this.#lookAround(report, options);
@@ -136,7 +137,9 @@ export class HealthWatch {
     const answering = report.members.filter(({ endpoint }) => endpoint !== undefined);
     const telling = answering.filter(({ status }) => status !== undefined);
     members.keep(new Set(telling.map(({ endpoint }) => endpoint!)));
-    this.#isRefused = telling.length === 0 && answering.length > 0;
+    // Without a leader nobody else's login would do better.
+    const isLeaderMissed = report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
+    this.#isRefused = telling.length === 0 && answering.length > 0 && !isLeaderMissed;
     const nowMs = this.#clock.nowMs();
     const findings = judge({ report, ...surroundings });
     this.#findings = withoutThePast(findings, record.reportBefore(nowMs), report);

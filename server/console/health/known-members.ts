@@ -1,15 +1,17 @@
-// When nobody answers, nobody tells who belongs to the cluster: those who did still do, and each of them is silent.
+// When nobody answers, nobody tells who belongs to the cluster: those who did still do, and each of them is silent,
+// unless its metrics say that it runs and has no leader to grant a login.
 import type { ClusterReport, MemberReport } from "../../diagnosis/index.ts";
 
 export function withKnownMembers(report: ClusterReport, before: ClusterReport | undefined): ClusterReport {
   if (report.members.length > 0 || before === undefined) return report;
   const failures = new Map(report.deadEndpoints.map(({ url, failure }) => [url, failure]));
+  const running = new Set(report.deadEndpoints.filter(({ isLeaderless }) => isLeaderless).map(({ url }) => url));
   const members = before.members.map((member): MemberReport => {
     const addresses = member.addresses.map(({ url }) => ({ url, failure: failures.get(url) ?? report.failure }));
     return {
       ...member,
       isLeader: false,
-      endpoint: undefined,
+      endpoint: addresses.find(({ url }) => running.has(url))?.url,
       failure: addresses[0]?.failure ?? report.failure,
       addresses,
       status: undefined,
@@ -22,7 +24,7 @@ export function withKnownMembers(report: ClusterReport, before: ClusterReport | 
     ...report,
     clusterId: before.clusterId,
     members,
-    deadEndpoints: report.deadEndpoints.filter(({ url }) => !known.has(url)),
+    deadEndpoints: report.deadEndpoints.filter(({ url }) => !known.has(url) || running.has(url)),
     failure: undefined,
   };
 }
