@@ -1,7 +1,7 @@
 // Runs the compiled tests: all of them, or those whose path contains one of the given words (`npm test -- raft log`).
 // With --campaigns, servers and recipes are put under faults for half a minute each. With --long, random tests draw many times as
 // much; that takes hours. With --pages, a browser looks at the console; what it sees of a million keys takes minutes, and waits to
-// be named (`npm run test:pages -- million`).
+// be named (`npm run test:pages -- million`). With --stalls, every process stands still now and then (stalls.cjs).
 import { spawnSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
@@ -32,6 +32,13 @@ if (files.length === 0) {
   process.stderr.write(`no test file matches: ${words.join(" ")}\n`);
   process.exit(1);
 }
+const env = { ...process.env };
+// Tests bring their own authorities. Reading the machine's can triple what it costs to start Node, and they do that all the time.
+delete env.NODE_EXTRA_CA_CERTS;
+if (isLong) env.QUORATE_LONG = "yes";
+if (process.argv.includes("--stalls")) {
+  env.NODE_OPTIONS = `${env.NODE_OPTIONS ?? ""} --require ${JSON.stringify(join(root, ".ci", "stalls.cjs"))}`;
+}
 // Three files at a time: many tests wait for time to pass, and one that only passes on an idle machine is a bad test.
 const result = spawnSync(
   process.execPath,
@@ -43,6 +50,6 @@ const result = spawnSync(
     "--test-reporter=spec",
     ...files,
   ],
-  { cwd: root, stdio: "inherit", env: { ...process.env, ...(isLong ? { QUORATE_LONG: "yes" } : {}) } },
+  { cwd: root, stdio: "inherit", env },
 );
 process.exit(result.status ?? 1);

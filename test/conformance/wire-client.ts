@@ -118,6 +118,12 @@ export interface CallOptions {
   readonly deadlineMs?: number | undefined;
 }
 
+/** Both sides mind a deadline, to the millisecond. Which of them says first that it has passed is chance, and no answer. */
+function statusOf({ code, details }: ServiceError, deadlineMs: number): Status {
+  const hasPassed = details === "context deadline exceeded" && Date.now() >= deadlineMs - 1;
+  return hasPassed ? { code: status.DEADLINE_EXCEEDED, message: "Deadline exceeded" } : { code, message: details };
+}
+
 /** One stream: responses queue up until asked for. The queue is as long as the table's longest script: bounded by it. */
 export class WireStream {
   readonly #received: object[] = [];
@@ -212,6 +218,7 @@ export class WireClient {
     // As with a member that has gone: whoever chose it a moment ago gets an answer, not an exception.
     if (this.#isClosed)
       return Promise.resolve({ status: { code: status.UNAVAILABLE, message: "the client is closed" } });
+    const deadline = Date.now() + (options.deadlineMs ?? 10_000);
     return new Promise((resolve) => {
       this.#client.makeUnaryRequest(
         method.path,
@@ -219,9 +226,9 @@ export class WireClient {
         (data: Buffer) => deserialize(method, data),
         request,
         toMetadata(options.metadata),
-        { deadline: Date.now() + (options.deadlineMs ?? 10_000) },
+        { deadline },
         (error: ServiceError | null, response?: object) => {
-          if (error !== null) resolve({ status: { code: error.code, message: error.details } });
+          if (error !== null) resolve({ status: statusOf(error, deadline) });
           else resolve({ response: response ?? {} });
         },
       );

@@ -18,6 +18,7 @@ import {
   op,
   UnavailableError,
 } from "../../sdk/index.ts";
+import { searchSeed } from "../support/seed.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { eachTarget, pause, rejection, until } from "./harness.ts";
 import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
@@ -130,7 +131,7 @@ eachTarget((world) => {
   });
 
   test("under random breaks every write is applied at most once, and its outcome is true", async () => {
-    const seed = Number(process.env["QUORATE_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+    const seed = searchSeed();
     console.log(`# QUORATE_SEED=${seed}`);
     const random = randomOf(seed);
     const direct = await world.connect();

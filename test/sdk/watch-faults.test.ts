@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, compare, op, type Watch, type WatchBatch, type WatchOptions } from "../../sdk/index.ts";
+import { searchSeed } from "../support/seed.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { eachTarget, pause, until } from "./harness.ts";
 
@@ -128,7 +129,7 @@ async function follow(watch: Watch, checker: Checker, dawdleMs: () => number): P
 
 eachTarget((world) => {
   test("under random faults every watch tells the true history, or resyncs to the true state", async () => {
-    const seed = Number(process.env["QUORATE_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+    const seed = searchSeed();
     console.log(`# QUORATE_SEED=${seed}`);
     const random = randomOf(seed);
     const writer = await world.connect();

@@ -1,13 +1,14 @@
 // A few thousand sequences of the fuzzer; `dist/test/transport/fuzz/main.js` runs as many as one likes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { searchSeed } from "../support/seed.ts";
 import { trials } from "../support/trials.ts";
 import { runSequence } from "./fuzz/session-fuzzer.ts";
 
 const sequences = trials(1_200, 20_000);
 
 test("fuzz: no sequence of frames crashes the server, fills its buffers or gets a wrong answer", async (t) => {
-  const seed = Number(process.env["QUORATE_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+  const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const outcomes = { goaway: 0, "still open": 0 };
   for (let i = 0; i < sequences; i++) {

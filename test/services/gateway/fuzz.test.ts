@@ -2,13 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { scratchFolder } from "../../crash/local-member.ts";
+import { searchSeed } from "../../support/seed.ts";
 import { trials } from "../../support/trials.ts";
 import { storm } from "./fuzz/storm.ts";
 
 const requests = trials(800, 20_000);
 
 test("fuzz: no request by plain HTTP crashes a member or gets a wrong answer", async (t) => {
-  const seed = Number(process.env["QUORATE_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+  const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const { statuses } = await storm(scratchFolder(t), requests, seed);
   t.diagnostic([...statuses].join(" "));

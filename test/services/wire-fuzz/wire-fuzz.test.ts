@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { scratchFolder } from "../../crash/local-member.ts";
-import { seedFromEnvironment } from "../../support/seed.ts";
+import { searchSeed } from "../../support/seed.ts";
 import { trials } from "../../support/trials.ts";
 import { wireStorm } from "./storm.ts";
 
 const requests = trials(4_000, 100_000);
 
 test("fuzz: no request to any RPC crashes a member, nor is one answered as a fault of ours", async (t) => {
-  const seed = seedFromEnvironment(Math.floor(Math.random() * 2 ** 31));
+  const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const { endings } = await wireStorm(scratchFolder(t), requests, seed);
   // A fuzzer whose requests all end alike finds nothing.
