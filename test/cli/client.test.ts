@@ -68,20 +68,18 @@ function commandsOn(target: Target): void {
     assert.match(lost.stderr, /^Error: .*ECONNREFUSED/);
     const found = await runQuorate(["--endpoints", `${nobody},${server.endpoint}`, "get", "nothing"]);
     assert.deepEqual([found.status, found.stderr], [0, ""]);
-    const both = ["--endpoints", `${nobody},${server.endpoint}`, "--dial-timeout=1s", "endpoint"];
-    const status = await runQuorate([...both, "status", "-w", "json"]);
+    // The member that is there has no more time to answer than the one that is not.
+    const both = ["--endpoints", `${nobody},${server.endpoint}`, "--dial-timeout=4s"];
+    const [status, health, defragmented] = await Promise.all([
+      runQuorate([...both, "endpoint", "status", "-w", "json"]),
+      runQuorate([...both, "endpoint", "health"]),
+      runQuorate([...both, "defrag"]),
+    ]);
     assert.equal(status.status, 1);
     assert.match(status.stderr, new RegExp(`^Failed to get the status of endpoint ${nobody} \\(`));
     assert.equal((JSON.parse(status.stdout.toString()) as unknown[]).length, 1);
-    const health = await runQuorate([...both, "health"]);
     assert.deepEqual([health.status, health.stdout.toString().split("\n").length], [1, 2]);
     assert.match(health.stderr, new RegExp(`^${nobody} is unhealthy: .*\nError: unhealthy cluster\n$`));
-    const defragmented = await runQuorate([
-      "--endpoints",
-      `${nobody},${server.endpoint}`,
-      "--dial-timeout=1s",
-      "defrag",
-    ]);
     assert.equal(defragmented.status, 1);
     assert.match(defragmented.stdout.toString(), /^Finished defragmenting .*\n$/);
   });

@@ -118,13 +118,12 @@ async function oneDies(
 ): Promise<void> {
   stage.act("One instance is killed without warning");
   // The server lets a lease live a tenth longer than its TTL, for clocks that run at different speeds, and counts from
-  // the last sign of life. So the victim dies some time after one, and before the next.
+  // the last sign of life. So the victim dies some time after one. Until then it stands still: keepalives come early
+  // by chance, and one that has left is reported only when it is answered.
   const headStartMs = ttlMs * 0.28;
-  for (let renewals = -1; renewals !== victim.count("renewed"); ) {
-    renewals = victim.count("renewed") + 1;
-    await victim.hears("renewed", renewals - 1);
-    await pause(headStartMs);
-  }
+  await victim.hears("renewed", victim.count("renewed"));
+  victim.freeze();
+  await pause(headStartMs);
   await victim.kill();
   const killedMs = performance.now();
   stage.line(victim.name, `is gone (SIGKILL), ${seconds(headStartMs)} after its last sign of life`);
