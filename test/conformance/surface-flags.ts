@@ -53,7 +53,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ["socket-reuse-port", notShown("two processes at one port: Node.js can do it from 22.12 on, and 20 must pass, too")],
   ["enable-grpc-gateway enable-v2 cors", inFile("services/switches")("a member without gateway and /v2")],
   ["strict-reconfig-check", inFile("replica/cluster")("strict reconfiguration")],
-  ["pre-vote", inFile("raft/mutations")("the rules hold where nothing is planted")],
+  ["pre-vote", inFile("raft/mutations", "campaign-test")("the rules hold where nothing is planted")],
   ["max-learners", inFile("services/learner")("a learner serves its status")],
   ["discovery-srv discovery-srv-name", inFile("cli/discovery")("SRV records name the members")],
   ["discovery-endpoints discovery-token", inFile("cli/discovery")("members meet in the keys of a cluster that runs")],

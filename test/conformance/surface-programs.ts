@@ -156,7 +156,7 @@ export const limitRows: readonly Row[] = [
   row(
     "N17",
     "raft's messages, and elections that ask before",
-    inFile("raft/mutations")("the rules hold where nothing is planted"),
+    inFile("raft/mutations", "campaign-test")("the rules hold where nothing is planted"),
     flags("defaults are etcd's"),
   ),
   row(
