@@ -20,8 +20,8 @@ export interface ReportOptions {
   readonly tls?: TlsSource | undefined;
   /** A client for this address, which stays the caller's: for those who look often. Default: a new one for each look. */
   readonly clientOf?: ((url: string) => Promise<Client>) | undefined;
-  /** Where members were before: they are looked for there when nobody tells who belongs to the cluster. */
-  readonly knownUrls?: readonly string[] | undefined;
+  /** Members of an earlier report: they are looked for when nobody tells who belongs to the cluster. */
+  readonly knownMembers?: readonly MemberReport[] | undefined;
   /** Time that each step with one member may take. Default 3 s. */
   readonly timeoutMs?: number;
 }
@@ -148,8 +148,15 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     client.clone({ endpoints: url, connectTimeout: timeoutMs, deadline: timeoutMs });
   const { clientOf = own } = options;
   const visitor = { signal, timeoutMs, tls: await readTls(options.tls), clientOf, isOwner: clientOf === own };
-  const { listed, visits } = await visitAll(client, visitor, options.knownUrls ?? []);
-  const members = listed.members.length > 0 ? listed.members : strangers(visits);
+  const known = (options.knownMembers ?? []).map(({ id, name, clientUrls, peerUrls, isLearner }) => ({
+    id: BigInt(`0x${id}`),
+    name,
+    clientUrls,
+    peerUrls,
+    isLearner,
+  }));
+  const { listed, visits } = await visitAll(client, visitor, known);
+  const members = listed.members.length > 0 ? listed.members : recognised(strangers(visits), known);
   // Only a cluster with a leader tells its alarms: without one the question would take its whole time for nothing.
   const isAlarmed = visits.some(
     ({ status }) => status !== undefined && status.leaderId !== 0n && status.errors.length > 0,
@@ -190,10 +197,10 @@ interface Listed {
 async function visitAll(
   client: Client,
   visitor: Visitor,
-  knownUrls: readonly string[],
+  known: readonly Member[],
 ): Promise<{ listed: Listed; visits: readonly Visit[] }> {
   const look = async (listed: Listed, earlier: readonly Visit[]) => {
-    const advertised = listed.members.length === 0 ? knownUrls : listed.members.flatMap(({ clientUrls }) => clientUrls);
+    const advertised = (listed.members.length > 0 ? listed.members : known).flatMap(({ clientUrls }) => clientUrls);
     const given = client.inspect().endpoints.map(({ url }) => url);
     const urls = [...new Set([...advertised, ...given].map((url) => url.replace(/\/$/, "")))];
     const visits = urls.map((url) => earlier.find((one) => one.url === url) ?? visit(url, visitor));
@@ -309,6 +316,12 @@ function strangers(visits: readonly Visit[]): readonly Member[] {
     const isLearner = visits.some(({ memberId, status }) => memberId === id && status?.isLearner);
     return { id, name: "", clientUrls: [], peerUrls: [], isLearner };
   });
+}
+
+/** Where all who answer are known from before, the list from before still holds, with its names and with those who are silent. */
+function recognised(answering: readonly Member[], known: readonly Member[]): readonly Member[] {
+  const ids = new Set(known.map(({ id }) => id));
+  return answering.length > 0 && answering.every(({ id }) => ids.has(id)) ? known : answering;
 }
 
 function mostKnownLeader(statuses: readonly MemberStatus[]): bigint | undefined {

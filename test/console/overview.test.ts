@@ -27,7 +27,7 @@ interface Watched extends AsyncDisposable {
 }
 
 async function watchOf(
-  { endpoint }: TestServer,
+  { endpoint }: Pick<TestServer, "endpoint">,
   times: Partial<HealthTimes>,
   clock: Clock = systemClock,
 ): Promise<Watched> {
@@ -102,7 +102,7 @@ test("with accounts and without a quorum, a member that runs is not said to be d
   await using root = client.clone({ credentials: { name: "root", password: "secret" } });
   let report = before;
   await until("the leader is missed", async () => {
-    report = await reportCluster(root, { timeoutMs: 1_000, knownUrls: [other.endpoint] });
+    report = await reportCluster(root, { timeoutMs: 1_000, knownMembers: before.members });
     return report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
   });
   const known = withKnownMembers(report, before);
@@ -113,6 +113,24 @@ test("with accounts and without a quorum, a member that runs is not said to be d
   );
   assert(findings.some(({ code }) => code === "endpoint.leaderless"));
   assert.equal(known.members[1]?.failure?.code, "ECONNREFUSED");
+});
+
+test("when the console's only endpoint dies, all members keep their names and the others still answer", async () => {
+  const servers = await targets()[0]!.startCluster(2);
+  await using asked = servers[0]!;
+  await using other = servers[1]!;
+  await using watched = await watchOf(asked, { everyMs: 50, secondMs: 50 });
+  const shown = async (): Promise<string> =>
+    (await watched.watch.show(watched.client)).members
+      .map(({ name, address, silence }) => `${name} ${silence === undefined ? address : "silent"}`)
+      .join();
+  await until("both answer", async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`);
+  await asked.kill();
+  // A look that was under way may still have had the list of members.
+  await until("the list is missed", async () =>
+    (await watched.watch.show(watched.client)).findings.some(({ code }) => code === "cluster.silent"),
+  );
+  await until("only one is silent", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
 });
 
 test("rights that were lent to the watch end with the login that lent them", async () => {

@@ -128,7 +128,7 @@ export class HealthWatch {
       tls: this.#tls,
       timeoutMs: this.#times.timeoutMs,
       clientOf: async (url: string) => members.of(url),
-      knownUrls: record.report?.members.flatMap(({ clientUrls }) => clientUrls),
+      knownMembers: record.report?.members,
     };
     const report = withKnownMembers(await reportCluster(members.origin, options), record.report);
     const surroundings = await this.#lookAround(report, options);
