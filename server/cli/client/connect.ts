@@ -8,7 +8,7 @@ import {
   type Logger,
   type TlsOptions,
 } from "../../../sdk/index.ts";
-import { badArguments, CommandError, exitStatus } from "./command-error.ts";
+import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import { askPassword } from "./prompt.ts";
@@ -78,8 +78,8 @@ export async function connectToDestination(endpoint: string, flags: FlagValues, 
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),
   }).catch((error: Error) => {
-    const message = withTlsFlags(error.message, "dest-");
-    throw message === error.message ? error : new CommandError(message, exitStatus.badConnection, { cause: error });
+    error.message = withTlsFlags(error.message, "dest-");
+    throw error;
   });
 }
 
