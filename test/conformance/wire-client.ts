@@ -121,7 +121,7 @@ export interface CallOptions {
 /** Both sides mind a deadline, to the millisecond. Which of them says first that it has passed is chance, and no answer. */
 function statusOf({ code, details }: ServiceError, deadlineMs: number): Status {
   const hasPassed = details === "context deadline exceeded" && Date.now() >= deadlineMs - 1;
-  return hasPassed ? { code: status.DEADLINE_EXCEEDED, message: "Deadline exceeded" } : { code, message: details };
+  return { code, message: hasPassed ? "Deadline exceeded" : details };
 }
 
 /** One stream: responses queue up until asked for. The queue is as long as the table's longest script: bounded by it. */

@@ -1,6 +1,7 @@
 import type { Client } from "../../sdk/index.ts";
 import { examine } from "../../server/diagnosis/index.ts";
 import { until } from "../sdk/harness.ts";
+import { unhurried } from "./each-server.ts";
 
 /** Gives a cluster of several members the account `root` with the password `secret`, and asks everybody to log in. */
 export async function enableAccounts(client: Client): Promise<void> {
@@ -9,6 +10,6 @@ export async function enableAccounts(client: Client): Promise<void> {
     await client.auth.users.add("root", "secret").catch(() => undefined);
     await client.auth.users.grantRole("root", "root").catch(() => undefined);
     await client.auth.enable().catch(() => undefined);
-    return (await examine(client, { timeoutMs: 30_000 }))[0]?.code === "login.missing";
+    return (await examine(client, unhurried))[0]?.code === "login.missing";
   });
 }

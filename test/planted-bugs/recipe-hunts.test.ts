@@ -5,12 +5,12 @@ import { copyFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { describe, test } from "node:test";
 import { createRandom } from "../../server/lib/random.ts";
-import { searchSeed } from "../support/seed.ts";
+import { seedFromEnvironment } from "../support/seed.ts";
 import { isLongRun, trials } from "../support/trials.ts";
 import { plantEach } from "./plant.ts";
 import { recipeBugs } from "./recipes.ts";
 
-const seed = searchSeed();
+const seed = seedFromEnvironment(Math.floor(Math.random() * 2 ** 31));
 const random = createRandom(seed);
 const draws = recipeBugs
   .filter(({ isSlow = false }) => isLongRun || !isSlow)

@@ -3,13 +3,13 @@
 // dist/test/recipes/campaign/main.js.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { searchSeed } from "../support/seed.ts";
+import { seedFromEnvironment } from "../support/seed.ts";
 import { targets } from "../support/server-under-test.ts";
 import { isLongRun, trials } from "../support/trials.ts";
 import { allFaults, runCampaign } from "./campaign/campaign.ts";
 import { isExpectedToFail, type Mode, modes } from "./campaign/protocol.ts";
 
-const seed = searchSeed();
+const seed = seedFromEnvironment(Math.floor(Math.random() * 2 ** 31));
 
 const unsafe = modes.filter(isExpectedToFail);
 const drawn = unsafe[seed % unsafe.length];
