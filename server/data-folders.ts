@@ -46,14 +46,19 @@ export function openWalDir(walDir: string): Promise<string> {
 }
 
 /** The folders that get a new name in them when this one is made, innermost first. */
-function foldersThatChange(folder: string): readonly string[] {
+export function foldersThatChange(folder: string): readonly string[] {
   if (existsSync(folder)) return [];
   return [dirname(folder), ...foldersThatChange(dirname(folder))];
 }
 
-async function syncNames(folders: readonly string[]): Promise<void> {
-  // A folder above that may not be opened was there before us, and so was this one.
-  for (const folder of folders) await systemDisk.syncFolder(folder).catch(() => undefined);
+/** Fsyncs the parents of new directories. */
+export async function syncNames(folders: readonly string[]): Promise<void> {
+  for (const folder of folders) {
+    await systemDisk.syncFolder(folder).catch((error: NodeJS.ErrnoException) => {
+      // A parent can be writable without being readable, and then cannot be opened for an fsync.
+      if (error.code !== "EACCES" && error.code !== "EPERM") throw error;
+    });
+  }
 }
 
 async function explained(what: string, work: () => Promise<string>): Promise<string> {

@@ -28,7 +28,7 @@ export async function defragmentAtStart(options: StartDefragmentationOptions): P
   try {
     await defragment();
   } catch (error) {
-    if (!(error instanceof ReplicaError && error.code === "no-room")) throw error;
+    if (!(error instanceof ReplicaError && ["no-room", "defragment-failed"].includes(error.code))) throw error;
     logger.log("warn", "the store was not defragmented", { error: error.message });
   }
 }

@@ -1,8 +1,10 @@
 // What a member stands on: its time, its files, and the engine of its store. A program has the machine's
 // (machine-ground.ts); a server for tests has one in memory (testing/).
+
 import type { MemberConfig } from "./config.ts";
 import type { Clock } from "./lib/clock.ts";
 import type { Disk } from "./lib/disk.ts";
+import type { Logger } from "./lib/logger.ts";
 import type { Metrics } from "./lib/metrics.ts";
 import type { LogStoreOptions } from "./log/log-store.ts";
 import type { TableStore } from "./storage/backend.ts";
@@ -26,7 +28,9 @@ export interface Ground {
    * Opens the engine of the store that lies below `folder`, durable by name.
    * @throws StorageError
    */
-  openStore(folder: string, metrics: Metrics): Promise<TableStore>;
+  openStore(folder: string, metrics: Metrics, logger: Logger): Promise<TableStore>;
+  /** Removes stores that the open one has superseded. Called once that is known to match the WAL. */
+  removeObsoleteStores?(folder: string, logger: Logger): Promise<void>;
 }
 
 export interface MemberFolders {

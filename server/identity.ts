@@ -33,8 +33,15 @@ const fileName = "identity.json";
 /** A member that is being restored has this folder below its data directory, until all of it is there. */
 export const unfinishedName = "member.restoring";
 
+/**
+ * The format of the data directory. Every build reads it before opening the store and refuses a format it does not know.
+ * - 1: the store is written by lmdb 3.x.
+ * - 2: the store is written by lmdb 2.x, in generations (storage/generations.ts).
+ */
+const currentFormat = 2;
+
 interface IdentityFile {
-  readonly format: 1;
+  readonly format: number;
   readonly memberId: string;
   readonly clusterId: string;
   readonly initialMembers: readonly IdentityFilePeer[];
@@ -158,7 +165,12 @@ export function emptiedError({ memberId }: Identity, config: MemberConfig, cause
 function readIdentity(disk: Disk, path: string): Identity {
   try {
     const parsed = readCheckedJson(disk, path) as IdentityFile;
-    if (parsed.format !== 1) throw new StartError(`${path} was written by a newer version (format ${parsed.format})`);
+    if (parsed.format !== 1 && parsed.format !== currentFormat) {
+      throw new StartError(
+        `failed to read ${path}: it was written by a newer version (format ${parsed.format}); ` +
+          "start that version, or restore a snapshot into an empty data directory",
+      );
+    }
     return {
       memberId: BigInt(`0x${parsed.memberId}`),
       clusterId: BigInt(`0x${parsed.clusterId}`),
@@ -171,9 +183,18 @@ function readIdentity(disk: Disk, path: string): Identity {
   }
 }
 
+/** Durably raises the format of the data directory, so that older builds refuse it. Call it after {@link loadIdentity}. */
+export async function upgradeDataDirFormat(disk: Disk, folder: string): Promise<void> {
+  const path = join(folder, fileName);
+  const content = readCheckedJson(disk, path) as IdentityFile;
+  // An earlier start may have stopped between the rename and the fsync.
+  if (content.format === currentFormat) await disk.syncFolder(folder);
+  else await writeCheckedJson(disk, folder, path, { ...content, format: currentFormat });
+}
+
 function writeIdentity(disk: Disk, folder: string, identity: Identity): Promise<void> {
   const content: IdentityFile = {
-    format: 1,
+    format: currentFormat,
     memberId: identity.memberId.toString(16),
     clusterId: identity.clusterId.toString(16),
     initialMembers: identity.initialMembers.map(({ id, peerUrls }) => ({ id: id.toString(16), peerUrls })),

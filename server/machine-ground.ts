@@ -1,10 +1,20 @@
 // The machine as a member's ground: its clock, its file system, LMDB.
+
 import { join } from "node:path";
 import { openDataDir, openWalDir } from "./data-folders.ts";
 import { lockFolder } from "./folder-lock.ts";
 import type { Ground } from "./ground.ts";
+import { upgradeDataDirFormat } from "./identity.ts";
+import type { Logger } from "./lib/logger.ts";
 import { systemClock as clock } from "./lib/system-clock.ts";
 import { systemDisk as disk } from "./lib/system-disk.ts";
+import {
+  createGeneration,
+  findLegacyStore,
+  fsyncCurrentGeneration,
+  removeObsoleteGenerations,
+} from "./storage/generations.ts";
+import { copyStore } from "./storage/lmdb-copy.ts";
 import { LmdbStore } from "./storage/lmdb-store.ts";
 
 export const machineGround: Ground = {
@@ -20,11 +30,13 @@ export const machineGround: Ground = {
     }
     return { folder, logFolder, spoolFolder: join(folder, "snapshots") };
   },
-  async openStore(folder, metrics) {
-    const store = new LmdbStore({ folder: join(folder, "store"), clock, metrics });
+  async openStore(folder, metrics, logger) {
+    const storeDir = join(folder, "store");
+    disk.makeFolder(storeDir);
+    await upgradeStore(folder, storeDir, logger);
+    const store = new LmdbStore({ folder: storeDir, clock, metrics, logger });
     try {
-      // The store syncs what it writes, but not the names of its files and of its folder.
-      await disk.syncFolder(join(folder, "store"));
+      await fsyncCurrentGeneration(storeDir);
       await disk.syncFolder(folder);
       return store;
     } catch (error) {
@@ -32,4 +44,24 @@ export const machineGround: Ground = {
       throw error;
     }
   },
+  async removeObsoleteStores(folder, logger) {
+    await removeObsoleteGenerations(join(folder, "store")).catch((error: unknown) => {
+      logger.log("warn", "failed to remove the previous store; the next start will retry", { error: String(error) });
+    });
+  },
 };
+
+/** Brings the data directory to the current format, converting a store that lmdb 3.x wrote. */
+async function upgradeStore(folder: string, storeDir: string, logger: Logger): Promise<void> {
+  const sourceDir = findLegacyStore(storeDir);
+  if (sourceDir === undefined) return upgradeDataDirFormat(disk, folder);
+  logger.log("info", "converting the store; older builds will refuse this data directory", { path: sourceDir });
+  const startedMs = clock.nowMs();
+  const path = await createGeneration(storeDir, async (targetDir) => {
+    await copyStore({ sourceDir, targetDir, isLegacy: true, logger });
+    // After the copy, so that the older build still starts if the copy fails. Before the commit point, so that it never
+    // writes to a store that has been superseded.
+    await upgradeDataDirFormat(disk, folder);
+  });
+  logger.log("info", "converted the store", { path, took: `${Math.round(clock.nowMs() - startedMs)}ms` });
+}

@@ -222,9 +222,13 @@ function matchLogToState(
   const { appliedIndex: index, appliedTerm: term } = machine;
   const { resetSnapshot: meta } = log;
   const isBehind = meta !== undefined && meta.index === log.firstIndex() - 1 && meta.index > index;
-  const file = snapshots.recover(isBehind ? meta : undefined);
+  // Recovery deletes snapshot files, so it runs only in the two cases that match.
+  const file = isBehind && snapshots.hasReceived(meta) ? snapshots.recover(meta) : undefined;
   if (isBehind && file !== undefined) return { meta, file };
-  if (log.lastIndex() >= index && log.firstIndex() - 1 <= index && log.term(index) === term) return undefined;
+  if (log.lastIndex() >= index && log.firstIndex() - 1 <= index && log.term(index) === term) {
+    snapshots.recover(undefined);
+    return undefined;
+  }
   throw new StartError(
     `entry ${index} of term ${term} was applied, but the log in ${logFolder} holds ${log.firstIndex()} to ` +
       `${log.lastIndex()}: a part of it is missing or was replaced. Restore the whole folder from one backup, or ` +

@@ -1,11 +1,13 @@
 // Makes a new cluster's member out of a snapshot: a data directory that a start takes for one that was decided about and has
 // not run yet. The store has its rows, the log is still to begin. All first members are made from the same file, and begin
 // with the same state.
+
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join, resolve } from "node:path";
 import { digestOf, hasDigest } from "./backup/snapshot-file.ts";
 import { type Unpacked, type UnpackOptions, unpack } from "./backup/store-unpacker.ts";
 import type { MemberConfig } from "./config.ts";
+import { foldersThatChange, syncNames } from "./data-folders.ts";
 import { DamagedFileError, EtcdFileReader, type ReadableFile } from "./etcd-file/file-reader.ts";
 import { FolderLockedError, lockFolder } from "./folder-lock.ts";
 import { type FirstMember, StartError, unfinishedName, writeOriginalIdentity } from "./identity.ts";
@@ -13,6 +15,7 @@ import { noMetrics } from "./lib/metrics.ts";
 import { systemDisk } from "./lib/system-disk.ts";
 import { openForReading } from "./lib/system-read-file.ts";
 import { BufferedBackend } from "./storage/buffered-backend.ts";
+import { fsyncCurrentGeneration } from "./storage/generations.ts";
 import { LmdbStore } from "./storage/lmdb-store.ts";
 
 export interface RestoreOptions extends UnpackOptions {
@@ -93,6 +96,9 @@ async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise
   const snapshot = new EtcdFileReader(file);
   const { dataDir } = member;
   const isOurs = !existsSync(dataDir);
+  const parents = foldersThatChange(resolve(dataDir));
+  const memberDir = join(dataDir, "member");
+  let isRenamed = false;
   const folder = join(dataDir, unfinishedName);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const lock = await lockFolder(folder, { clock, onLost: () => undefined });
@@ -103,12 +109,17 @@ async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise
     await writeOriginalIdentity(systemDisk, folder, member, origin);
     const unpacked = await fillStore(join(folder, "store"), snapshot, options);
     await lock.release();
-    for (const changed of [join(folder, "store"), folder]) await systemDisk.syncFolder(changed);
-    renameSync(folder, join(dataDir, "member"));
-    for (const changed of [dataDir, dirname(dataDir)]) await systemDisk.syncFolder(changed);
+    await fsyncCurrentGeneration(join(folder, "store"));
+    await systemDisk.syncFolder(folder);
+    renameSync(folder, memberDir);
+    isRenamed = true;
+    await systemDisk.syncFolder(dataDir);
+    await syncNames(parents);
     return unpacked;
   } catch (error) {
     await lock.release();
+    // Undo the rename first: an interrupted removal must not leave part of a member under the name that starts.
+    if (isRenamed) renameSync(memberDir, folder);
     rmSync(isOurs ? dataDir : folder, { recursive: true, force: true });
     throw error;
   }

@@ -169,7 +169,7 @@ async function buildMember(
     return { tls };
   };
 
-  const store = await ground.openStore(folder, metrics);
+  const store = await ground.openStore(folder, metrics, logger.child("storage"));
   parts.add(() => store.close());
 
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
@@ -215,6 +215,7 @@ async function buildMember(
     onFailed,
     onOpened,
   });
+  await ground.removeObsoleteStores?.(folder, logger.child("storage"));
   const { replica, backend, hub } = core;
   const { members } = replica.machine;
   for (const sentence of overtakenSettings(config, members.get(identity.memberId), members.list()))

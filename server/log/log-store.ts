@@ -109,6 +109,8 @@ export class LogStore implements LogReader {
       });
       await last.file.writeDurably(Buffer.alloc(recovered.tornBytes), recovered.endOffset);
     }
+    // The previous process may have stopped between renaming a segment and the fsync of this directory.
+    if (last !== undefined) await disk.syncFolder(folder);
     const pool = new SegmentPool({ ...options, segmentBytes: options.segmentBytes ?? segmentBytesDefault });
     const end = { offset: recovered.endOffset, checksum: recovered.lastChecksum };
     const store = new LogStore(options, pool, recovered.index, segments, end);

@@ -65,9 +65,14 @@ export class SnapshotStore {
     disk.makeFolder(folder);
   }
 
+  /** Whether the file of a received snapshot exists. */
+  hasReceived(id: EntryId): boolean {
+    return this.#disk.list(this.#folder).includes(receivedName(id));
+  }
+
   /**
-   * Finds the snapshot that an earlier life received and did not install, and removes whatever else it left. To be called
-   * before anything else.
+   * Finds the snapshot that an earlier life received and did not install, and removes whatever else it left. Call it once
+   * the store is known to match the WAL, and before creating or receiving a snapshot.
    */
   recover(unfinished: EntryId | undefined): SnapshotFile | undefined {
     const wanted = unfinished === undefined ? undefined : receivedName(unfinished);

@@ -10,6 +10,7 @@ import { StorageError } from "../storage/backend.ts";
  * - `too-large`: the command is larger than a request may be.
  * - `no-space`: the disk, or the quota, has no room.
  * - `no-room`: the disk has no room for what an operator asked for; the message says how much it takes.
+ * - `defragment-failed`: defragmentation was rolled back; the message gives the cause.
  * - `other-history`: there is no leader, and a member runs that has another history of this cluster.
  * - `stopped`: the member is stopping, or cannot go on.
  * - `not-leader`: only the leader can do it, and this member does not lead.
@@ -33,6 +34,7 @@ export type ReplicaErrorCode =
   | "too-large"
   | "no-space"
   | "no-room"
+  | "defragment-failed"
   | "stopped"
   | "not-leader"
   | "not-for-learners"

@@ -154,6 +154,7 @@ export class Replica {
     this.snapshotter = new Snapshotter({
       ...options,
       logger: logger.child("replica/snapshotter"),
+      onFailed: (error) => this.fail(error),
       onSeal: () => this.#onSeal(),
       untilWhole: () => this.#applyLoop.betweenCommands(),
       report: (id, status) => {

@@ -23,6 +23,8 @@ export interface SnapshotterOptions {
   readonly untilWhole: UntilWhole;
   /** One that an earlier life received and did not install. */
   readonly unfinished: ReceivedSnapshot | undefined;
+  /** The store failed; the process must stop. */
+  readonly onFailed: (error: unknown) => void;
   /** How the transfer to a member ended. */
   readonly report: (id: MemberId, status: "finished" | "failed") => void;
 }
@@ -68,8 +70,18 @@ export class Snapshotter {
    * @throws StorageError ReplicaError `stopped`
    */
   openDump(tables: readonly TableName[]): Promise<TableDump> {
-    const { backend, onSeal, untilWhole } = this.#options;
-    return backend.dump(onSeal, untilWhole, tables);
+    return this.#dump(this.#options.onSeal, tables);
+  }
+
+  /** A dump starts with a flush, whose failure is as fatal as that of any other flush. */
+  async #dump(onSeal: () => void, tables?: readonly TableName[]): Promise<TableDump> {
+    const { backend, untilWhole, onFailed } = this.#options;
+    try {
+      return await backend.dump(onSeal, untilWhole, tables);
+    } catch (error) {
+      if (!(error instanceof StorageError && error.code === "no-space")) onFailed(error);
+      throw error;
+    }
   }
 
   /** Sends a member a snapshot of the newest state, in place of the older one that the message names. */
@@ -101,22 +113,23 @@ export class Snapshotter {
   }
 
   async #makeAndSend(message: SnapshotMessage): Promise<void> {
-    const { backend, clock, logger, transport } = this.#options;
+    const { clock, logger, transport } = this.#options;
     // Asked before the walk over the whole store, which may take as long as the way.
     const answer = await transport.call(message.to, { kind: "snapshot-offer", id: message.from });
     if (answer.kind === "failed") throw new Error(`the member takes none now: ${answer.code}`);
     const startedMs = clock.nowMs();
     let meta = message.snapshot;
-    const dump = await backend.dump(() => {
+    const dump = await this.#dump(() => {
       meta = this.#options.onSeal();
-    }, this.#options.untilWhole);
-    const writer = this.#options.snapshots.create();
+    });
+    let writer: SnapshotWriter | undefined;
     let file: SnapshotFile;
     try {
+      writer = this.#options.snapshots.create();
       for await (const piece of dump.chunks()) await writer.addPiece(piece);
       file = await writer.finish();
     } catch (error) {
-      await writer.abort();
+      await writer?.abort();
       throw error;
     } finally {
       await dump.close();

@@ -56,6 +56,7 @@ export class Upkeep {
   readonly #scrubber: Scrubber;
   /** Damage is being dealt with. */
   #isReporting = false;
+  readonly #closing = new AbortController();
   #defragmenting: Promise<void> | undefined;
 
   constructor(options: UpkeepOptions) {
@@ -155,7 +156,8 @@ export class Upkeep {
 
   /**
    * Gives the disk back what the store does not use any more, while everything goes on.
-   * @throws ReplicaError `no-room`
+   * @throws ReplicaError `no-room` or `defragment-failed` if the store is unchanged; `stopped-waiting` if the member is
+   *   stopping, which includes any failure after the commit point.
    */
   async defragment(): Promise<void> {
     this.#defragmenting ??= this.#defragment().finally(() => {
@@ -172,10 +174,14 @@ export class Upkeep {
     logger.log("info", "defragmenting", { "current-db-size-bytes": before });
     inFlight.set(1);
     try {
-      await backend.defragment();
+      await backend.defragment(this.#closing.signal);
     } catch (cause) {
-      if (!(cause instanceof StorageError) || cause.code !== "no-space") throw cause;
-      throw new ReplicaError("no-room", cause.message, { cause });
+      const { message } = cause as Error;
+      const code = cause instanceof StorageError ? cause.code : undefined;
+      logger.log("warn", "failed to defragment", { error: message });
+      if (code !== "no-space" && code !== "rolled-back") this.#options.onFailed(cause);
+      if (this.#closing.signal.aborted) throw new ReplicaError("stopped-waiting", message, { cause });
+      throw new ReplicaError(code === "no-space" ? "no-room" : "defragment-failed", message, { cause });
     } finally {
       inFlight.set(0);
     }
@@ -215,6 +221,7 @@ export class Upkeep {
   }
 
   close(): void {
+    this.#closing.abort();
     this.checks.close();
     this.keyHashes.close();
     this.#scrubber.close();

@@ -96,9 +96,10 @@ export interface Backend extends TableReader {
   load(chunks: AsyncIterable<Uint8Array>, onLoaded: () => void): Promise<void>;
   /**
    * Gives the disk back what removed rows took. Reads and writes go on; what is written waits in memory meanwhile.
-   * @throws StorageError `no-space` when there is no room for a copy; nothing was changed then.
+   * @throws StorageError `no-space` or `rolled-back` (also when aborted) if the store is unchanged and still usable.
+   *   Any other error is fatal.
    */
-  defragment(): Promise<void>;
+  defragment(signal?: AbortSignal): Promise<void>;
   /** Rows of a table that is written by insert and remove alone. */
   rowCount(table: TableName): number;
   /** Size on disk, and the part of it that holds rows. Buffered rows do not count. */
@@ -143,7 +144,7 @@ export interface TableStore extends TableReader {
    */
   load(chunks: AsyncIterable<Uint8Array>, onVisible: () => void): Promise<void>;
   /** Writes the store anew, without the room that removed rows have left. No batch is written meanwhile. */
-  defragment(): Promise<void>;
+  defragment(signal?: AbortSignal): Promise<void>;
   rowCount(table: TableName): number;
   sizeBytes(): { readonly total: number; readonly inUse: number };
   close(): Promise<void>;
@@ -151,11 +152,12 @@ export interface TableStore extends TableReader {
 
 /**
  * - `no-space`: the disk or the map is full; nothing of the batch was written, a later try may succeed.
+ * - `rolled-back`: rewriting the store failed before its commit point; the store is unchanged.
  * - `locked`: another process has the folder open.
  * - `corrupt`: bytes on disk are not what was written. The process must not serve from this store.
  * - `io`: any other failure; what is on disk is unknown, so the process must stop.
  */
-export type StorageErrorCode = "no-space" | "locked" | "corrupt" | "io";
+export type StorageErrorCode = "no-space" | "rolled-back" | "locked" | "corrupt" | "io";
 
 /** An operating error of the store. */
 export class StorageError extends Error {

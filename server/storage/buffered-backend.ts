@@ -252,8 +252,8 @@ export class BufferedBackend implements Backend {
     return this.#active.bytes + (this.#sealed?.bytes ?? 0);
   }
 
-  defragment(): Promise<void> {
-    return this.#enqueue(() => this.#store.defragment());
+  defragment(signal?: AbortSignal): Promise<void> {
+    return this.#enqueue(() => this.#store.defragment(signal));
   }
 
   rowCount(table: TableName): number {

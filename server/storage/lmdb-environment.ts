@@ -31,7 +31,7 @@ export interface LmdbEnvironment {
   readonly tables: { readonly [T in TableName]: LmdbTable };
 }
 
-// Address space, not memory or disk. Beyond it a batch is refused as if the disk were full.
+// Address space, not memory or disk. The library remaps a file that outgrows it.
 const mapSizeBytes = 64 * 2 ** 30;
 
 const keyEncoder = {
@@ -39,11 +39,35 @@ const keyEncoder = {
   readKey: (target: Buffer, start: number, end: number): string => byteStringFrom(target, start, end),
 };
 
-/** @throws StorageError when the folder holds something that LMDB cannot use. */
-export function openLmdbEnvironment(folder: string): LmdbEnvironment {
+/** Flag of `transactionSync`: commit and fsync when the callback ends, without a nested transaction. */
+export const synchronousCommit = 2;
+
+/**
+ * Values that fit the library's per-thread read buffer are copied into it. Larger ones are exposed through an ArrayBuffer
+ * over the memory map, tracked in a table that threads share without a common lock. The buffer has 16 KiB in lmdb 2.9.4
+ * and 16 MiB in 3.5; we use the latter size. Untouched pages of it take no memory.
+ */
+const readBufferBytes = 16 * 2 ** 20;
+let hasReadBuffer = false;
+
+function allocateReadBuffer(root: LmdbEnvironment["root"]): void {
+  if (hasReadBuffer) return;
+  // Not part of the library's types. It allocates twice the given size.
+  (root as unknown as { _allocateGetBuffer(bytes: number): void })._allocateGetBuffer(readBufferBytes / 2);
+  hasReadBuffer = true;
+}
+
+/**
+ * Opens the store in `folder`, creating it and any missing table. With `readOnly`, missing tables are left out instead.
+ * @throws StorageError
+ */
+export function openLmdbEnvironment(folder: string, { readOnly = false } = {}): LmdbEnvironment {
   try {
     const rootOptions = {
       path: folder,
+      // By default, a path with an extension names a file instead of a directory.
+      noSubdir: false,
+      readOnly,
       encoding: "binary",
       keyEncoder,
       maxDbs: tableNames.length + 1,
@@ -52,14 +76,16 @@ export function openLmdbEnvironment(folder: string): LmdbEnvironment {
       cache: false,
     } as RootDatabaseOptionsWithPath;
     const root = open<Buffer, string>(rootOptions);
+    allocateReadBuffer(root);
     // The type of the options leaves keyEncoder out; the library reads it.
     const tableOptions = { encoding: "binary", keyEncoder } as DatabaseOptions;
-    const tables = Object.fromEntries(
-      tableNames.map((name) => [name, root.openDB<Buffer, string>({ ...tableOptions, name })]),
-    );
+    const openTables = () => tableNames.map((name) => [name, root.openDB({ ...tableOptions, name })] as const);
+    // One transaction, or each new table would cost its own fsync.
+    const entries = readOnly ? openTables() : root.transactionSync(openTables, synchronousCommit);
+    const tables: unknown = Object.fromEntries(entries.filter(([, table]) => table !== undefined));
     return { root, tables: tables as { [T in TableName]: LmdbTable } };
   } catch (cause) {
-    throw toStorageError(cause, `cannot open the store in ${folder}`);
+    throw toStorageError(cause, `failed to open the store in ${folder}`);
   }
 }
 
@@ -71,6 +97,33 @@ export async function closeLmdbEnvironment({ root, tables }: LmdbEnvironment): P
   await root.close();
   const closed = new Set<unknown>([root, ...Object.values(tables)]);
   for (const [name, database] of opened) if (closed.has(database)) opened.delete(name);
+}
+
+interface TableStats {
+  readonly pageSize: number;
+  readonly lastPageNumber: number;
+  readonly treeBranchPageCount: number;
+  readonly treeLeafPageCount: number;
+  readonly overflowPages: number;
+  readonly entryCount: number;
+}
+
+/** Two meta pages and the list of tables. */
+const ownPages = 3;
+
+/** Takes constant time. */
+export const rowCountOf = (table: LmdbTable): number => (table.getStats() as TableStats).entryCount;
+
+/** The size of the file and the part of it that is not free pages, in bytes. */
+export function sizeOf({ root, tables }: LmdbEnvironment): { readonly total: number; readonly inUse: number } {
+  let pages = ownPages;
+  for (const table of Object.values(tables)) {
+    const stats = table.getStats() as TableStats;
+    pages += stats.treeBranchPageCount + stats.treeLeafPageCount + stats.overflowPages;
+  }
+  const { lastPageNumber, pageSize } = root.getStats() as TableStats;
+  const total = (lastPageNumber + 1) * pageSize;
+  return { total, inUse: Math.min(total, pages * pageSize) };
 }
 
 const noSpaceCodes = new Set<unknown>([28, "ENOSPC", -30792, 122, "EDQUOT", 27, "EFBIG"]);

@@ -1,20 +1,27 @@
 // TableStore on LMDB. Reads run here, on the event loop; batches are committed by a thread of their own, because an
 // LMDB commit writes every touched page and takes milliseconds. The thread starts with the first batch.
+
+import { mkdirSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import type { ByteString } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
+import { type Logger, silentLogger } from "../lib/logger.ts";
 import type { Histogram, Metrics } from "../lib/metrics.ts";
-import type { Row, RowCount, RowSpan, TableDump, TableStore } from "./backend.ts";
+import { type Row, type RowCount, type RowSpan, StorageError, type TableDump, type TableStore } from "./backend.ts";
 import { BatchEncoder } from "./batch-codec.ts";
+import { createGeneration, currentGeneration } from "./generations.ts";
+import { copyStore } from "./lmdb-copy.ts";
 import {
   closeLmdbEnvironment,
   type LmdbEnvironment,
   type LmdbView,
   openLmdbEnvironment,
+  rowCountOf,
+  sizeOf,
   toStorageError,
 } from "./lmdb-environment.ts";
 import { LmdbWriter, type Piece } from "./lmdb-writer.ts";
-import { checkRoomFor, openStoreFolder, removeOldStore, replaceStoreFolder } from "./store-folders.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 // Copying a batch is cut into turns of the event loop of about this size: some hundred microseconds each. A row takes as
@@ -26,28 +33,18 @@ const pieceBytes = 1024 * 1024;
 /** LMDB counts in 32 bits. */
 const rowsPerCountMax = 0xffff_ffff;
 
-/** Pages that LMDB needs for itself: two for its head, one for the list of tables. */
-const ownPages = 3;
-
-interface TableStats {
-  readonly pageSize: number;
-  readonly lastPageNumber: number;
-  readonly treeBranchPageCount: number;
-  readonly treeLeafPageCount: number;
-  readonly overflowPages: number;
-  readonly entryCount: number;
-}
-
 export interface LmdbStoreOptions {
   /** Created when it does not exist. */
   readonly folder: string;
   readonly clock: Clock;
   readonly metrics: Metrics;
+  /** Default: nothing is logged. */
+  readonly logger?: Logger;
 }
 
 export class LmdbStore implements TableStore {
   readonly #folder: string;
-  /** The folder inside it that the files are in. */
+  /** The directory of the current generation. */
   #filesFolder: string;
   readonly #clock: Clock;
   readonly #commitSeconds: Histogram;
@@ -65,13 +62,19 @@ export class LmdbStore implements TableStore {
   #lookedUp: { readonly given: Buffer; readonly bytes: Buffer } | undefined;
   #lastDumpId = 0;
   #isClosed = false;
+  readonly #logger: Logger;
+  /** Set when the open generation may no longer be the one that a restart finds. Every later write fails with it. */
+  #failure: StorageError | undefined;
 
   /** @throws StorageError */
   constructor(options: LmdbStoreOptions) {
     this.#folder = options.folder;
     this.#clock = options.clock;
     this.#commitSeconds = options.metrics.histogram("etcd_disk_backend_commit_duration_seconds");
-    this.#filesFolder = openStoreFolder(options.folder);
+    this.#logger = options.logger ?? silentLogger;
+    mkdirSync(options.folder, { recursive: true });
+    this.#filesFolder = currentGeneration(options.folder);
+    mkdirSync(this.#filesFolder, { recursive: true, mode: 0o700 });
     this.#environment = openLmdbEnvironment(this.#filesFolder);
     this.#writer = new LmdbWriter(this.#filesFolder);
     this.#view = this.#newestView();
@@ -122,6 +125,7 @@ export class LmdbStore implements TableStore {
   }
 
   async write(batch: Iterable<Uint8Array>, onVisible: () => void): Promise<void> {
+    this.#checkWritable();
     this.#commitSeconds.observe(await this.#writer.write(false, (spares) => this.#pieces(batch, spares)));
     this.#showNewest();
     onVisible();
@@ -177,27 +181,39 @@ export class LmdbStore implements TableStore {
   }
 
   async load(chunks: AsyncIterable<Uint8Array>, onVisible: () => void): Promise<void> {
+    this.#checkWritable();
     await this.#writer.write(true, (spares) => copiesOf(chunks, spares));
     this.#showNewest();
     onVisible();
   }
 
-  async defragment(): Promise<void> {
-    await checkRoomFor(this.#folder, this.sizeBytes().inUse);
+  #checkWritable(): void {
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  async defragment(signal?: AbortSignal): Promise<void> {
+    this.#checkWritable();
     const old = {
       folder: this.#filesFolder,
       environment: this.#environment,
       writer: this.#writer,
       view: this.#view,
     };
+    let isCommitted = false;
     try {
-      // The library's own thread copies what is in use, while reads go on here.
-      this.#filesFolder = await replaceStoreFolder(this.#folder, (half) => old.environment.root.backup(half, true));
+      this.#filesFolder = await createGeneration(this.#folder, (targetDir) =>
+        copyStore({ sourceDir: old.folder, targetDir, isLegacy: false, logger: this.#logger, signal }),
+      );
+      isCommitted = true;
+      // Both generations hold the same rows, so the switch is invisible to readers.
+      this.#environment = openLmdbEnvironment(this.#filesFolder);
     } catch (cause) {
-      throw toStorageError(cause, "the store was not defragmented");
+      if (!isCommitted && cause instanceof StorageError && cause.code !== "io") throw cause;
+      this.#failure = new StorageError("io", `${(cause as Error).message}; check the disk and restart the member`, {
+        cause,
+      });
+      throw this.#failure;
     }
-    // Both hold the same, so no read can tell which one it met.
-    this.#environment = openLmdbEnvironment(this.#filesFolder);
     this.#writer = new LmdbWriter(this.#filesFolder);
     this.#view = this.#newestView();
     this.#lookedUp = undefined;
@@ -208,13 +224,18 @@ export class LmdbStore implements TableStore {
       await old.writer.close();
       old.view.transaction.done();
       await closeLmdbEnvironment(old.environment);
-      removeOldStore(this.#folder, old.folder);
+      await rm(old.folder, { recursive: true, force: true });
     };
-    const retiring = retire().finally(() => this.#retiring.delete(retiring));
+    const retiring = retire()
+      .catch((error: unknown) => {
+        this.#logger.log("warn", "failed to remove the previous store; the next start will retry", {
+          path: old.folder,
+          error: String(error),
+        });
+      })
+      .finally(() => this.#retiring.delete(retiring));
     this.#retiring.add(retiring);
     if (dumps.length === 0) await retiring;
-    // Its files are found and removed by the next start.
-    else retiring.catch(() => undefined);
   }
 
   /** Lets reads see what was committed since. The old view goes, and with it the pages that only it still needed. */
@@ -225,22 +246,11 @@ export class LmdbStore implements TableStore {
   }
 
   rowCount(table: TableName): number {
-    return (this.#environment.tables[table].getStats() as TableStats).entryCount;
+    return rowCountOf(this.#environment.tables[table]);
   }
 
   sizeBytes(): { readonly total: number; readonly inUse: number } {
-    let pages = ownPages;
-    let lastPage = 0;
-    let pageSize = 0;
-    for (const table of Object.values(this.#environment.tables)) {
-      const stats = table.getStats() as TableStats;
-      pages += stats.treeBranchPageCount + stats.treeLeafPageCount + stats.overflowPages;
-      lastPage = stats.lastPageNumber;
-      pageSize = stats.pageSize;
-    }
-    const total = (lastPage + 1) * pageSize;
-    // Pages that no table accounts for are LMDB's to use again.
-    return { total, inUse: Math.min(total, pages * pageSize) };
+    return sizeOf(this.#environment);
   }
 
   async close(): Promise<void> {

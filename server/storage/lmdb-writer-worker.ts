@@ -2,15 +2,14 @@
 // each, dumps are read piece by piece from a snapshot. It decides nothing: order, retries and what a failure means belong
 // to its caller (lmdb-writer.ts).
 import { statfsSync } from "node:fs";
-import { constants, setPriority } from "node:os";
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../lib/assert.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
+import { lowerThreadPriority } from "../lib/system-thread.ts";
 import type { StorageErrorCode } from "./backend.ts";
 import { BatchEncoder, decodeBatch } from "./batch-codec.ts";
-import { reserveFreePages } from "./free-pages.ts";
-import { type LmdbTable, openLmdbEnvironment, toStorageError } from "./lmdb-environment.ts";
+import { type LmdbTable, openLmdbEnvironment, synchronousCommit, toStorageError } from "./lmdb-environment.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 export interface WriterWorkerData {
@@ -47,23 +46,15 @@ interface Dump {
 interface Writing {
   readonly end: Deferred<void>;
   readonly committed: Promise<void>;
-  readonly isReplacing: boolean;
-  changes: number;
 }
 
-// Commit at the end of the callback, with a sync, without a nested transaction.
-const synchronousCommit = 2;
 const dumpChunkBytes = 512 * 1024;
 
 class Aborted extends Error {}
 
-// A batch is some hundred milliseconds of work that nobody waits for: where cores are few, those who are waited for go
-// first. On Linux the priority is this thread's own; elsewhere it would be the whole process's.
-const ownPriority = constants.priority.PRIORITY_BELOW_NORMAL;
-
 const port = parentPort;
 if (port !== null) {
-  if (process.platform === "linux") setPriority(ownPriority);
+  lowerThreadPriority();
   const { folder } = workerData as WriterWorkerData;
   const { root, tables } = openLmdbEnvironment(folder);
   const freeBytes = (): number => {
@@ -73,13 +64,11 @@ if (port !== null) {
   const byNumber = tableNames.map((name): LmdbTable => tables[name]);
   const dumps = new Map<number, Dump>();
   let writing: Writing | undefined;
-  let isSettled = false;
 
-  const applyChanges = (write: Writing, buffer: ArrayBuffer, length: number): void => {
+  const applyChanges = (buffer: ArrayBuffer, length: number): void => {
     decodeBatch(Buffer.from(buffer, 0, length), (tableNumber, key, value) => {
       const table = byNumber[tableNumber] as LmdbTable;
       const text = byteStringFrom(key);
-      write.changes++;
       if (value === undefined) table.removeSync(text);
       else table.putSync(text, value);
     });
@@ -108,11 +97,6 @@ if (port !== null) {
 
   const beginWrite = (isReplacing: boolean): void => {
     assert(writing === undefined, "a batch was begun within another one");
-    if (!isSettled) {
-      // A store that was just defragmented lists no free page, and the first entry of an empty list must be a short one.
-      root.transactionSync(() => reserveFreePages(root, 0), synchronousCommit);
-      isSettled = true;
-    }
     const end = createDeferred<void>();
     // The transaction stays open until the promise settles: pieces arrive as messages of their own.
     const committed = root.transactionSync(() => {
@@ -121,21 +105,15 @@ if (port !== null) {
     }, synchronousCommit) as unknown as Promise<void>;
     // Whoever ends the transaction hears of it.
     committed.catch(() => undefined);
-    writing = { end, committed, changes: 0, isReplacing };
+    writing = { end, committed };
   };
 
   const endWrite = async (isComplete: boolean): Promise<void> => {
     const write = writing;
     writing = undefined;
     if (write === undefined) return;
-    if (isComplete) {
-      try {
-        reserveFreePages(root, write.isReplacing ? Number.POSITIVE_INFINITY : write.changes);
-        write.end.resolve();
-      } catch (error) {
-        write.end.reject(error);
-      }
-    } else write.end.reject(new Aborted());
+    if (isComplete) write.end.resolve();
+    else write.end.reject(new Aborted());
     await write.committed.catch((error: unknown) => {
       if (!(error instanceof Aborted)) throw error;
     });
@@ -149,7 +127,7 @@ if (port !== null) {
       case "write-piece":
         // Outside a transaction every row would be a commit of its own.
         assert(writing !== undefined, "a piece of a batch that was not begun");
-        applyChanges(writing, request.buffer, request.length);
+        applyChanges(request.buffer, request.length);
         return undefined;
       case "write-end":
         await endWrite(request.isComplete);

@@ -113,7 +113,7 @@ test("one flipped bit in a stored row is reported, by the start or by whoever re
   const reported = new Map<TableName, string[]>();
   for (const [index, { table, value }] of rows.entries()) {
     const dataDir = copyOf(pristine, join(folder, `damaged-${index}`));
-    const path = join(dataDir, "member", "store", "data.mdb");
+    const path = join(dataDir, "member", "store", "gen-1", "data.mdb");
     const flipped = flipBitOf(readFileSync(path), value, random.below(value.length * 8));
     writeFileSync(path, flipped);
     const report = await reportOf(dataDir, expected.answers, `${table} row ${value.toString("hex").slice(0, 80)}`);

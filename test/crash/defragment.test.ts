@@ -1,4 +1,5 @@
 // Defragmenting makes the files smaller while everything goes on, and a crash at any point of it leaves one whole store.
+
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,6 +9,7 @@ import { MaintenanceDefinition } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { noMetrics } from "../../server/lib/metrics.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { encodeChanges } from "../../server/storage/batch-codec.ts";
+import { removeObsoleteGenerations } from "../../server/storage/generations.ts";
 import { LmdbStore } from "../../server/storage/lmdb-store.ts";
 import { until } from "../sdk/harness.ts";
 import { createMemoryLogger } from "../transport/support/door.ts";
@@ -91,7 +93,7 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
   const channel = createChannel(killed.url);
   const answer = createClient(MaintenanceDefinition, channel).defragment({});
   answer.catch(() => undefined);
-  await until("new files are there, whole or not", () => readdirSync(store).some((name) => /^\d/.test(name)));
+  await until("new files are there, whole or not", () => readdirSync(store).some((name) => name.startsWith("gen-2")));
   killed.child.kill("SIGKILL");
   await killed.ended;
   channel.close();
@@ -104,7 +106,7 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
     kvs.map(({ key }) => String(key)),
     ["kept"],
   );
-  assert(!readdirSync(store).some((name) => name.endsWith("-half")), "nothing half is left");
+  assert(!readdirSync(store).some((name) => name.endsWith(".tmp")), "nothing half is left");
   await fillAndEmpty(again.clientUrls[0] as string);
   await again.close();
 
@@ -134,18 +136,21 @@ test("whatever a crash leaves of it, one whole store is found and the rest goes"
   };
   await store.close();
   const half = copy("half");
-  mkdirSync(join(half, "2-half"));
-  writeFileSync(join(half, "2-half", "data.mdb"), "not all of it");
+  mkdirSync(join(half, "gen-2.tmp"));
+  writeFileSync(join(half, "gen-2.tmp", "data.mdb"), "not all of it");
   const renamed = copy("renamed");
-  cpSync(first, join(renamed, "2"), { recursive: true });
+  cpSync(join(first, "gen-1"), join(renamed, "gen-2"), { recursive: true });
   const twice = copy("twice");
-  for (const number of ["2", "3"]) cpSync(first, join(twice, number), { recursive: true });
+  for (const name of ["gen-9", "gen-10"]) cpSync(join(first, "gen-1"), join(twice, name), { recursive: true });
   for (const [folder, expected] of [
-    [half, ["data.mdb", "lock.mdb"]],
-    [renamed, ["2"]],
-    [twice, ["3"]],
+    [half, ["gen-1"]],
+    [renamed, ["gen-2"]],
+    [twice, ["gen-10"]],
   ] as const) {
+    const before = readdirSync(folder);
     let found = open(folder);
+    assert.deepEqual(readdirSync(folder), before, "opening deletes nothing");
+    await removeObsoleteGenerations(folder);
     assert.deepEqual(readdirSync(folder).sort(), expected);
     assert.equal(String(found.get("current", "k")), "old");
     await put(found, "new");

@@ -34,7 +34,7 @@ async function damagedFolder(t: TestContext): Promise<string> {
   const store = new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
   const row = Buffer.from(store.get("current", "a") as Uint8Array);
   await store.close();
-  const path = join(folder, "data.mdb");
+  const path = join(folder, "gen-1", "data.mdb");
   const file = readFileSync(path);
   for (let at = file.indexOf(row); at >= 0; at = file.indexOf(row, at + 1))
     file[at + 20] = (file[at + 20] as number) ^ 4;

@@ -1,6 +1,11 @@
 // Clients of one life of a member: each life gets channels of its own, so that nothing waits for an earlier one.
 import { createChannel, createClient } from "nice-grpc";
-import { KVDefinition, LeaseDefinition, WatchDefinition } from "../../proto/gen/etcdserverpb/rpc.ts";
+import {
+  KVDefinition,
+  LeaseDefinition,
+  MaintenanceDefinition,
+  WatchDefinition,
+} from "../../proto/gen/etcdserverpb/rpc.ts";
 
 const options = { "grpc.max_receive_message_length": -1, "grpc.initial_reconnect_backoff_ms": 50 };
 
@@ -12,6 +17,7 @@ export function openWire(endpoint: string) {
     kv: createClient(KVDefinition, channel),
     lease: createClient(LeaseDefinition, channel),
     watch: createClient(WatchDefinition, channel),
+    maintenance: createClient(MaintenanceDefinition, channel),
     close: () => channel.close(),
   };
 }

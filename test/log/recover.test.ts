@@ -1,4 +1,5 @@
 // What a log makes of its files after every kind of end: it loses nothing that was durable, and says so when it cannot.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../server/lib/random.ts";
@@ -8,7 +9,8 @@ import { decodeSegmentHeader, segmentDataStart } from "../../server/log/segment.
 import type { Save } from "../../server/raft/ready.ts";
 import type { MemoryDisk } from "../../server/testing/memory-disk.ts";
 import { seedFromEnvironment } from "../support/seed.ts";
-import { contentOf, diskWithFolder, entryOf, logFolder, openLog, saveNow, saveOf } from "./log-bench.ts";
+import { microtasks } from "../support/virtual-clock.ts";
+import { contentOf, diskWithFolder, entryOf, logFolder, openLog, SlowDisk, saveNow, saveOf } from "./log-bench.ts";
 
 const random = createRandom(seedFromEnvironment());
 
@@ -245,4 +247,23 @@ test("leftovers of making the next file do no harm", async () => {
   disk.replaceFile(`${logFolder}/spare.tmp`, Buffer.from("a file of zeros that was not finished"));
   disk.replaceFile(`${logFolder}/notes.txt`, Buffer.from("not ours"));
   await checkGoesOn(disk, contents.at(-1) as string[], "with a spare");
+});
+
+test("writes survive power loss after a restart that followed a failed segment rotation", async () => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const slow = new SlowDisk(createRandom(seed));
+    const first = await openLog(slow.disk);
+    await saveNow(first, saveOf(1, [entryOf(1, 1, Buffer.alloc(5000))]));
+    slow.fault = ({ kind }) => (kind === "sync-folder" ? "EIO" : undefined);
+    first.log.save(saveOf(2, [entryOf(2, 1, Buffer.alloc(5000))]));
+    while (first.failures.length === 0) await microtasks();
+    await first.log.close();
+    slow.fault = undefined;
+
+    // The process restarts but the machine does not, so the new segment is visible although its name is not durable.
+    await saveNow(await openLog(slow.disk), saveOf(1, [entryOf(2, 1)]));
+    const { log } = await openLog(slow.disk.crash());
+    assert.equal(log.lastIndex(), 2, `seed ${seed}`);
+    await log.close();
+  }
 });

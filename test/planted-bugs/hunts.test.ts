@@ -12,6 +12,8 @@ const hunts: readonly (readonly [bug: string, file: string, test: string])[] = [
   ["replica/majority-of-answers", "replica/corruption-checks", "whoever differs from a majority"],
   ["replica/first-hash-is-right", "replica/corruption-checks", "whoever differs from a majority"],
   ["storage/oldest-files-count", "crash/defragment", "whatever a crash leaves of it"],
+  ["storage/commit-failure-ignored", "storage/generations", "a store rejects writes after a failure"],
+  ["storage/copy-truncates-values", "storage/generations", "defragmentation copies every row"],
 ];
 
 const builds = plantEach(hunts.map(([bug]) => bug));

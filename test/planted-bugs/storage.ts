@@ -28,8 +28,22 @@ export const storageBugs: readonly PlantedBug[] = [
   {
     name: "storage/oldest-files-count",
     sentence: "After a crash in the middle of defragmenting, the files of before are opened again.",
-    file: "server/storage/store-folders.ts",
-    line: "const newest = numbersOf(names).at(-1);",
-    broken: "const newest = numbersOf(names).at(0);",
+    file: "server/storage/generations.ts",
+    line: "Math.max(1, highest(storeDir, generationName))",
+    broken: "1",
+  },
+  {
+    name: "storage/commit-failure-ignored",
+    sentence: "After a failed directory fsync, the member keeps writing to the store that defragmentation superseded.",
+    file: "server/storage/generations.ts",
+    line: 'throw new StorageError("io", `failed to commit',
+    broken: 'throw new StorageError("rolled-back", `failed to commit',
+  },
+  {
+    name: "storage/copy-truncates-values",
+    sentence: "Defragmentation drops the end of large values.",
+    file: "server/storage/lmdb-copy-worker.ts",
+    line: "table.putSync(key, value, append);",
+    broken: "table.putSync(key, value.subarray(0, 65536), append);",
   },
 ];

@@ -283,3 +283,13 @@ test("compaction is swept, and who waits for that hears of it when it is on disk
   assert.equal(await world.failure(member.replica.upkeep.waitForSweep(32)), "timed-out");
   await world.close();
 });
+
+test("a store failure during the flush for a snapshot stops the member", async () => {
+  const { world, member } = await alone();
+  await world.value(member.put("a", "1"));
+  member.storeFault = "io";
+  assert.equal((await world.settled(member.replica.snapshotter.openDump(["meta"]))).status, "rejected");
+  member.storeFault = undefined;
+  assert.equal(member.failures.length, 1);
+  await world.close();
+});

@@ -56,6 +56,9 @@ export const moveLeader = {
   },
 };
 
+/** Default timeout per member. Defragmentation copies every row, so it is not a short command. */
+const defragTimeoutMs = 600_000;
+
 export const defrag = {
   async run(context: CommandContext): Promise<void> {
     context.expectAtMost(0, "defrag takes no arguments");
@@ -69,11 +72,14 @@ export const defrag = {
       );
       endpoints = members.flatMap(({ clientURLs }) => clientURLs);
     }
+    const callOptions = context.flags.isSet("command-timeout") ? context.callOptions : { deadline: defragTimeoutMs };
     let hasFailed = false;
     for (const endpoint of endpoints) {
       try {
         const client = await context.connect([endpoint]);
-        await client.raw.call(methods.maintenance.defragment, {}, context.callOptions);
+        // Calls wait for a connection until their deadline, so an unreachable member has to fail on a short one.
+        await client.raw.call(methods.maintenance.status, {}, context.callOptions);
+        await client.raw.call(methods.maintenance.defragment, {}, callOptions);
         await context.out.write(`Finished defragmenting etcd member[${endpoint}]\n`);
       } catch (error) {
         hasFailed = true;

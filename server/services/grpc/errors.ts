@@ -85,6 +85,7 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   "too-many-requests": [Status.UNKNOWN, "etcdserver: too many requests"],
   "too-large": [Status.INVALID_ARGUMENT, "etcdserver: request is too large"],
   "no-space": stateStatuses["no-space"],
+  "defragment-failed": [Status.INTERNAL, "etcdserver: failed to defragment"],
   "no-room": [Status.RESOURCE_EXHAUSTED, "etcdserver: the disk has no room for that"],
   stopped: [Status.UNAVAILABLE, "etcdserver: server stopped"],
   "stopped-waiting": [Status.UNAVAILABLE, "etcdserver: server stopped"],
@@ -96,8 +97,8 @@ export function wireStatusOf(error: unknown): WireStatus | undefined {
   if (error instanceof RequestError) return requestStatuses[error.code];
   if (error instanceof AccessError) return accessStatuses[error.code];
   if (error instanceof StateError) return stateStatuses[error.code];
-  // How much room it takes is in the message only.
-  if (error instanceof ReplicaError && error.code === "no-room")
+  // Only the message has the required space or the cause.
+  if (error instanceof ReplicaError && (error.code === "no-room" || error.code === "defragment-failed"))
     return [replicaStatuses[error.code][0], `etcdserver: ${error.message}`];
   if (error instanceof ReplicaError) return replicaStatuses[error.code];
   if (error instanceof CorruptRecordError) return stateStatuses.corrupt;

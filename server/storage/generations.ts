@@ -1,0 +1,112 @@
+// The layout of the store directory. Defragmentation and conversion write a new generation next to the current one. The
+// highest generation is current, so the rename that gives a complete copy its name is the commit point.
+//
+//   store/gen-1/data.mdb                superseded once gen-2 exists
+//   store/gen-2.tmp/data.mdb            incomplete; never opened as a store
+//   store/data.mdb, store/N/data.mdb    legacy: written by lmdb 3.x; only ever opened read-only
+import { readdirSync, statSync } from "node:fs";
+import { mkdir, open, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { StorageError } from "./backend.ts";
+
+const generationName = /^gen-(\d+)$/;
+const legacyName = /^(\d+)$/;
+const legacyFileName = /^(data|lock)\.mdb$/;
+const incompleteName = /^(gen-\d+\.tmp|\d+-half)$/;
+
+/** The highest number that `pattern` captures from the names in `storeDir`, or 0. */
+function highest(storeDir: string, pattern: RegExp): number {
+  return Math.max(0, ...readdirSync(storeDir).map((name) => Number(pattern.exec(name)?.[1] ?? 0)));
+}
+
+/** The directory of the legacy store, if there is one that has not been converted. */
+export function findLegacyStore(storeDir: string): string | undefined {
+  if (highest(storeDir, generationName) > 0) return undefined;
+  const number = highest(storeDir, legacyName);
+  const dir = number === 0 ? storeDir : join(storeDir, String(number));
+  // A crash during the first start can leave an empty file, which has no rows to convert.
+  return (statSync(join(dir, "data.mdb"), { throwIfNoEntry: false })?.size ?? 0) > 0 ? dir : undefined;
+}
+
+/**
+ * The directory of the current generation. For a new store it does not exist yet.
+ * @throws StorageError `io` if the store has to be converted first.
+ */
+export function currentGeneration(storeDir: string): string {
+  if (findLegacyStore(storeDir) !== undefined) {
+    throw new StorageError(
+      "io",
+      `failed to open the store in ${storeDir}: it was written by lmdb 3.x; start the member once to convert it`,
+    );
+  }
+  return join(storeDir, `gen-${Math.max(1, highest(storeDir, generationName))}`);
+}
+
+/**
+ * Writes and commits the next generation.
+ * @param write Writes a complete, fsynced store into the given directory.
+ * @returns The directory of the new generation.
+ * @throws StorageError Before the commit point `no-space`, `corrupt` or `rolled-back`: the current generation is
+ *   unchanged. From then on `io`: a restart may find either generation, so neither may be written to.
+ */
+export async function createGeneration(storeDir: string, write: (dir: string) => Promise<void>): Promise<string> {
+  const next = await stageGeneration(storeDir, write);
+  try {
+    await rename(`${next}.tmp`, next);
+    await fsyncDir(storeDir);
+  } catch (cause) {
+    throw new StorageError("io", `failed to commit the store in ${next}: ${(cause as Error).message}`, { cause });
+  }
+  return next;
+}
+
+async function stageGeneration(storeDir: string, write: (dir: string) => Promise<void>): Promise<string> {
+  const removeIncomplete = () => removeEntries(storeDir, (name) => incompleteName.test(name));
+  try {
+    await removeIncomplete();
+    const next = join(storeDir, `gen-${highest(storeDir, generationName) + 1}`);
+    await mkdir(`${next}.tmp`, { mode: 0o700 });
+    await write(`${next}.tmp`);
+    await fsyncDir(`${next}.tmp`);
+    return next;
+  } catch (cause) {
+    const cleanup = await removeIncomplete().then(
+      () => "",
+      (error: Error) => `; failed to remove the incomplete copy: ${error.message}`,
+    );
+    const code = cause instanceof StorageError && cause.code !== "io" ? cause.code : "rolled-back";
+    const message = `failed to rewrite the store in ${storeDir}: ${(cause as Error).message}${cleanup}`;
+    throw new StorageError(code, message, { cause });
+  }
+}
+
+/**
+ * Removes superseded generations, legacy stores and incomplete copies. The caller has checked that the current generation
+ * matches the WAL: otherwise an older store may be the only one with every acknowledged write.
+ */
+export async function removeObsoleteGenerations(storeDir: string): Promise<void> {
+  const current = currentGeneration(storeDir);
+  const patterns = [generationName, legacyName, legacyFileName, incompleteName];
+  await removeEntries(storeDir, (name) => join(storeDir, name) !== current && patterns.some((p) => p.test(name)));
+}
+
+async function removeEntries(storeDir: string, matches: (name: string) => boolean): Promise<void> {
+  for (const name of readdirSync(storeDir).filter(matches)) {
+    await rm(join(storeDir, name), { recursive: true, force: true });
+  }
+}
+
+/** Makes the current generation's directory entries durable. LMDB fsyncs only the contents of its file. */
+export async function fsyncCurrentGeneration(storeDir: string): Promise<void> {
+  await fsyncDir(currentGeneration(storeDir));
+  await fsyncDir(storeDir);
+}
+
+async function fsyncDir(path: string): Promise<void> {
+  const dir = await open(path, "r");
+  try {
+    await dir.sync();
+  } finally {
+    await dir.close();
+  }
+}
