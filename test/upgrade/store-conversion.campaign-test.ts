@@ -1,0 +1,166 @@
+// Upgrades from data directory format 1, against the real build that wrote it.
+import assert from "node:assert/strict";
+import { cpSync, linkSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { ClientError, Status } from "nice-grpc";
+import { sweepFaults } from "../crash/fs-faults/sweep.ts";
+import { AcknowledgedWrites, shortWalRetention as args, withWire } from "../crash/fs-faults/writes.ts";
+import { contentOf, scratchFolder } from "../crash/local-member.ts";
+import { allKeys, openWire } from "../crash/wire.ts";
+import { until } from "../sdk/harness.ts";
+import { createMember, type MemberSpec, planMembers } from "../support/members.ts";
+import { buildCommit, lastFormat1Commit } from "./old-build.ts";
+
+const program = buildCommit(lastFormat1Commit);
+const storeDirOf = (spec: MemberSpec): string => join(spec.dataDir, "member", "store");
+
+/** Leaves a format 1 data directory whose oldest writes are no longer in the WAL. */
+async function writeWithOldBuild(spec: MemberSpec, writes = new AcknowledgedWrites()): Promise<AcknowledgedWrites> {
+  await using old = createMember(spec, { program, args });
+  await old.start();
+  await writes.write(old.endpoint, 18);
+  return writes;
+}
+
+async function upgradeAndVerify(spec: MemberSpec, writes: AcknowledgedWrites): Promise<void> {
+  await using member = createMember(spec, { args });
+  await member.start();
+  await writes.verify(member.endpoint);
+  assert.deepEqual(readdirSync(storeDirOf(spec)), ["gen-1"]);
+}
+
+test("conversion leaves the old file unmodified, and the old build refuses the result", async (t) => {
+  const dir = scratchFolder(t);
+  const [spec] = await planMembers(dir, 1);
+  const writes = await writeWithOldBuild(spec);
+  const oldFile = join(dir, "old.mdb");
+  linkSync(join(storeDirOf(spec), "data.mdb"), oldFile);
+  const oldBytes = readFileSync(oldFile);
+  await upgradeAndVerify(spec, writes);
+  assert(readFileSync(oldFile).equals(oldBytes));
+
+  const converted = contentOf(spec.dataDir);
+  await using old = createMember(spec, { program });
+  await assert.rejects(old.start(), /written by a newer version \(format 2\)/);
+  assert(contentOf(spec.dataDir) === converted, "the old build changed the directory");
+});
+
+test("a store that was defragmented is converted after SIGKILL, but not while the old build runs", async (t) => {
+  const [spec] = await planMembers(scratchFolder(t), 1);
+  const writes = await writeWithOldBuild(spec);
+  await using old = createMember(spec, { program, args });
+  await old.start();
+  await withWire(old.endpoint, ({ maintenance }) => maintenance.defragment({}));
+  await using early = createMember(spec);
+  await assert.rejects(early.start(), new RegExp(`in use by process ${old.pid}`));
+  assert.deepEqual(readdirSync(storeDirOf(spec)), ["2"]);
+  await writes.write(old.endpoint, 2);
+  await old.kill();
+  await upgradeAndVerify(spec, writes);
+});
+
+test("no store is deleted when the newest one does not match the WAL", async (t) => {
+  const dir = scratchFolder(t);
+  const [spec] = await planMembers(dir, 1);
+  const storeDir = storeDirOf(spec);
+  // The old build leaves this state when it keeps writing to the previous store after a failed defragmentation.
+  const writes = await writeWithOldBuild(spec);
+  cpSync(storeDir, join(dir, "stale"), { recursive: true });
+  await writeWithOldBuild(spec, writes);
+  renameSync(join(dir, "stale"), join(storeDir, "2"));
+  await using member = createMember(spec);
+  await assert.rejects(member.start(), /a part of it is missing or was replaced/);
+  // The recovery steps of docs/operations/upgrading.md.
+  for (const name of ["gen-1", "2"]) rmSync(join(storeDir, name), { recursive: true });
+  await upgradeAndVerify(spec, writes);
+});
+
+test("without free space for the copy, conversion changes nothing and the old build still starts", async (t) => {
+  const dir = scratchFolder(t);
+  const [spec] = await planMembers(dir, 1);
+  const writes = await writeWithOldBuild(spec);
+  const before = contentOf(spec.dataDir);
+  // Mounting a small file system needs privileges, so every thread is given a statfs that reports 10 MiB.
+  const preload = join(dir, "small-disk.cjs");
+  writeFileSync(preload, 'require("node:fs").statfsSync = () => ({ type: 0xef53, bavail: 2560, bsize: 4096 });');
+  await using member = createMember(spec, { env: { NODE_OPTIONS: `--require ${preload}` } });
+  await assert.rejects(member.start(), /requires 65 MiB of free disk space, but only 10 MiB is available/);
+  assert(contentOf(spec.dataDir) === before, "the directory was changed");
+  await upgradeAndVerify(spec, await writeWithOldBuild(spec, writes));
+});
+
+test("conversion survives file-system faults", (t) =>
+  sweepFaults(t, async (dir) => {
+    const [spec] = await planMembers(dir, 1);
+    const initial = await writeWithOldBuild(spec);
+    return {
+      faultDir: spec.dataDir,
+      first: /\/store/,
+      last: /^unlink .*\/store\/lock\.mdb/,
+      async run({ env, attempt }) {
+        const writes = new AcknowledgedWrites(initial);
+        await using member = createMember(spec, { args, env });
+        if (await attempt(() => member.start())) await attempt(() => writes.write(member.endpoint, 1));
+        await member.stop();
+        // An operator may go back after a failed upgrade. The old build either refuses, or its writes count.
+        await writeWithOldBuild(spec, writes).catch((error) =>
+          assert.match(String(error), /written by a newer version/),
+        );
+        await upgradeAndVerify(spec, writes);
+      },
+    };
+  }));
+
+test("a rolling upgrade under writes loses no acknowledged write", async (t) => {
+  const specs = await planMembers(scratchFolder(t), 3);
+  const members = specs.map((spec) => createMember(spec, { program }));
+  const wires = specs.map(({ clientUrl }) => openWire(clientUrl));
+  const acknowledged: string[] = [];
+  let isDone = false;
+  let longestPauseMs = 0;
+  const write = async (): Promise<void> => {
+    for (let i = 0, lastMs = performance.now(); !isDone; i++) {
+      try {
+        await wires[i % wires.length]!.kv.put({ key: Buffer.from(`key/${i}`), value: Buffer.alloc(500, i) });
+        acknowledged.push(`key/${i}`);
+        longestPauseMs = Math.max(longestPauseMs, performance.now() - lastMs);
+        lastMs = performance.now();
+      } catch (error) {
+        // grpc-js reports a connection that closes during a call as CANCELLED.
+        if (!(error instanceof ClientError && [Status.UNAVAILABLE, Status.CANCELLED].includes(error.code))) throw error;
+        await sleep(5);
+      }
+    }
+  };
+  const moreWrites = (goal = acknowledged.length + 100) => until("writes succeed", () => acknowledged.length >= goal);
+  const upgrade = async (): Promise<void> => {
+    for (const [i, spec] of specs.entries()) {
+      await moreWrites();
+      await members[i]!.stop();
+      members[i] = createMember(spec);
+      await members[i].start();
+      assert.match(members[i].log, /converted the store/);
+    }
+    await moreWrites();
+    isDone = true;
+  };
+  try {
+    await Promise.all(members.map((member) => member.start()));
+    await Promise.all([write(), upgrade()]);
+    for (const { endpoint } of members) {
+      const { kvs } = await withWire(endpoint, ({ kv }) => kv.range(allKeys));
+      const found = new Set(kvs.map(({ key }) => Buffer.from(key).toString()));
+      assert.deepEqual(
+        acknowledged.filter((key) => !found.has(key)),
+        [],
+      );
+    }
+    t.diagnostic(`${acknowledged.length} writes; longest pause ${Math.round(longestPauseMs)} ms`);
+  } finally {
+    isDone = true;
+    for (const wire of wires) wire.close();
+    await Promise.all(members.map((member) => member.kill()));
+  }
+});
