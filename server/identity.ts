@@ -183,6 +183,12 @@ function readIdentity(disk: Disk, path: string): Identity {
   }
 }
 
+/** Whether `snapshot restore` created this member: its cluster ID then also depends on the snapshot. */
+export function wasRestored(disk: Disk, folder: string): boolean {
+  const { clusterId, initialMembers } = readIdentity(disk, join(folder, fileName));
+  return initialMembers.length > 0 && clusterId !== clusterIdOf(initialMembers.map(({ id }) => id));
+}
+
 /** Durably raises the format of the data directory, so that older builds refuse it. Call it after {@link loadIdentity}. */
 export async function upgradeDataDirFormat(disk: Disk, folder: string): Promise<void> {
   const path = join(folder, fileName);

@@ -4,15 +4,17 @@ import { join } from "node:path";
 import { openDataDir, openWalDir } from "./data-folders.ts";
 import { lockFolder } from "./folder-lock.ts";
 import type { Ground } from "./ground.ts";
-import { upgradeDataDirFormat } from "./identity.ts";
+import { StartError, upgradeDataDirFormat, wasRestored } from "./identity.ts";
 import type { Logger } from "./lib/logger.ts";
 import { systemClock as clock } from "./lib/system-clock.ts";
 import { systemDisk as disk } from "./lib/system-disk.ts";
+import { hasDirectoryId } from "./peers/known-directories.ts";
 import {
   createGeneration,
   findLegacyStore,
   fsyncCurrentGeneration,
   removeObsoleteGenerations,
+  storeExists,
 } from "./storage/generations.ts";
 import { copyStore } from "./storage/lmdb-copy.ts";
 import { LmdbStore } from "./storage/lmdb-store.ts";
@@ -33,6 +35,13 @@ export const machineGround: Ground = {
   async openStore(folder, metrics, logger) {
     const storeDir = join(folder, "store");
     disk.makeFolder(storeDir);
+    // An empty store would supersede the real one, and even matches the WAL of a recently restored member.
+    if (!storeExists(storeDir) && (hasDirectoryId(disk, folder) || wasRestored(disk, folder))) {
+      throw new StartError(
+        `failed to open the store in ${storeDir}: data.mdb is missing or empty. Put the file back, restore a snapshot, ` +
+          "or remove this member and add it again with an empty data directory.",
+      );
+    }
     await upgradeStore(folder, storeDir, logger);
     const store = new LmdbStore({ folder: storeDir, clock, metrics, logger });
     try {
@@ -55,7 +64,7 @@ export const machineGround: Ground = {
 async function upgradeStore(folder: string, storeDir: string, logger: Logger): Promise<void> {
   const sourceDir = findLegacyStore(storeDir);
   if (sourceDir === undefined) return upgradeDataDirFormat(disk, folder);
-  logger.log("info", "converting the store; older builds will refuse this data directory", { path: sourceDir });
+  logger.log("info", "converting the store", { path: sourceDir });
   const startedMs = clock.nowMs();
   const path = await createGeneration(storeDir, async (targetDir) => {
     await copyStore({ sourceDir, targetDir, isLegacy: true, logger });
@@ -63,5 +72,8 @@ async function upgradeStore(folder: string, storeDir: string, logger: Logger): P
     // writes to a store that has been superseded.
     await upgradeDataDirFormat(disk, folder);
   });
-  logger.log("info", "converted the store", { path, took: `${Math.round(clock.nowMs() - startedMs)}ms` });
+  logger.log("info", "converted the store; older builds now refuse this data directory", {
+    path,
+    took: `${Math.round(clock.nowMs() - startedMs)}ms`,
+  });
 }

@@ -2,13 +2,13 @@
 // failure means, belongs to its caller (packer-thread.ts).
 import { createHash } from "node:crypto";
 import { openSync, readSync, rmSync, statfsSync, writeSync } from "node:fs";
-import { constants, setPriority } from "node:os";
 import { dirname } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
 import { type BucketsWriter, EtcdFileWriter } from "../etcd-file/file-writer.ts";
 import { pageBytesDefault } from "../etcd-file/page-layout.ts";
 import { BucketSums } from "../etcd-file/sums.ts";
 import { isNoSpaceError } from "../lib/disk.ts";
+import { lowerThreadPriority } from "../lib/system-thread.ts";
 import { CorruptRecordError } from "../state/errors.ts";
 import { StorePacker } from "./store-packer.ts";
 
@@ -151,8 +151,7 @@ function packedInto(path: string): Outcome {
 
 const port = parentPort;
 if (port !== null) {
-  // Those who are waited for go first. On Linux the priority is this thread's own; elsewhere it would be the process's.
-  if (process.platform === "linux") setPriority(constants.priority.PRIORITY_BELOW_NORMAL);
+  lowerThreadPriority();
   const { path } = workerData as PackerWorkerData;
   const outcome = path === undefined ? summedUp() : packedInto(path);
   const packer = new StorePacker(outcome.rows);

@@ -118,6 +118,9 @@ export class KnownDirectories {
   }
 }
 
+/** Whether an earlier start got as far as assigning the directory ID, which happens after the store is created. */
+export const hasDirectoryId = (disk: Disk, folder: string): boolean => disk.list(folder).includes(fileName);
+
 function read(disk: Disk, path: string): Content {
   const parsed = readCheckedJson(disk, path) as DirectoriesFile;
   if (parsed.format !== 1) throw new Error(`it was written by a newer version (format ${parsed.format})`);

@@ -24,9 +24,16 @@ export function findLegacyStore(storeDir: string): string | undefined {
   if (highest(storeDir, generationName) > 0) return undefined;
   const number = highest(storeDir, legacyName);
   const dir = number === 0 ? storeDir : join(storeDir, String(number));
-  // A crash during the first start can leave an empty file, which has no rows to convert.
-  return (statSync(join(dir, "data.mdb"), { throwIfNoEntry: false })?.size ?? 0) > 0 ? dir : undefined;
+  return hasDataFile(dir) ? dir : undefined;
 }
+
+/** A crash during the first start can leave an empty file, which does not count. */
+const hasDataFile = (dir: string): boolean =>
+  (statSync(join(dir, "data.mdb"), { throwIfNoEntry: false })?.size ?? 0) > 0;
+
+/** Whether there is a store to open or convert. */
+export const storeExists = (storeDir: string): boolean =>
+  findLegacyStore(storeDir) !== undefined || hasDataFile(currentGeneration(storeDir));
 
 /**
  * The directory of the current generation. For a new store it does not exist yet.

@@ -62,6 +62,7 @@ function allocateReadBuffer(root: LmdbEnvironment["root"]): void {
  * @throws StorageError
  */
 export function openLmdbEnvironment(folder: string, { readOnly = false } = {}): LmdbEnvironment {
+  let root: LmdbEnvironment["root"] | undefined;
   try {
     const rootOptions = {
       path: folder,
@@ -75,18 +76,29 @@ export function openLmdbEnvironment(folder: string, { readOnly = false } = {}): 
       overlappingSync: false,
       cache: false,
     } as RootDatabaseOptionsWithPath;
-    const root = open<Buffer, string>(rootOptions);
+    root = open<Buffer, string>(rootOptions);
     allocateReadBuffer(root);
-    // The type of the options leaves keyEncoder out; the library reads it.
-    const tableOptions = { encoding: "binary", keyEncoder } as DatabaseOptions;
-    const openTables = () => tableNames.map((name) => [name, root.openDB({ ...tableOptions, name })] as const);
     // One transaction, or each new table would cost its own fsync.
-    const entries = readOnly ? openTables() : root.transactionSync(openTables, synchronousCommit);
-    const tables: unknown = Object.fromEntries(entries.filter(([, table]) => table !== undefined));
-    return { root, tables: tables as { [T in TableName]: LmdbTable } };
+    const tables = readOnly
+      ? openTables(root)
+      : root.transactionSync(openTables.bind(undefined, root), synchronousCommit);
+    return { root, tables };
   } catch (cause) {
+    // Closes at once, since there are no asynchronous writes to wait for.
+    void root?.close();
     throw toStorageError(cause, `failed to open the store in ${folder}`);
   }
+}
+
+function openTables(root: LmdbEnvironment["root"]): LmdbEnvironment["tables"] {
+  // The type of the options leaves keyEncoder out; the library reads it.
+  const options = { encoding: "binary", keyEncoder } as DatabaseOptions;
+  const entries = tableNames
+    .map((name) => [name, root.openDB({ ...options, name })])
+    .filter(([, table]) => table !== undefined);
+  // The rows of the root are the tables. One with a corrupted name would look empty, and a copy would drop its rows.
+  if (rowCountOf(root) !== entries.length) throw new StorageError("corrupt", "the store contains an unknown table");
+  return Object.fromEntries(entries);
 }
 
 /** Its types leave out the list of the databases that were opened, from which nothing goes when they are closed. */
@@ -154,5 +166,6 @@ export function toStorageError(
   else if (corruptCodes.has(number) || /MDB_(CORRUPTED|PAGE_NOTFOUND|INVALID|VERSION_MISMATCH)/.test(error.message)) {
     code = "corrupt";
   }
-  return new StorageError(code, `${what}: ${error.message}`, { cause });
+  const reason = code === "no-space" && shortWriteCodes.has(number) ? "No space left on device" : error.message;
+  return new StorageError(code, `${what}: ${reason}`, { cause });
 }

@@ -1,12 +1,15 @@
 // Rewriting a real LMDB store: the copy, and failures on either side of the commit point.
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, promises, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { writeOriginalIdentity } from "../../server/identity.ts";
 import { noMetrics } from "../../server/lib/metrics.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
+import { systemDisk } from "../../server/lib/system-disk.ts";
 import { encodeChanges } from "../../server/storage/batch-codec.ts";
 import { LmdbStore } from "../../server/storage/lmdb-store.ts";
 import { tableKeyBytesMax, tableNames } from "../../server/storage/tables.ts";
@@ -118,4 +121,28 @@ test("received snapshots are kept when the store does not match the WAL", async 
   writeFileSync(join(snapshots, "received-9-2.snapshot"), "");
   await assert.rejects(startHere(dataDir), /a part of it is missing or was replaced/);
   assert.deepEqual(readdirSync(snapshots), ["received-9-2.snapshot"]);
+});
+
+test("a restored member does not start without its store", async (t) => {
+  const dataDir = scratchFolder(t);
+  const peerUrls = ["http://localhost:2380"];
+  const member = {
+    name: "default",
+    initialCluster: [{ name: "default", peerUrls }],
+    initialClusterToken: "token",
+    initialAdvertisePeerUrls: peerUrls,
+  };
+  mkdirSync(join(dataDir, "member"));
+  await writeOriginalIdentity(systemDisk, join(dataDir, "member"), member, Buffer.from("digest of a snapshot"));
+  await assert.rejects(async () => (await startHere(dataDir)).close(), /data\.mdb is missing or empty/);
+});
+
+test("a store with a corrupted table name is rejected unchanged", async (t) => {
+  const dir = scratchFolder(t);
+  await openStore(t, dir).close();
+  const file = join(dir, "gen-1", "data.mdb");
+  const corrupted = readFileSync(file, "latin1").replaceAll("current", "currenu");
+  writeFileSync(file, corrupted, "latin1");
+  assert.throws(() => openStore(t, dir), { code: "corrupt", message: /unknown table/ });
+  assert(readFileSync(file, "latin1") === corrupted);
 });

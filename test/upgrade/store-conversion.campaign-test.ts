@@ -77,6 +77,35 @@ test("no store is deleted when the newest one does not match the WAL", async (t)
   await upgradeAndVerify(spec, writes);
 });
 
+test("a missing store is an error, and is converted once it is put back", async (t) => {
+  const dir = scratchFolder(t);
+  const [spec] = await planMembers(dir, 1);
+  const writes = await writeWithOldBuild(spec);
+  const file = join(storeDirOf(spec), "data.mdb");
+  renameSync(file, join(dir, "moved"));
+  await using member = createMember(spec);
+  await assert.rejects(member.start(), /data\.mdb is missing or empty/);
+  renameSync(join(dir, "moved"), file);
+  await upgradeAndVerify(spec, await writeWithOldBuild(spec, writes));
+});
+
+test("a store whose rows cannot all be copied is neither converted nor deleted", async (t) => {
+  const [spec] = await planMembers(scratchFolder(t), 1);
+  await writeWithOldBuild(spec);
+  const file = join(storeDirOf(spec), "data.mdb");
+  const intact = readFileSync(file, "latin1");
+  for (const [from, to, error] of [
+    ["current", "currenu", /unknown table/],
+    ["key/12", "key/92", /table current has 19 rows, but \d+ could be copied/],
+  ] as const) {
+    writeFileSync(file, intact.replaceAll(from, to), "latin1");
+    const before = contentOf(spec.dataDir);
+    await using member = createMember(spec);
+    await assert.rejects(member.start(), error);
+    assert(contentOf(spec.dataDir) === before, "the directory was changed");
+  }
+});
+
 test("without free space for the copy, conversion changes nothing and the old build still starts", async (t) => {
   const dir = scratchFolder(t);
   const [spec] = await planMembers(dir, 1);
@@ -123,7 +152,7 @@ test("a rolling upgrade under writes loses no acknowledged write", async (t) => 
   const write = async (): Promise<void> => {
     for (let i = 0, lastMs = performance.now(); !isDone; i++) {
       try {
-        await wires[i % wires.length]!.kv.put({ key: Buffer.from(`key/${i}`), value: Buffer.alloc(500, i) });
+        await wires[i % wires.length]!.kv.put({ key: Buffer.from(`key/${i}`), value: Buffer.alloc(500, `key/${i}`) });
         acknowledged.push(`key/${i}`);
         longestPauseMs = Math.max(longestPauseMs, performance.now() - lastMs);
         lastMs = performance.now();
@@ -151,7 +180,8 @@ test("a rolling upgrade under writes loses no acknowledged write", async (t) => 
     await Promise.all([write(), upgrade()]);
     for (const { endpoint } of members) {
       const { kvs } = await withWire(endpoint, ({ kv }) => kv.range(allKeys));
-      const found = new Set(kvs.map(({ key }) => Buffer.from(key).toString()));
+      const intact = kvs.filter(({ key, value }) => Buffer.alloc(500, key).equals(value));
+      const found = new Set(intact.map(({ key }) => Buffer.from(key).toString()));
       assert.deepEqual(
         acknowledged.filter((key) => !found.has(key)),
         [],
