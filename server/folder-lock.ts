@@ -1,11 +1,13 @@
 // Keeps two processes out of one folder. The operating system knows whether the one that had it lives. On folders that
 // machines share it may know of its own processes only; there the holder also gives signs of life in a file, and whoever
 // comes from another machine waits for one before it takes the folder for free.
+
 import { randomUUID } from "node:crypto";
 import { closeSync, constants, openSync, readFileSync, realpathSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import type { Clock, Timer } from "./lib/clock.ts";
+import { stayAlive } from "./lib/system-clock.ts";
 import { LmdbLock } from "./storage/lmdb-lock.ts";
 
 /** Another process holds the folder. */
@@ -65,6 +67,8 @@ export async function lockFolder(folder: string, options: FolderLockOptions): Pr
   const name = `${surroundings.machine} ${realpathSync(folder)}`;
   if (held.has(name)) throw new FolderLockedError(`${folder} is in use by this very process`);
   held.add(name);
+  // Only timers are pending while a dead holder is waited out, and they do not keep the process alive.
+  const endWait = stayAlive();
   try {
     const leaveDoor = await enterDoor(join(folder, "door"), clock);
     let lock: Awaited<ReturnType<Surroundings["take"]>>;
@@ -92,6 +96,8 @@ export async function lockFolder(folder: string, options: FolderLockOptions): Pr
   } catch (error) {
     held.delete(name);
     throw error;
+  } finally {
+    endWait();
   }
 }
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { lstatSync, readdirSync } from "node:fs";
+import { lstatSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { FolderLockedError, lockFolder, type Surroundings } from "../../server/folder-lock.ts";
@@ -151,4 +151,14 @@ test("from another machine a folder is taken only when its holder has fallen sil
   assert.deepEqual(lost, []);
   await still.advance(2000);
   assert.equal(lost.length, 1, "whoever was taken for dead learns of it");
+});
+
+test("a process with nothing else pending waits out a holder that died while taking the lock", (t) => {
+  const folder = scratchFolder(t);
+  writeFileSync(join(folder, "door"), "");
+  const idleProgram = program.replace(/setInterval.*/, "");
+  const { stdout } = spawnSync(process.execPath, ["--input-type=module", "-e", idleProgram, folder], {
+    encoding: "utf8",
+  });
+  assert.equal(stdout.trim(), "has it");
 });

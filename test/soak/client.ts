@@ -14,7 +14,7 @@ const maxRequestBytes = 1.5 * 2 ** 20 - 8192;
 const timeoutMs = 180_000;
 const transient = [Status.UNAVAILABLE, Status.CANCELLED, Status.DEADLINE_EXCEEDED];
 
-/** Retries an idempotent request while a member is unavailable or applies backpressure. */
+/** Retries an idempotent request while a member is unavailable, applies backpressure or has just lost leadership. */
 export async function retry<T>(request: (attempt: number) => Promise<T>): Promise<T> {
   const deadlineMs = performance.now() + timeoutMs;
   for (let attempt = 0; ; attempt++) {
@@ -22,7 +22,8 @@ export async function retry<T>(request: (attempt: number) => Promise<T>): Promis
       return await request(attempt);
     } catch (error) {
       const isTransient =
-        error instanceof ClientError && (transient.includes(error.code) || /too many requests/.test(error.details));
+        error instanceof ClientError &&
+        (transient.includes(error.code) || /too many requests|not leader/.test(error.details));
       if (!isTransient || performance.now() > deadlineMs) throw error;
       await sleep(20);
     }

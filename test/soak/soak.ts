@@ -1,11 +1,13 @@
 // Three real members under random client requests and maintenance operations, checked against a model.
 // m1 is never restarted, so a memory leak shows; m2 is never defragmented, so a page leak shows. Linux only.
+
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { ClientError, Status } from "nice-grpc";
 import { createRandom, type Random } from "../../server/lib/random.ts";
 import { openWire, type Wire } from "../crash/wire.ts";
 import { createMember, planMembers } from "../support/members.ts";
@@ -32,7 +34,7 @@ const mebibyte = 2 ** 20;
 const roundMs = 2000;
 const statusOf = (wire: Wire) => retry(() => wire.maintenance.status({}));
 
-async function restart({ members, random }: Cluster, signal: "SIGKILL" | "SIGTERM"): Promise<void> {
+async function restart({ members, wires, random }: Cluster, signal: "SIGKILL" | "SIGTERM"): Promise<void> {
   const member = members[1 + random.below(2)]!;
   await sleep(random.below(roundMs));
   assert(member.pid !== undefined && process.kill(member.pid, 0));
@@ -40,6 +42,8 @@ async function restart({ members, random }: Cluster, signal: "SIGKILL" | "SIGTER
   // After a longer outage the member needs a snapshot.
   await sleep(random.below(4 * roundMs));
   await member.start();
+  // The channel fails calls until its reconnect backoff ends.
+  await Promise.all(wires.map(statusOf));
 }
 
 const maintenance = {
@@ -50,7 +54,7 @@ const maintenance = {
     await retry(async () => {
       const statuses = await Promise.all(wires.map(statusOf));
       const leader = statuses.findIndex((status) => status.leader === status.header!.memberId);
-      assert(leader >= 0, "the cluster has no leader");
+      if (leader < 0) throw new ClientError("MoveLeader", Status.UNAVAILABLE, "the cluster has no leader");
       const target = statuses[(leader + 1 + random.below(2)) % 3]!;
       await wires[leader]!.maintenance.moveLeader({ targetID: target.header!.memberId });
     });

@@ -35,8 +35,11 @@ const faults = { EIO: constants.errno.EIO, ENOSPC: constants.errno.ENOSPC, SIGKI
 type Fault = keyof typeof faults;
 
 /** A short run fails every rename and fsync with EIO. A long run also has the other calls, ENOSPC and SIGKILL. */
-function faultsFor({ line }: Call): readonly Fault[] {
+function faultsFor({ line, occurrence }: Call): readonly Fault[] {
   if (!isLongRun) return /^(rename|fsync) /.test(line) ? ["EIO"] : [];
+  // Of LMDB's own calls, those of a commit return errors that the member handles. The others get SIGKILL only.
+  const isCommit = /^fsync /.test(line) || (/^write .*data\.mdb$/.test(line) && occurrence > 1);
+  if (/^(?!unlink).*\.mdb$/.test(line) && !isCommit) return ["SIGKILL"];
   if (/^(read|readdir|statfs) /.test(line)) return ["EIO"];
   return /^(open|unlink|rmdir) /.test(line) ? ["EIO", "SIGKILL"] : ["EIO", "ENOSPC", "SIGKILL"];
 }
