@@ -1,10 +1,10 @@
 // A double barrier: so many begin together, and nobody is done before all are. The layout is that of etcd's Go recipes:
 //   <name>/waiters/<lease>-<random>   one for each who has come and not left, leased
 //   <name>/ready                      put when the last one has come; what counts is a put newer than one's own key
-import { type Client, CompactedError, compare, type KeyInfo, op } from "../../sdk/index.ts";
+import { bytes, type Client, CompactedError, compare, type KeyInfo, op } from "../../sdk/index.ts";
 import { RecipeError } from "../errors.ts";
 import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
-import { checkedName, describeHolder, uniquePart } from "../ownership/contenders.ts";
+import { checkedName, describeHolder, isSessionKey, uniquePart } from "../ownership/contenders.ts";
 import { untilDeparted } from "../ownership/departures.ts";
 import type { MutexOptions } from "../ownership/mutex.ts";
 import { Ownership } from "../ownership/ownership.ts";
@@ -78,7 +78,7 @@ export class DoubleBarrier {
         name,
         key: waitersPrefix(name) + uniquePart(leaseId),
         rivals: { prefix: waitersPrefix(name) },
-        isRival: ({ leaseId: lease }) => lease !== 0n,
+        isRival: isSessionKey,
         // Nobody waits for others to go: the place is taken at once, and then all wait for one another.
         capacity: Number.POSITIVE_INFINITY,
       }),
@@ -115,7 +115,10 @@ export class DoubleBarrier {
     const arrival = { revision: entry.token };
     const look = this.#client
       .txn()
-      .then(op.keys({ prefix: waitersPrefix(this.name) }, arrival), op.keys(readyKey(this.name), arrival));
+      .then(
+        op.list({ prefix: waitersPrefix(this.name) }, { ...arrival, codec: bytes }),
+        op.keys(readyKey(this.name), arrival),
+      );
     const seen = await persist(entry.session, patience, async (signal) => {
       try {
         return (await look.commit({ signal })).responses;
@@ -126,19 +129,21 @@ export class DoubleBarrier {
       }
     });
     const readyRevision = seen?.[1]?.[0]?.modRevision ?? 0n;
-    const round = (seen?.[0] ?? []).filter((info) => info.leaseId !== 0n && info.createRevision > readyRevision);
+    const round = (seen?.[0]?.items ?? []).filter((info) => isSessionKey(info) && info.createRevision > readyRevision);
     if (round.length <= this.count) return;
     throw new RecipeError("CONFLICT", `${this.name}: ${this.count} were expected, and as many have come already`);
   }
 
   async #look(entry: QueueEntry, patience: Patience) {
-    const look = this.#client.txn().then(op.keys({ prefix: waitersPrefix(this.name) }), op.keys(readyKey(this.name)));
+    const look = this.#client
+      .txn()
+      .then(op.list({ prefix: waitersPrefix(this.name) }, { codec: bytes }), op.keys(readyKey(this.name)));
     const { revision, responses } = await persist(entry.session, patience, (signal) => look.commit({ signal }));
-    const waiters = responses[0] ?? [];
+    const waiters = responses[0]!.items;
     return {
       revision,
       own: waiters.find(({ key }) => key === entry.key),
-      others: waiters.filter(({ leaseId }) => leaseId !== 0n),
+      others: waiters.filter(isSessionKey),
       readyRevision: responses[1]?.[0]?.modRevision ?? 0n,
     };
   }

@@ -2,9 +2,9 @@
 // and whoever's key was created first owns the name. This file knows the layout and nothing of how to wait.
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
-import { type Client, type Codec, formatLeaseId, type KeyInfo, type KeyValue } from "../../sdk/index.ts";
+import { type Client, type Codec, formatLeaseId, type KeyValue } from "../../sdk/index.ts";
 import { RecipeError } from "../errors.ts";
-import type { Place } from "./place.ts";
+import type { KeyWithLease, Place } from "./place.ts";
 
 /** The prefix that holds the contenders for a name. */
 export const queuePrefix = (name: string): string => `${name}/`;
@@ -21,8 +21,19 @@ export const contenderKey = (name: string, leaseId: bigint): string => queuePref
  * Go's client and etcdctl do not look: they wait for every older key there. Behind a longer name that costs them time;
  * behind data they wait for ever.
  */
-export const isContender = (name: string, { key, leaseId }: Pick<KeyInfo, "key" | "leaseId">): boolean =>
-  leaseId !== 0n && (key === contenderKey(name, leaseId) || key === queuePrefix(name) + leaseId);
+export function isContender(name: string, { key, leaseId, version }: KeyWithLease): boolean {
+  const prefix = queuePrefix(name);
+  if (leaseId !== 0n && (key === contenderKey(name, leaseId) || key === prefix + leaseId)) return true;
+  // A put by another client can detach or replace the lease while the holder still passes its ownership check.
+  return version > 1n && key.startsWith(prefix) && generatedLeaseId.test(key.slice(prefix.length));
+}
+
+const generatedLeaseId = /^[0-9a-f]{14,16}$/;
+const uniqueSuffix = /[/-][0-9a-f]{1,16}-[0-9a-f]{16}$/;
+
+/** Whether a key has a lease, or ends in a {@link uniquePart} and may have lost its lease by being overwritten. */
+export const isSessionKey = ({ key, leaseId, version }: KeyWithLease): boolean =>
+  leaseId !== 0n || (version > 1n && uniqueSuffix.test(key));
 
 /** The place of a contender for a name that one may own at a time. */
 export const placeOf = (name: string, leaseId: bigint): Place => ({
@@ -120,7 +131,7 @@ export async function listKeys(
   options: { readonly signal?: AbortSignal | undefined },
 ): Promise<{
   readonly revision: bigint;
-  readonly keys: readonly { readonly info: KeyInfo; readonly contender: LockContender }[];
+  readonly keys: readonly { readonly info: KeyWithLease; readonly contender: LockContender }[];
 }> {
   const { revision, items } = await listQueue(client, prefix, options);
   return { revision, keys: items.map((item) => ({ info: item, contender: toLockContender(toContender(item)) })) };

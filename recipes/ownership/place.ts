@@ -1,6 +1,9 @@
 // What a contender needs to know of the queue that it stands in: where its own key lies, whose keys may come before it,
 // and how many may be in at the same time. Locks, elections, semaphores and read-write locks differ in nothing else.
-import type { Key, KeyInfo, KeyRange } from "../../sdk/index.ts";
+import type { Key, KeyRange, KeyValue } from "../../sdk/index.ts";
+
+/** Key metadata from a full read. The result of a keys-only read does not satisfy this type. */
+export type KeyWithLease = Omit<KeyValue, "value">;
 
 /** A contender's place, described before it is taken. */
 export interface Place {
@@ -11,7 +14,7 @@ export interface Place {
   /** Where the keys of those lie that may have to be waited for. */
   readonly rivals: KeyRange;
   /** Whether a key that lies there belongs to a rival, or is somebody's data that only looks like one. */
-  readonly isRival: (info: KeyInfo) => boolean;
+  readonly isRival: (info: KeyWithLease) => boolean;
   /** How many may be in at a time, this contender among them. */
   readonly capacity: number;
 }
@@ -38,7 +41,7 @@ export const lookBack = ({ capacity }: Place): number => (capacity === 1 ? lookB
  *
  * Where one is in at a time only the nearest is waited for, so that a release wakes one waiter and not all of them.
  */
-export function obstacleAmong(place: Place, keys: readonly KeyInfo[], token: bigint): Obstacle | undefined {
+export function obstacleAmong(place: Place, keys: readonly KeyWithLease[], token: bigint): Obstacle | undefined {
   const ahead = keys.filter((info) => info.createRevision < token && place.isRival(info));
   const [nearest] = ahead;
   if (nearest === undefined || ahead.length < place.capacity) return undefined;

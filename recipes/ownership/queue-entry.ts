@@ -5,14 +5,14 @@
 //   is in the way.
 //   To find the own key is not enough: it may have been deleted and made anew, behind others.
 // - whoever stops waiting takes the key away again and says so only when it is gone, or that it could not find out.
-import { compare, type KeyInfo, op } from "../../sdk/index.ts";
+import { compare, type KeyValue, op } from "../../sdk/index.ts";
 import { RecipeError, UnconfirmedError } from "../errors.ts";
 import type { Session } from "../session/session.ts";
 import { followSignals, mayPass, type Patience, pauseMs, sleep, untilAborted, untilTold } from "../waiting.ts";
 import { untilDeparted } from "./departures.ts";
 import type { Turn } from "./local-queue.ts";
 import { persist } from "./persist.ts";
-import { lookBack, type Obstacle, obstacleAmong, type Place } from "./place.ts";
+import { type KeyWithLease, lookBack, type Obstacle, obstacleAmong, type Place } from "./place.ts";
 
 interface Position {
   /** Revision at which the queue was seen like this. */
@@ -121,7 +121,7 @@ export class QueueEntry {
     const { client, id: leaseId } = this.session;
     const { rivals, capacity } = this.#place;
     if (isOnlyIfFree && capacity > 1 && (await this.#isFull(patience))) return undefined;
-    const nearest = op.keys(rivals, { sort: newestFirst, limit: lookBack(this.#place) });
+    const nearest = this.#readRivals(lookBack(this.#place));
     // Where several may be in, the server cannot be given the condition: one joins, looks, and leaves again.
     const condition = isOnlyIfFree && capacity === 1 ? rivals : this.key;
     const attempt = client
@@ -137,11 +137,12 @@ export class QueueEntry {
       () => this.#turn.taint(),
     );
     if (result.succeeded) {
-      const [, keys] = result.responses;
+      const [, { items: keys }] = result.responses;
       this.#token = result.revision;
+      this.#checkOwnKey(keys);
       return { revision: result.revision, obstacle: await this.#obstacleAmong(keys, patience) };
     }
-    const [own, keys] = result.responses;
+    const [own, { items: keys }] = result.responses;
     if (own !== undefined) {
       this.#adopt(own.createRevision, own.leaseId);
       return this.#look(patience);
@@ -153,9 +154,9 @@ export class QueueEntry {
   /** Where several may be in, a look spares those who ask in vain a key of their own. */
   async #isFull(patience: Patience): Promise<boolean> {
     const { client } = this.session;
-    const look = client.txn().then(op.keys(this.#place.rivals));
+    const look = client.txn().then(this.#readRivals(0));
     const { responses, revision } = await persist(this.session, patience, (signal) => look.commit({ signal }));
-    return obstacleAmong(this.#place, responses[0] ?? [], revision + 1n) !== undefined;
+    return obstacleAmong(this.#place, responses[0]!.items, revision + 1n) !== undefined;
   }
 
   /**
@@ -174,38 +175,53 @@ export class QueueEntry {
   /** Reads, in one linearizable step, whether the own key is as it was made and who is in the way. */
   async #look(patience: Patience): Promise<Position> {
     const { client } = this.session;
-    const before = this.#keysBefore(this.#token);
+    const before = this.#readRivals(lookBack(this.#place), this.#token - 1n);
     const { responses, revision } = await persist(this.session, patience, (signal) =>
       client
         .txn()
         .then(op.get(this.key, { codec: anyValue }), before)
         .commit({ signal }),
     );
-    const [own, keys = []] = responses;
+    const [own, ahead] = responses;
     if (own?.createRevision !== this.#token) {
       throw new RecipeError("REMOVED", `${this.key}: the place in the queue was removed while waiting for its turn`);
     }
-    return { revision, obstacle: await this.#obstacleAmong(keys, patience) };
+    return { revision, obstacle: await this.#obstacleAmong(ahead!.items, patience) };
   }
 
-  #keysBefore(token: bigint) {
-    const createRevision = { max: token - 1n };
-    return op.keys(this.#place.rivals, { sort: newestFirst, limit: lookBack(this.#place), createRevision });
+  /** Reads up to `limit` keys (0: all), newest first. Only a full read returns the leases that identify rivals. */
+  #readRivals(limit: number, maxCreateRevision?: bigint) {
+    const filter = maxCreateRevision === undefined ? {} : { createRevision: { max: maxCreateRevision } };
+    return op.list(this.#place.rivals, { codec: anyValue, sort: newestFirst, limit, ...filter });
+  }
+
+  /** A response in which our own key looks like plain data would hide every rival too. */
+  #checkOwnKey(keys: readonly KeyWithLease[]): void {
+    if (!keys.some((info) => info.key === this.key && !this.#place.isRival(info))) return;
+    throw new RecipeError(
+      "CONFLICT",
+      `failed to acquire ${this.name}: the server returned ${this.key} without its lease. ` +
+        "Use a server or proxy that returns lease IDs in range responses",
+    );
   }
 
   /** Who is in the way. Looks further back as long as there are only keys that are no rivals. */
-  async #obstacleAmong(keys: readonly KeyInfo[], patience: Patience): Promise<Obstacle | undefined> {
-    const pageSize = lookBack(this.#place);
+  async #obstacleAmong(keys: readonly KeyValue<Uint8Array>[], patience: Patience): Promise<Obstacle | undefined> {
+    let pageSize = lookBack(this.#place);
     for (let page = keys; ; ) {
       warnOfData(this.#place, page);
       const found = obstacleAmong(this.#place, page, this.#token);
       const last = page.at(-1);
       const isAll = pageSize === 0 || page.length < pageSize || last === undefined || last.createRevision <= 1n;
       if (found !== undefined || isAll) return found;
+      // Keys created by one transaction share a revision and can span pages, so the next page repeats that revision.
+      // Small pages grow too, because the server sorts the whole range for each one.
+      const pageBytes = page.reduce((sum, { keyBytes, value }) => sum + keyBytes.length + value.length, 0);
+      if (page[0]?.createRevision === last.createRevision || pageBytes < smallPageBytes) pageSize *= 2;
       // Read as it is by now: what is older than a key that was seen may go, but no such key can come.
-      const further = this.session.client.txn().then(this.#keysBefore(last.createRevision));
+      const further = this.session.client.txn().then(this.#readRivals(pageSize, last.createRevision));
       const { responses } = await persist(this.session, patience, (signal) => further.commit({ signal }));
-      page = responses[0] ?? [];
+      page = responses[0]!.items;
     }
   }
 
@@ -269,16 +285,22 @@ export class QueueEntry {
   }
 }
 
+const smallPageBytes = 64 * 1024;
 const newestFirst = { by: "createRevision", order: "descending" } as const;
 
 const warned = new Set<string>();
 const warnedMax = 100;
 
 /** Data below a lock's name does no harm here, but other languages' clients wait behind it, and nothing would tell why. */
-function warnOfData({ name, key }: Place, keys: readonly KeyInfo[]): void {
+function warnOfData({ name, key, isRival }: Place, keys: readonly KeyWithLease[]): void {
   const data = keys.find(({ leaseId }) => leaseId === 0n);
   if (data === undefined || warned.has(name) || warned.size >= warnedMax) return;
   warned.add(name);
+  if (isRival(data)) {
+    const cause = `${data.key} is named like a contender for ${name} but has no lease, so it never expires`;
+    process.emitWarning(`${cause}. Delete the key if its holder is no longer running.`, "QuorateLockWarning");
+    return;
+  }
   const text = `${data.key} lies where the queue for ${name} is (${key}). etcdctl and clients in Go wait behind it for ever: `;
   process.emitWarning(`${text}keep data and the names of locks and elections apart.`, "QuorateLockWarning");
 }

@@ -2,13 +2,13 @@
 //   readers   <name>/read/read-<lease>-<random>
 //   writers   <name>/write/write-<lease>-<random>
 // The names begin the way that other languages' clients look for; theirs are recognised by the same beginning.
-import type { Client, KeyInfo } from "../../sdk/index.ts";
+import type { Client } from "../../sdk/index.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import type { Claim } from "./acquire.ts";
-import { checkedName, describeHolder, type LockContender, listKeys, uniquePart } from "./contenders.ts";
+import { checkedName, describeHolder, isSessionKey, type LockContender, listKeys, uniquePart } from "./contenders.ts";
 import { Lockable } from "./lockable.ts";
 import type { MutexOptions } from "./mutex.ts";
-import type { Place } from "./place.ts";
+import type { KeyWithLease, Place } from "./place.ts";
 
 type Side = "read" | "write";
 
@@ -104,7 +104,7 @@ class LockSide extends Lockable {
 const contenderForm = /^(read|write)(?:-|\/\1-|\/\d+$)/;
 
 /** What a key of the lock stands for; `undefined` if it is none of its keys. */
-function sideOf(name: string, { key, leaseId }: KeyInfo): Side | undefined {
-  const [, side] = (leaseId !== 0n && contenderForm.exec(key.slice(name.length + 1))) || [];
+function sideOf(name: string, info: KeyWithLease): Side | undefined {
+  const [, side] = (isSessionKey(info) && contenderForm.exec(info.key.slice(name.length + 1))) || [];
   return side as Side | undefined;
 }

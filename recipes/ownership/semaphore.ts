@@ -7,7 +7,7 @@ import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import type { Patience } from "../waiting.ts";
 import type { Claim } from "./acquire.ts";
-import { describeHolder, type LockContender, listKeys, uniquePart } from "./contenders.ts";
+import { describeHolder, isSessionKey, type LockContender, listKeys, uniquePart } from "./contenders.ts";
 import { agreedIn, type Turn } from "./local-queue.ts";
 import { Lockable } from "./lockable.ts";
 import type { MutexOptions } from "./mutex.ts";
@@ -81,7 +81,7 @@ export class Semaphore extends Lockable {
   /** Who holds a permit and who waits for one, without taking part. */
   async inspect(options: { readonly signal?: AbortSignal } = {}): Promise<SemaphoreInspection> {
     const { revision, keys } = await listKeys(this.#client, holdersPrefix(this.name), options);
-    const contenders = keys.filter(({ info }) => info.leaseId !== 0n).map(({ contender }) => contender);
+    const contenders = keys.filter(({ info }) => isSessionKey(info)).map(({ contender }) => contender);
     const { permits } = this;
     return { revision, permits, holders: contenders.slice(0, permits), waiters: contenders.slice(permits) };
   }
@@ -96,7 +96,7 @@ export class Semaphore extends Lockable {
         name,
         key: holdersPrefix(name) + uniquePart(leaseId),
         rivals: { prefix: holdersPrefix(name) },
-        isRival: (info) => info.leaseId !== 0n,
+        isRival: isSessionKey,
         capacity: permits,
       }),
       seats: { name: `${name}/holders`, count: permits },

@@ -249,21 +249,26 @@ export class Feeder {
 
   /** What was in the way belongs to others, and so may much of what follows. */
   async #readyAfter(key: string, wanted: number, patience: Patience): Promise<readonly Candidate[]> {
-    const found: Entry[] = [];
+    const found: Candidate[] = [];
     for (let last: string | undefined = key; last !== undefined && found.length < wanted; ) {
       const range: KeyRange = { ...this.#layout.ready, from: this.#layout.afterReady(last) };
       const keys: readonly KeyInfo[] = await untilRead(patience, (signal) =>
         this.#client.kv.keys(range, { limit: keysMax, signal }),
       );
-      for (const info of keys) {
-        if (this.#isWanted(info)) found.push({ key: info.key, record: this.#layout.recordOfReady(info) });
+      const entries = keys
+        .filter((info) => this.#layout.hasReadyForm(info.key) && !this.#isRefused(info))
+        .map((info) => ({ key: info.key, record: this.#layout.recordOfReady(info) }));
+      // Only the full read shows whether a key has a lease and therefore belongs to another recipe.
+      while (entries.length > 0 && found.length < wanted) {
+        const candidates = await this.#withValues(entries.splice(0, wanted - found.length), patience);
+        found.push(...candidates.filter(({ kv }) => this.#isWanted(kv)));
       }
       last = keys.length < keysMax ? undefined : keys.at(-1)?.key;
     }
-    return this.#withValues(found.slice(0, wanted), patience);
+    return found;
   }
 
-  #isWanted(info: KeyInfo): boolean {
+  #isWanted(info: KeyValue<unknown>): boolean {
     return this.#layout.isReady(info) && !this.#isRefused(info);
   }
 

@@ -10,7 +10,7 @@
 //   __<name>//writers/...             see values/exact-writer.ts
 // A record is `<priority>-<failures>-<id>`. The two slashes keep apart what belongs to a queue whose name goes on after this one's.
 import { createHash } from "node:crypto";
-import type { KeyInfo, KeyRange } from "../../sdk/index.ts";
+import type { KeyInfo, KeyRange, KeyValue } from "../../sdk/index.ts";
 
 /** What is known of an item beside its value. */
 export interface ItemRecord {
@@ -72,7 +72,7 @@ export class QueueLayout {
   reasonKey = (id: string): string => this.#reasons + id;
 
   /** Whether a key is an item of this queue, and not of one whose name goes on after its own, or something else altogether. */
-  isReady = ({ key, leaseId }: KeyInfo): boolean => leaseId === 0n && this.hasReadyForm(key);
+  isReady = ({ key, leaseId }: KeyValue<unknown>): boolean => leaseId === 0n && this.hasReadyForm(key);
 
   hasReadyForm = (key: string): boolean => readyForm.test(key.slice(this.#name.length + 1));
 

@@ -13,7 +13,10 @@ export interface Header {
   readonly raftTerm: bigint;
 }
 
-/** What is known of one version of a key, apart from its value. */
+/**
+ * One version of a key, as returned by a keys-only read. It has no lease ID, because etcd 3.7 omits the lease from
+ * these reads. Use `get`, `list` or `scan` to obtain {@link KeyValue.leaseId}.
+ */
 export interface KeyInfo {
   /** The key as text, without the client's namespace. Bytes that are not UTF-8 show as U+FFFD: see `keyBytes`. */
   readonly key: string;
@@ -25,13 +28,13 @@ export interface KeyInfo {
   readonly modRevision: bigint;
   /** Number of puts since the key was created, 1 for a new one. */
   readonly version: bigint;
-  /** Lease that the key lives and dies with, `0n` for none. */
-  readonly leaseId: bigint;
 }
 
 /** One version of one key. */
 export interface KeyValue<T = string> extends KeyInfo {
   readonly value: T;
+  /** ID of the lease that the key is attached to, or `0n` if it has none. */
+  readonly leaseId: bigint;
 }
 
 /** How answers are read: which codec, and how much of each key is the namespace. */
@@ -52,7 +55,6 @@ export function toKeyInfo(wire: WireKeyValue, namespaceLength: number): KeyInfo 
     createRevision: wire.createRevision,
     modRevision: wire.modRevision,
     version: wire.version,
-    leaseId: wire.lease,
   };
 }
 
@@ -60,7 +62,7 @@ export function toKeyInfo(wire: WireKeyValue, namespaceLength: number): KeyInfo 
 export function toKeyValue<T>(wire: WireKeyValue, context: ReadContext<T>): KeyValue<T> | Promise<KeyValue<T>> {
   const info = toKeyInfo(wire, context.namespaceLength);
   const value = decodeValue(context.codec, wire.value, info.key);
-  return isPromiseLike(value) ? value.then((decoded) => ({ ...info, value: decoded })) : { ...info, value };
+  return mapMaybe(value, (decoded) => ({ ...info, leaseId: wire.lease, value: decoded }));
 }
 
 export function toKeyValues<T>(

@@ -114,7 +114,7 @@ export class Kv {
     return { header: answer, revision, items, count: Number(count), more };
   }
 
-  /** Reads which keys a range has, without their values. */
+  /** Reads the keys of a range without their values or lease IDs. See {@link KeyInfo}. */
   async keys(keys: KeyOrRange, options: Omit<RangeOptions<never>, "codec"> = {}): Promise<readonly KeyInfo[]> {
     const { kvs } = await this.#range(keys, options, { keysOnly: true });
     return kvs.map((kv) => toKeyInfo(kv, this.#context.namespace.length));

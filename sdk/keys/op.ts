@@ -243,7 +243,7 @@ export const op = {
     );
   },
 
-  /** Reads which keys a range has, without their values. */
+  /** Reads the keys of a range without their values or lease IDs. See {@link KeyInfo}. */
   keys(keys: KeyOrRange, options: Omit<ListOptions<never>, "codec"> = {}): Op<readonly KeyInfo[]> {
     const own = copyOfKeys(keys);
     return new Op(

@@ -223,6 +223,6 @@ function marginOf(options: { readonly margin?: Duration }, ttlMs: number): numbe
 
 /** Positive and 63 bits long, as etcd's own. */
 function randomLeaseId(): bigint {
-  const id = randomBytes(8).readBigUInt64BE() >> 1n;
-  return id === 0n ? 1n : id;
+  // Always 16 hexadecimal digits, so that the recipes can recognize a lock key by its name.
+  return (randomBytes(8).readBigUInt64BE() >> 1n) | (1n << 62n);
 }

@@ -2,7 +2,7 @@
 import { type Event, Event_EventType, type KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { CodecError } from "../errors.ts";
 import { bytes, type Codec } from "../keys/codec.ts";
-import { type Header, type KeyValue, toKeyInfo, toKeyValue } from "../keys/key-value.ts";
+import { type Header, type KeyValue, toKeyValue } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
 import type { BatchKind, RawBatch } from "./watch-buffer.ts";
 
@@ -12,7 +12,8 @@ import type { BatchKind, RawBatch } from "./watch-buffer.ts";
  * - `snapshot`: the state of the range at `revision`, as puts; the first batch of a watch with `snapshot`;
  * - `delta`: what happened, event by event;
  * - `resync`: the watch was interrupted and the server has forgotten what happened meanwhile. The events lead from the
- *   state last reported to the state at `revision`; steps in between are left out, and deletes carry `revision`;
+ *   state last reported to the state at `revision`; steps in between are left out, and deletes carry `revision`.
+ *   After a snapshot restore, a put can have a lower `modRevision` than the version that it replaces;
  * - `progress`: nothing happened up to `revision`; only with the option of that name.
  */
 export interface WatchBatch<T> {
@@ -84,7 +85,7 @@ async function toWatchEvent<T>(event: Event, codec: Codec<T, never>, namespaceLe
   if (event.type === Event_EventType.DELETE) return { ...base, type: "delete", previous: known };
   const kv = await decoded(wire, codec, namespaceLength);
   if (kv instanceof CodecError) {
-    const raw = { ...toKeyInfo(wire, namespaceLength), value: bytes.decode(wire.value) as Uint8Array };
+    const raw = await toKeyValue(wire, { codec: bytes, namespaceLength });
     return { ...base, type: "invalid", kv: raw, error: kv };
   }
   return { ...base, type: "put", kv, isCreate: wire.createRevision === wire.modRevision, previous: known };

@@ -19,7 +19,7 @@ const draws = recipeBugs
 const hunted = draws.slice(0, trials(3, recipeBugs.length)).map(({ bug }) => bug);
 const builds = plantEach(hunted.map(({ name }) => name));
 // The child is a run of its own, and no part of this one. Without etcd on its path it uses our own member alone.
-const { NODE_TEST_CONTEXT: _, QUORATE_ETCD_DIR: __, ...environment } = process.env;
+const { NODE_TEST_CONTEXT: _, QUORATE_ETCD_DIR: __, QUORATE_ETCD_ONLY: ___, ...environment } = process.env;
 const env = { ...environment, PATH: dirname(process.execPath) };
 
 describe(`planted bugs in recipes, seed ${seed}`, { concurrency: 2 }, () => {

@@ -12,11 +12,35 @@ export type HuntedBug = PlantedBug & {
 // biome-ignore-start lint/suspicious/noTemplateCurlyInString: text of another file
 export const recipeBugs: readonly HuntedBug[] = [
   {
+    name: "recipes/lease-from-keys-only-read",
+    sentence: "Rivals are judged by what a keys-only read returns on etcd 3.7, so a lock has two holders.",
+    file: "recipes/ownership/place.ts",
+    line: "place.isRival(info));",
+    broken: "place.isRival({ ...info, leaseId: 0n }));",
+    hunt: ["exclusion", "a mutex has one holder"],
+  },
+  {
+    name: "recipes/missing-leases-go-unnoticed",
+    sentence: "A lock is acquired although the server returns no lease IDs.",
+    file: "recipes/ownership/queue-entry.ts",
+    line: "this.#checkOwnKey(keys);",
+    broken: "",
+    hunt: ["exclusion", "a mutex is not acquired if responses omit leases"],
+  },
+  {
+    name: "recipes/page-skips-revision",
+    sentence: "The search for rivals skips the remaining keys of the revision at which a page ends.",
+    file: "recipes/ownership/queue-entry.ts",
+    line: "this.#readRivals(pageSize, last.createRevision)",
+    broken: "this.#readRivals(pageSize, last.createRevision - 1n)",
+    hunt: ["exclusion", "a holder is found among keys created at the same revision"],
+  },
+  {
     name: "recipes/any-name-contends",
     sentence: "Data below a lock's name counts as somebody who holds it.",
     file: "recipes/ownership/contenders.ts",
-    line: "leaseId !== 0n && (key === contenderKey(name, leaseId) || key === queuePrefix(name) + leaseId);",
-    broken: "/^-?[0-9a-f]+$/.test(key.slice(name.length + 1));",
+    line: "return version > 1n && key.startsWith(prefix) && generatedLeaseId.test(key.slice(prefix.length));",
+    broken: "return /^-?[0-9a-f]+$/.test(key.slice(prefix.length));",
     hunt: ["neighbours", "data below an election's name"],
   },
   {

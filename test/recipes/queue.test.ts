@@ -268,7 +268,7 @@ eachTarget((world) => {
     const item = await queue.take({ wait: 0 });
     const waiting = queue.take({ wait: "60s" });
     await until("it waits", () => client.inspect().watches.length >= 3);
-    await client.lease.revoke((await client.kv.keys({ prefix: `__${name}//claims/` }))[0]!.leaseId);
+    await client.lease.revoke((await client.kv.list({ prefix: `__${name}//claims/` })).items[0]!.leaseId);
     const again = await waiting;
     assert.deepEqual([again.id, again.attempt], [item.id, 2]);
     await again.done();

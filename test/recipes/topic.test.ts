@@ -88,7 +88,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}prices`;
     const topic = new Topic(client, name, { codec: json(z.object({ article: z.number() })), retention: "10s" });
     const place = await topic.publish({ article: 1 });
-    const [message] = await client.kv.keys({ prefix: `${name}/messages/` });
+    const [message] = (await client.kv.list({ prefix: `${name}/messages/` })).items;
     assert.equal(message?.createRevision, place);
     const lease = await client.lease.timeToLive(message!.leaseId);
     assert.equal(lease?.grantedTtlMs, 13_000);

@@ -65,7 +65,7 @@ eachTarget((world) => {
     const other = await world.connect();
     await new Counter(other, `${prefix}b`).add();
     assert.equal((await keysBelow(client, `${prefix}b/`)).length, 1);
-    const [receipt] = await client.kv.keys({ prefix: `${prefix}b/` });
+    const [receipt] = (await client.kv.list({ prefix: `${prefix}b/` })).items;
     await client.lease.revoke(receipt!.leaseId);
     assert.deepEqual(await keysBelow(client, `${prefix}b/`), []);
     // The next one leaves its trace under a session that lives.

@@ -1,5 +1,6 @@
 // Leases: what lives for how long, and what goes with it.
 import { type Client, ClientError, formatLeaseId } from "../../../sdk/index.ts";
+import { listKeyLeases } from "../../diagnosis/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route, Visit } from "../http/routes.ts";
 import { LeaseReader } from "../leases/lease-reader.ts";
@@ -110,9 +111,9 @@ async function search(
   const found = new Set(part === "" ? [] : all.filter((id) => formatLeaseId(id).includes(part)));
   let keySearch: LeasePage["keySearch"] = "whole";
   try {
-    const keys = await client.kv.keys({ prefix: find }, { limit: keysSearchedMax, signal });
+    const { keys, next } = await listKeyLeases(client, { prefix: find }, { limit: keysSearchedMax, signal });
     for (const { leaseId } of keys) if (leaseId !== 0n) found.add(leaseId);
-    if (keys.length === keysSearchedMax) keySearch = "partial";
+    if (next !== undefined) keySearch = "partial";
   } catch (error) {
     if (!isDenied(error)) throw error;
     keySearch = "denied";

@@ -2,6 +2,8 @@
 // hang on, which are few where keys are many.
 import { parseHolder } from "../../../recipes/index.ts";
 import { bytes, type Client, type KeyValue, op } from "../../../sdk/index.ts";
+import { listKeyLeases } from "../../diagnosis/key-leases.ts";
+import { ApiError } from "../http/api-error.ts";
 import type { OwnedKind } from "../shared/coordination.ts";
 import { isDenied } from "./denied.ts";
 import { isFlatLock, type OwnedKey, permitsKey, readOwnedKey } from "./owned-keys.ts";
@@ -79,22 +81,32 @@ export async function lookAtLeases(client: Client, signal: AbortSignal): Promise
 /** The same for those who may not look at all leases: what lies below these prefixes. */
 export async function lookBelow(client: Client, prefixes: readonly string[], signal: AbortSignal): Promise<OwnedLook> {
   const limit = keysBelowMax;
-  const lists = await Promise.all(prefixes.map((prefix) => client.kv.keys({ prefix }, { limit, signal })));
-  const keys = lists.flat().flatMap(({ key, leaseId }) => ownedKeys(key, leaseId));
-  const isCut = lists.some(({ length }) => length === limit);
+  const lists = await Promise.all(prefixes.map((prefix) => listKeyLeases(client, { prefix }, { limit, signal })));
+  const keys = lists.flatMap((list) => list.keys).flatMap(({ key, leaseId }) => ownedKeys(key, leaseId));
+  const isCut = lists.some(({ next }) => next !== undefined);
   return { owned: await assemble(client, await withLeases(client, keys, signal), signal), isCut, isHidden: true };
 }
 
 /** Everybody in line for one name; usually one thing, but a lock and a semaphore may share it. */
 export async function lookAtName(client: Client, name: string, signal: AbortSignal): Promise<readonly Owned[]> {
-  const below = { from: `${name}/`, to: `${name}0` };
-  const sort = { by: "createRevision" } as const;
-  const lists = await Promise.all([
-    isFlatLock(name) ? client.kv.keys(name, { signal }) : [],
-    client.kv.keys(below, { signal, sort, limit: keysMax }),
-  ]);
-  const keys = lists.flat().flatMap(({ key, leaseId }) => ownedKeys(key, leaseId));
-  const own = keys.filter((key) => key.name === name);
+  const ranges = [{ prefix: `${name}/` }, ...(isFlatLock(name) ? [name] : [])];
+  const lists = await Promise.all(ranges.map((range) => listKeyLeases(client, range, { limit: keysBelowMax, signal })));
+  if (lists.some(({ next }) => next !== undefined)) {
+    // The holder may be among the keys that were not listed.
+    const { owned, isCut, isHidden } = await lookAtLeases(client, signal);
+    if (!isCut && !isHidden) return owned.filter((found) => found.name === name);
+    const cause = `more than ${keysBelowMax} keys have this prefix`;
+    throw new ApiError(
+      "TOO_LARGE",
+      `failed to find the holder of ${name}: ${cause}. Use "quorate explain lock" instead`,
+    );
+  }
+  const own = lists
+    .flatMap((list) => list.keys)
+    .sort((a, b) => Number(a.createRevision - b.createRevision))
+    .flatMap(({ key, leaseId }) => ownedKeys(key, leaseId))
+    .filter((key) => key.name === name)
+    .slice(0, keysMax);
   return assemble(client, await withLeases(client, own, signal), signal);
 }
 

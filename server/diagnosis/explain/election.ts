@@ -23,7 +23,7 @@ export async function explainElection(look: Look): Promise<Explanation | undefin
   if (contenders[0] !== undefined && isOfLock(contenders[0].value)) return undefined;
   const { departures, remarks } = await readPast(look, `${name}/`);
   const past = departures.flatMap(({ key, revision, last }): readonly Party[] => {
-    if (last === undefined || !isContender(name, { key, leaseId: last.leaseId })) return [];
+    if (last === undefined || !isContender(name, last)) return [];
     const value = textOf(last.value);
     if (isOfLock(value)) return [];
     const candidate = { key, value, leaseId: last.leaseId, token: last.createRevision };
@@ -37,9 +37,11 @@ export async function explainElection(look: Look): Promise<Explanation | undefin
   const earlier = past
     .filter((party) => outlivedBy(party, parties).length === 0)
     .map(({ who, untilRevision = 0 }) => finding("note", "election.before", { value: who, revision: untilRevision }));
+  // A truncated listing does not prove that there is no leader.
+  const noLeader = below.remarks.length === 0 ? [finding("warning", "election.none", { name })] : [];
   const findings = [
     ...(leader === undefined
-      ? [finding("warning", "election.none", { name })]
+      ? noLeader
       : [
           finding("good", "election.leader", { value: leader.who, name, epoch: leader.token }),
           ...leaseFinding(leader),

@@ -1,7 +1,9 @@
 // The line for a lock or an election, read so that it costs little though much else lies below its name.
 import { type Contender, isContender, lenientText, toContender } from "../../../recipes/ownership/contenders.ts";
-import { type Key, type KeyInfo, prefixEnd } from "../../../sdk/index.ts";
+import type { KeyWithLease } from "../../../recipes/ownership/place.ts";
+import { type Key, prefixEnd } from "../../../sdk/index.ts";
 import { type Finding, finding } from "../finding.ts";
+import { listKeyLeases } from "../key-leases.ts";
 import type { Look } from "./explanation.ts";
 
 /** Keys that are looked at below a name, so many at a time. */
@@ -9,24 +11,23 @@ const keysMax = 100_000;
 const pageKeys = 10_000;
 
 export interface KeysBelow {
-  readonly keys: readonly KeyInfo[];
+  readonly keys: readonly KeyWithLease[];
   /** Says so where there are more. */
   readonly remarks: readonly Finding[];
 }
 
 /** Which keys lie below a prefix, without their values: it may be somebody's whole store. */
 export async function readKeysBelow({ client, signal }: Look, prefix: string): Promise<KeysBelow> {
-  const keys: KeyInfo[] = [];
+  const keys: KeyWithLease[] = [];
   const to = prefixEnd(new TextEncoder().encode(prefix));
   for (let from: Key = prefix; ; ) {
-    const page = await client.kv.keys({ from, to }, { limit: pageKeys, signal });
-    keys.push(...page);
-    const last = page.at(-1);
-    if (page.length < pageKeys || last === undefined) return { keys, remarks: [] };
+    const page = await listKeyLeases(client, { from, to }, { limit: pageKeys, signal });
+    keys.push(...page.keys);
+    if (page.next === undefined) return { keys, remarks: [] };
     if (keys.length >= keysMax) {
       return { keys, remarks: [finding("warning", "name.crowded", { prefix, count: keys.length })] };
     }
-    from = Uint8Array.from([...last.keyBytes, 0]);
+    from = page.next;
   }
 }
 

@@ -1,7 +1,13 @@
 // A lock: a mutex, a read-write lock or a semaphore, told apart by where their keys lie.
 import { ReadWriteLock, Semaphore } from "../../../recipes/index.ts";
-import { isContender, type LockContender, toLockContender } from "../../../recipes/ownership/contenders.ts";
-import { bytes, type KeyInfo } from "../../../sdk/index.ts";
+import {
+  isContender,
+  isSessionKey,
+  type LockContender,
+  toLockContender,
+} from "../../../recipes/ownership/contenders.ts";
+import type { KeyWithLease } from "../../../recipes/ownership/place.ts";
+import { bytes } from "../../../sdk/index.ts";
 import { shellArgument } from "../../lib/shell-word.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
@@ -40,10 +46,10 @@ export async function explainLock(look: Look): Promise<Explanation | undefined> 
   if (queue === undefined) return undefined;
   const { departures, remarks } = await readPast(look, prefix);
   const past = departures.flatMap(({ key, revision, last }) => {
-    if (last === undefined || !isOfLock(name, { key, leaseId: last.leaseId })) return [];
+    if (last === undefined || !isOfLock(name, last)) return [];
     const { leaseId, createRevision: token, value } = last;
     // A candidate of an election, which lay in the same place.
-    if (isContender(name, { key, leaseId }) && value.length > 0 && holderOf(value) === undefined) return [];
+    if (isContender(name, last) && value.length > 0 && holderOf(value) === undefined) return [];
     return [{ ...partyOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) }];
   });
   const waiters = queue.waiters.map((waiter) => partyOf("waiting", waiter));
@@ -56,12 +62,14 @@ export async function explainLock(look: Look): Promise<Explanation | undefined> 
     }),
   );
   const earlier = past.filter((party) => queue.isIn(party, outlivedBy(party, everybody)));
+  // A truncated listing does not prove that the lock is free.
+  const isFree = holders.length === 0 && waiters.length === 0 && below.remarks.length === 0;
   const findings = [
     ...queue.kind,
     ...holders.slice(0, toldMax).flatMap((party) => [holderFinding(party, look), ...leaseFinding(party)]),
     ...waiterFindings(waiters, look),
     ...takeAway(holders, waiters),
-    ...(holders.length === 0 && waiters.length === 0 ? [finding("good", "lock.none", { name })] : []),
+    ...(isFree ? [finding("good", "lock.none", { name })] : []),
     ...inTheWay(look, keys, waiters),
     ...below.remarks,
     ...(earlier.length === 0 ? remarks : earlier.slice(0, toldMax).map(pastFinding)),
@@ -69,9 +77,9 @@ export async function explainLock(look: Look): Promise<Explanation | undefined> 
   return { kind: "lock", name, isThere: true, findings, parties: [...holders, ...waiters, ...past] };
 }
 
-const isOfLock = (name: string, info: Pick<KeyInfo, "key" | "leaseId">): boolean =>
+const isOfLock = (name: string, info: KeyWithLease): boolean =>
   isContender(name, info) ||
-  (info.leaseId !== 0n && /^(holders\/|(read|write)(-|\/\2-))[^/]+$/.test(info.key.slice(name.length + 1)));
+  (isSessionKey(info) && /^(holders\/|(read|write)(-|\/\2-))[^/]+$/.test(info.key.slice(name.length + 1)));
 
 async function readMutex(look: Look, below: KeysBelow): Promise<Queue | undefined> {
   const contenders = await readLine(look, below);
@@ -81,9 +89,12 @@ async function readMutex(look: Look, below: KeysBelow): Promise<Queue | undefine
   return { holders: holder === undefined ? [] : [holder], waiters, kind: [], isIn: (_, ahead) => ahead.length === 0 };
 }
 
-async function readReadWriteLock({ client, name, signal }: Look, keys: readonly KeyInfo[]): Promise<Queue | undefined> {
+async function readReadWriteLock(
+  { client, name, signal }: Look,
+  keys: readonly KeyWithLease[],
+): Promise<Queue | undefined> {
   const form = /^(read|write)(-|\/\1-)/;
-  if (!keys.some(({ key, leaseId }) => leaseId !== 0n && form.test(key.slice(name.length + 1)))) return undefined;
+  if (!keys.some((info) => isSessionKey(info) && form.test(info.key.slice(name.length + 1)))) return undefined;
   const { readers, writer, waiters } = await new ReadWriteLock(client, name).inspect(given(signal));
   const writers = writer === undefined ? [] : [writer];
   const values = { name, readers: readers.length, writers: writers.length, waiters: waiters.length };
@@ -96,7 +107,10 @@ async function readReadWriteLock({ client, name, signal }: Look, keys: readonly 
   };
 }
 
-async function readSemaphore({ client, name, signal }: Look, keys: readonly KeyInfo[]): Promise<Queue | undefined> {
+async function readSemaphore(
+  { client, name, signal }: Look,
+  keys: readonly KeyWithLease[],
+): Promise<Queue | undefined> {
   const key = `${name}/permits`;
   if (!keys.some((info) => info.key === key)) return undefined;
   const stored = await client.kv.get(key, { codec: bytes, signal });
@@ -136,7 +150,7 @@ function takeAway([holder]: readonly Party[], waiters: readonly Party[]): readon
   return [finding("note", "lock.takeAway", { who: holder.who }, `quorate lease revoke ${holder.leaseId}`)];
 }
 
-function inTheWay({ name }: Look, keys: readonly KeyInfo[], waiters: readonly Party[]): readonly Finding[] {
+function inTheWay({ name }: Look, keys: readonly KeyWithLease[], waiters: readonly Party[]): readonly Finding[] {
   const newest = Math.max(
     0,
     ...waiters.filter(({ key }) => !key.slice(name.length + 1).includes("/")).map(({ token }) => token),

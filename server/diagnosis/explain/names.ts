@@ -1,9 +1,11 @@
 // What a key stands for, by where it lies and what is in it; and which names are like one that leads to nothing.
 import { isContender, parseHolder } from "../../../recipes/ownership/contenders.ts";
+import type { KeyWithLease } from "../../../recipes/ownership/place.ts";
 import { readEndpoint, serviceOf } from "../../../recipes/registry/endpoint-record.ts";
-import { bytes, type Client, type KeyInfo, type KeyRange } from "../../../sdk/index.ts";
+import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
 import { shellArgument } from "../../lib/shell-word.ts";
 import { type Finding, finding } from "../finding.ts";
+import { listKeyLeases } from "../key-leases.ts";
 import { isDenied, type Kind, type Look, textOf } from "./explanation.ts";
 
 export interface Known {
@@ -15,14 +17,14 @@ export interface Known {
 interface Guess {
   readonly name: string;
   readonly kind: "lock" | "queue" | "key" | "ask";
-  readonly info: KeyInfo;
+  readonly info: KeyWithLease;
 }
 
 const lockForm = /^(.+)\/(?:holders\/[^/]+|(read|write)(?:-|\/\2-)[^/]*)$/;
 const readyForm = /^(.+)\/\d{5}\/\d{16}$/;
 const hiddenForm = /^__(.+?)\/\/(?:delayed|claimed|claims|poison|reasons)\//;
 
-function guess(info: KeyInfo): Guess {
+function guess(info: KeyWithLease): Guess {
   const { key, leaseId } = info;
   const queue = (leaseId === 0n ? readyForm.exec(key) : null) ?? hiddenForm.exec(key);
   if (queue !== null) return { name: queue[1]!, kind: "queue", info };
@@ -46,7 +48,7 @@ async function know(client: Client, { name, kind, info }: Guess, signal: AbortSi
 }
 
 /** What a key stands for. */
-export const identify = (client: Client, info: KeyInfo, signal: AbortSignal | undefined): Promise<Known> =>
+export const identify = (client: Client, info: KeyWithLease, signal: AbortSignal | undefined): Promise<Known> =>
   know(client, guess(info), signal);
 
 /** Keys looked at in each of the places where a similar name may be. */
@@ -84,9 +86,13 @@ function placesNear(name: string): readonly KeyRange[] {
   return [{ prefix: name }, { prefix: `__${name}` }, ...folders.map((prefix) => ({ prefix })), { all: true }];
 }
 
-async function readKeys(client: Client, range: KeyRange, signal: AbortSignal | undefined): Promise<readonly KeyInfo[]> {
+async function readKeys(
+  client: Client,
+  range: KeyRange,
+  signal: AbortSignal | undefined,
+): Promise<readonly KeyWithLease[]> {
   try {
-    return await client.kv.keys(range, { limit: keysMax, signal });
+    return (await listKeyLeases(client, range, { limit: keysMax, signal })).keys;
   } catch (error) {
     // What the user may not see is nothing to point at.
     if (isDenied(error)) return [];
