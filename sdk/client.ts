@@ -7,8 +7,9 @@ import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { Raw } from "./admin/raw.ts";
 import { Caller, deadlineMs } from "./call/caller.ts";
-import { Guards, isBehind } from "./call/guards.ts";
+import { agreedHeader, Guards, isBehind } from "./call/guards.ts";
 import { Hold } from "./call/hold.ts";
+import { authMethods } from "./call/methods.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
 import type { Connection } from "./connection/connection.ts";
@@ -100,7 +101,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       endpoints: settings.endpoints,
       balance: options.balance ?? "sticky",
       connection: settings.connection,
-      handshake: (connection) => this.#handshake(connection),
+      handshake: (connection, previousRefusal) => this.#handshake(connection, previousRefusal),
       onState: (state) => this.#onPoolState(state),
       onReplaced: (refusal) => options.onStoreReplaced === "follow" && this.#follow(refusal),
     });
@@ -118,7 +119,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     if (credentials !== undefined && token !== undefined) {
       throw new InvalidArgumentError("`credentials` and `token` exclude each other");
     }
-    if (credentials !== undefined) this.#caller = anonymous.withTokens(createTokenSource(anonymous, credentials));
+    if (credentials !== undefined)
+      this.#caller = anonymous.withTokens(createTokenSource(anonymous, credentials, this.#logger));
     else this.#caller = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
     this.#mux = new WatchMux(this.#caller, childLogger(this.#logger, { part: "watch" }), settings);
     this.#root = new Keyspace(
@@ -308,21 +310,51 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   /** First contact with a member over a new connection: is it ours, and who is it? */
-  async #handshake(connection: Connection): Promise<MemberIdentity | undefined> {
+  async #handshake(
+    connection: Connection,
+    previousRefusal: GuardError | undefined,
+  ): Promise<MemberIdentity | undefined> {
     const revisionSeen = this.#guards.revision;
     let bytes: Uint8Array;
     try {
       bytes = await connection.unary(statusPath, empty, { timeoutMs: this.#connectTimeoutMs });
     } catch (error) {
       // It answers, though not this call or not to everybody. Its cluster will show with the first real answer.
-      if (error instanceof CallFailure && error.progress === "answered") return undefined;
-      throw error;
+      if (!(error instanceof CallFailure) || error.progress !== "answered") throw error;
+      if (previousRefusal !== undefined) await this.#verifyStore(connection, previousRefusal);
+      return undefined;
     }
     const { header, version, isLearner } = StatusResponse.decode(bytes);
     this.#guards.check(header, connection.address.url, "notApplied");
     const refusal = isBehind(header, revisionSeen) ? await this.#caller.prove(connection, revisionSeen) : undefined;
     if (refusal !== undefined) throw refusal;
     return { memberId: header?.memberId ?? 0n, version, isLearner };
+  }
+
+  /** With auth enabled, Status identifies nothing. A rejected member stays rejected until it shows the expected store. */
+  async #verifyStore(connection: Connection, refusal: GuardError): Promise<void> {
+    const { credentials, token } = this.#options;
+    const { path, request, response } = authMethods.authenticate;
+    const options = { timeoutMs: this.#connectTimeoutMs, metadata: token === undefined ? {} : { token } };
+    const revisionSeen = this.#guards.revision;
+    try {
+      const header =
+        credentials === undefined
+          ? await agreedHeader(connection, options)
+          : response.decode(await connection.unary(path, request.encode(credentials).finish(), options)).header;
+      if (header === undefined || isBehind(header, revisionSeen)) throw refusal;
+      this.#guards.check(header, connection.address.url, "notApplied");
+    } catch (error) {
+      throw error instanceof CallFailure ? refusal : error;
+    }
+  }
+
+  #warnOfReplacement({ code, message }: GuardError): void {
+    const text =
+      `failed to reconnect to the cluster: its store was replaced (${message}). Requests, watches and leases have stopped. ` +
+      'Check the endpoints, then restart the process, or connect with onStoreReplaced: "follow" to accept a replaced store';
+    if (this.#options.logger === undefined) process.emitWarning(text, "QuorateClusterWarning", code);
+    else this.#logger.warn({ code }, text);
   }
 
   #onWatch(watch: Watch<unknown>): void {
@@ -352,6 +384,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     const previous = this.#status;
     this.#status = status;
     this.#logger.info({ status, previous, reason: this.lostReason?.message }, "status");
+    if (this.lostReason !== undefined) this.#warnOfReplacement(this.lostReason);
     this.emit("status", status, previous);
   }
 }

@@ -57,7 +57,8 @@ export interface ClientOptions {
   /**
    * What to do when the members answer with another store than before: wiped, restored from a backup, or another cluster.
    * - `refuse` (default): the client is `lost`, and everything that hangs on it fails with a `GuardError`. Whether the past
-   *   may be forgotten is for somebody to decide, who then makes a new client.
+   *   may be forgotten is for somebody to decide, who then makes a new client. The client logs a warning to `logger`,
+   *   or without one emits the process warning `QuorateClusterWarning`.
    * - `follow`: the client goes on with the new store and emits `storeReplaced`. Its leases are lost, and with them locks
    *   and registrations; writes that were waiting fail unsent; collections and watches get the whole new state as a
    *   `resync`. Revisions and lease ids that the program kept mean nothing any more.

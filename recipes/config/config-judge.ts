@@ -12,7 +12,7 @@ export interface Slot {
   readonly source: ConfigSource;
   /** What it said last; `undefined` until it has said something. */
   state: SourceState | undefined;
-  /** What failed last while it was asked for the first time. */
+  /** The error that ended its watch; cleared when it delivers a state again. */
   trouble: unknown;
   /** What of it was applied last, also by an earlier run: the same store must not show less. */
   applied: Omit<SavedSource, "tree"> | undefined;

@@ -52,11 +52,14 @@ export interface ConfigRejection {
 /**
  * Where the state that is shown comes from.
  * - `live`: the sources as they are;
+ * - `stale`: the last state received; the watch on `source` failed with `reason`, for example because the cluster was
+ *   replaced or a permission was revoked. A lost connection alone only increases `staleForMs()`;
  * - `lastGood`: the disk, because they could not be used;
  * - `incomplete`: the sources except those in `missing`, which have not said anything yet.
  */
 export type ConfigOrigin =
   | { readonly kind: "live" }
+  | { readonly kind: "stale"; readonly source: string; readonly reason: unknown }
   | { readonly kind: "incomplete"; readonly missing: readonly string[]; readonly reason: ConfigError }
   | { readonly kind: "lastGood"; readonly savedAt: string; readonly reason: ConfigError };
 

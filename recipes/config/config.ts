@@ -84,8 +84,11 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return this.#revision;
   }
 
+  /** Where `current` comes from, and whether it still receives updates. */
   get origin(): ConfigOrigin {
-    return this.#origin;
+    const failed = this.#slots.find(({ trouble }) => trouble !== undefined);
+    if (failed === undefined || this.#origin.kind !== "live") return this.#origin;
+    return { kind: "stale", source: failed.source.name, reason: failed.trouble };
   }
 
   /** The newest update, if it was refused; `undefined` once a later one is good. */
@@ -267,6 +270,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       const onState = async (state: SourceState): Promise<void> => {
         if (this.#isStarted) await this.#enqueue(() => this.#consider(slot, state));
         else slot.state = state;
+        slot.trouble = undefined;
         resolve();
       };
       const onTrouble = (error: unknown): void => {
@@ -292,6 +296,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
 
   async #consider(slot: Slot, state: SourceState): Promise<void> {
     if (this.#isClosed) return;
+    // A running source only goes back when its client has accepted another store (`onStoreReplaced: "follow"`).
+    if (state.revision < (slot.state?.revision ?? 0n)) slot.applied = undefined;
     slot.state = state;
     // Until all have answered, what it started with is shown, if it has started at all.
     if (this.#current === undefined || this.#slots.some((other) => other.state === undefined)) return;
@@ -315,6 +321,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     this.#first ??= next;
     this.#rejected = undefined;
     this.#origin = { kind: "live" };
+    this.#revision = 0n;
     for (const [index, { source, applied }] of this.#slots.entries()) {
       const revision = states[index]?.revision ?? 0n;
       if (revision > this.#revision) this.#revision = revision;

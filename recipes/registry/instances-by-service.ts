@@ -71,7 +71,9 @@ export class InstancesByService {
       for (const key of [...this.#serviceByKey.keys()]) if (!kept.has(key)) remove(key, batch.revision, false);
     }
     for (const event of batch.events) {
-      const { key, modRevision } = event;
+      const { key } = event;
+      // A restore can lower the revision of a key; the service still changed at the revision of the resync.
+      const modRevision = batch.kind === "resync" ? batch.revision : event.modRevision;
       const record = event.type === "put" ? event.kv.value : undefined;
       const service = record === undefined || record.instance?.state === "leaving" ? undefined : serviceOf(key, record);
       if (event.type !== "put" || record === undefined || service === undefined || !this.#isShown(service)) {

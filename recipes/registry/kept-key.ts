@@ -80,8 +80,8 @@ export class KeptKey<C> {
   #written: Written | undefined;
   /** The session that the key is under must not be ended on the server before another one has taken it over. */
   #retained: { readonly session: Session; readonly release: () => void } | undefined;
-  /** True once the key has been ours: from then on a foreign value means that we were replaced. */
-  #hasBeenOurs = false;
+  /** Revision of our last write, `0n` before the first. */
+  #lastRevision = 0n;
   #isReplaced = false;
   #watch: Watch<Uint8Array> | undefined;
   #wake: (() => void) | undefined;
@@ -106,7 +106,7 @@ export class KeptKey<C> {
 
   /** True once the key has been written. */
   get hasBeenOurs(): boolean {
-    return this.#hasBeenOurs;
+    return this.#lastRevision > 0n;
   }
 
   /** Waits until the key is written, without asking for it. */
@@ -303,17 +303,17 @@ export class KeptKey<C> {
   async #write(session: Session, content: C, version: number): Promise<void> {
     const { key, value, authorOf, others } = this.#options;
     const { client } = session;
-    const swept = this.#hasBeenOurs ? [] : others.map((range) => op.delete(range));
+    const swept = this.hasBeenOurs ? [] : others.map((range) => op.delete(range));
     let expected: bigint;
     if (this.#written !== undefined) expected = this.#written.modRevision;
     else {
       // First contact: whoever registered the key before gives way, unless it was us.
       const there = await client.kv.get(key, { codec: bytes, signal: session.signal });
-      if (this.#isForeign(there) && this.#hasBeenOurs) return this.#onReplaced();
+      if (this.#isSuccessor(there)) return this.#onReplaced();
       expected = there?.modRevision ?? 0n;
     }
     for (;;) {
-      if (this.#isAnew && this.#hasBeenOurs) this.#epoch += 1;
+      if (this.#isAnew && this.hasBeenOurs) this.#epoch += 1;
       this.#isAnew = false;
       const epoch = this.#epoch;
       const attempt = client
@@ -329,10 +329,15 @@ export class KeptKey<C> {
       if (now !== undefined && authorOf(now.value, epoch, version) === "this") {
         return this.#onWritten(session, content, version, now.modRevision);
       }
-      if (this.#isForeign(now) && this.#hasBeenOurs) return this.#onReplaced();
+      if (this.#isSuccessor(now)) return this.#onReplaced();
       // Whatever is there now is what the next try demands.
       expected = now?.modRevision ?? 0n;
     }
+  }
+
+  /** A foreign value that is older than our last write came back with a snapshot restore and does not replace us. */
+  #isSuccessor(now: KeyValue<Uint8Array> | undefined): boolean {
+    return this.hasBeenOurs && now !== undefined && now.modRevision >= this.#lastRevision && this.#isForeign(now);
   }
 
   #isForeign(now: KeyValue<Uint8Array> | undefined): boolean {
@@ -410,7 +415,7 @@ export class KeptKey<C> {
     this.#statements.accept(content);
     this.#written = { session, version, modRevision };
     this.#retain(session);
-    this.#hasBeenOurs = true;
+    this.#lastRevision = modRevision;
     this.#options.onWritten(session, modRevision);
     if (this.#watch === undefined) void this.#follow(session, modRevision + 1n);
   }
@@ -427,10 +432,12 @@ export class KeptKey<C> {
     const watch = session.client.watch(this.#options.key, { startRevision, codec: bytes, ref: false });
     this.#watch = watch;
     try {
-      for await (const { events, isWhole, revision } of watch) {
+      for await (const { kind, events, isWhole, revision } of watch) {
         if (isWhole && events.length === 0) this.#onDeleted(revision);
         for (const event of events) {
-          if (event.type === "put") this.#onPut(event.kv);
+          // A restore has undone our last write.
+          if (kind === "resync" && event.modRevision < this.#lastRevision) this.#onDeleted(revision);
+          else if (event.type === "put") this.#onPut(event.kv);
           else this.#onDeleted(event.modRevision);
         }
       }

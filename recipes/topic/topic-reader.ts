@@ -1,7 +1,7 @@
 // Reads a topic in the order of its messages, without gaps as long as they are kept: lists what came after its position, then
 // watches, and lists again whenever the watch could have missed something.
 import { bytes, type Client, type Codec, type KeyValue, op, type Watch } from "../../sdk/index.ts";
-import { reasonOf } from "../errors.ts";
+import { RecipeError, reasonOf } from "../errors.ts";
 import { lenientText } from "../ownership/contenders.ts";
 import { mayPass, Patience, pauseMs, sleep, untilRead, whileWaiting } from "../waiting.ts";
 
@@ -192,6 +192,13 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
         signal,
       }),
     );
+    if (revision < this.#received) {
+      throw new RecipeError(
+        "CONFLICT",
+        `failed to read topic ${this.#name}: position ${this.#received} is ahead of store revision ${revision}, ` +
+          "so the store was restored or copied. Delete the saved position, if any, and start a new reader",
+      );
+    }
     for (const kv of items) this.#take(kv);
     if (more && items.length > 0) return;
     const watching = { startRevision: revision + 1n, only: "put", resync: "error", codec: bytes } as const;

@@ -36,6 +36,13 @@ export interface TokenSource {
   readonly isRenewable: boolean;
   /** Forgets `token` because a member refused it. */
   refuse(token: string): void;
+  /**
+   * Logs in again if `token` is still current, and keeps it in use meanwhile. Never rejects. A restored etcd does not
+   * reject an old simple token: it waits for the Raft index in the token, so requests time out.
+   */
+  renew(token: string): Promise<void>;
+  /** Records that a request with `token` got no response. Repeated timeouts start {@link renew}. */
+  reportTimeout(token: string): void;
 }
 
 export interface CallerOptions {
@@ -54,6 +61,8 @@ export interface UnaryPolicy {
   readonly isLinearizable?: boolean;
   /** Send no token: the call that fetches one. */
   readonly isAnonymous?: boolean;
+  /** The call does not keep the process alive. */
+  readonly isBackground?: boolean;
   /** A txn that only reads may be repeated like any read. */
   readonly kind?: CallKind;
 }
@@ -112,6 +121,16 @@ export class Caller {
     if (token !== undefined) this.#tokens?.refuse(token);
   }
 
+  /** See {@link TokenSource.renew}. */
+  async renewToken(token: string | undefined): Promise<void> {
+    if (token !== undefined) await this.#tokens?.renew(token);
+  }
+
+  /** See {@link TokenSource.reportTimeout}. */
+  reportTimeout(token: string | undefined): void {
+    if (token !== undefined) this.#tokens?.reportTimeout(token);
+  }
+
   /** Makes the call. Rejects with a {@link ClientError} and nothing else. */
   async unary<Request, Response extends AnswerWithHeader>(
     method: Method<Request, Response>,
@@ -120,9 +139,11 @@ export class Caller {
     policy: UnaryPolicy = {},
   ): Promise<Response> {
     const call = new UnaryCall(this.#options, method, request, options, policy, this.#tokens);
-    return this.#options.hold.during(call.run());
+    return policy.isBackground ? call.run() : this.#options.hold.during(call.run());
   }
 }
+
+const slowCallMs = 500;
 
 /** One call with its repetitions. */
 class UnaryCall<Request, Response extends AnswerWithHeader> {
@@ -233,8 +254,15 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
       }
       if (!(failure instanceof CallFailure)) throw failure;
       if (token !== undefined && isTokenRefused(failure)) this.#tokens?.refuse(token);
+      if (token !== undefined && this.#isTimeout(failure)) this.#tokens?.reportTimeout(token);
       return failure;
     }
+  }
+
+  /** Includes slow calls that were aborted, since many callers implement their timeout with a signal. */
+  #isTimeout({ status }: CallFailure): boolean {
+    if (status === grpcStatus.deadlineExceeded) return true;
+    return status === grpcStatus.canceled && monotonicMs() - this.#startMs >= slowCallMs;
   }
 
   /** Waits for a member. That wait has its own repetitions, so its failure is the call's. */

@@ -116,7 +116,7 @@ export const isBehind = (header: ResponseHeader | undefined, revisionSeen: bigin
   header !== undefined && header.revision !== 0n && header.revision < revisionSeen;
 
 /** What the member's cluster agrees on; `undefined` where it cannot say. */
-async function agreedHeader(connection: Connection, options: UnaryOptions): Promise<ResponseHeader | undefined> {
+export async function agreedHeader(connection: Connection, options: UnaryOptions): Promise<ResponseHeader | undefined> {
   const endMs = monotonicMs() + options.timeoutMs;
   for (let patienceMs = firstPatienceMs; ; patienceMs *= 2) {
     const timeoutMs = Math.min(patienceMs, endMs - monotonicMs());

@@ -1,25 +1,52 @@
 // The token that user and password are exchanged for. Fetched once for all calls, and again when a member refuses it.
-import { createDeferred, onAbort, sleep } from "../abort.ts";
+import { createDeferred, monotonicMs, onAbort, sleep } from "../abort.ts";
 import { ClientError, DeadlineError } from "../errors.ts";
+import type { Logger } from "../logger.ts";
 import type { CallOptions, Credentials } from "../options.ts";
 import { type Caller, deadlineMs, type TokenSource } from "./caller.ts";
 import { authMethods } from "./methods.ts";
 import { abortError } from "./server-errors.ts";
 
-export function createTokenSource(caller: Caller, credentials: Credentials): TokenSource {
+const timeoutsBeforeRenewal = 2;
+/** A login costs a Raft entry and a bcrypt check, and the timeouts may be caused by overload. */
+const minRenewalIntervalMs = 5000;
+
+export function createTokenSource(caller: Caller, credentials: Credentials, logger: Logger): TokenSource {
   let token: string | undefined;
   let fetching: Promise<string> | undefined;
+  let timeouts = 0;
+  let nextRenewalMs = 0;
 
-  const fetchToken = async (): Promise<string> => {
+  const fetchToken = async (isBackground: boolean): Promise<string> => {
     try {
-      const answer = await caller.unary(authMethods.authenticate, credentials, {}, { isAnonymous: true });
+      const answer = await caller.unary(authMethods.authenticate, credentials, {}, { isAnonymous: true, isBackground });
       token = answer.token;
     } catch (error) {
       // Credentials may be configured before the cluster asks for them. It will refuse an empty token when it does.
       if (!(error instanceof ClientError) || !error.message.includes("authentication is not enabled")) throw error;
       token = "";
     }
+    timeouts = 0;
     return token;
+  };
+
+  /** Concurrent callers share one login. */
+  const login = ({ isBackground = false } = {}): Promise<string> =>
+    (fetching ??= fetchToken(isBackground).finally(() => {
+      fetching = undefined;
+    }));
+
+  const renew = async (suspect: string): Promise<void> => {
+    if (suspect === "" || suspect !== token || monotonicMs() < nextRenewalMs) return;
+    nextRenewalMs = monotonicMs() + minRenewalIntervalMs;
+    try {
+      await login({ isBackground: true });
+    } catch (error) {
+      // Keep the token through an outage: a login needs a quorum, but serializable reads do not. If the credentials
+      // were rejected, drop it so that the next call reports that error.
+      if (error instanceof ClientError && error.code === "AUTH_FAILED") token = undefined;
+      logger.warn({}, `failed to renew the auth token: ${(error as Error).message}`);
+    }
   };
 
   return {
@@ -29,11 +56,11 @@ export function createTokenSource(caller: Caller, credentials: Credentials): Tok
     isRenewable: true,
     async current(options: CallOptions): Promise<string> {
       if (token !== undefined) return token;
-      // One exchange for all who wait; each of them gives up on its own.
-      fetching ??= fetchToken().finally(() => {
-        fetching = undefined;
-      });
-      return within(fetching, options);
+      return within(login(), options);
+    },
+    renew,
+    reportTimeout(used: string): void {
+      if (used === token && ++timeouts >= timeoutsBeforeRenewal) void renew(used);
     },
     refuse(refused: string): void {
       // A later token must survive the refusal of an earlier one that was still under way.
@@ -48,6 +75,8 @@ export const fixedToken = (token: string): TokenSource => ({
   isRenewable: false,
   current: async () => token,
   refuse: () => undefined,
+  renew: async () => undefined,
+  reportTimeout: () => undefined,
 });
 
 /** Waits no longer than this one caller may; the exchange goes on for the others. */

@@ -15,7 +15,10 @@ export interface MemberIdentity {
 }
 
 /** Asks a freshly connected member who it is. Throws {@link GuardError} for one that must not be used. */
-export type Handshake = (connection: Connection) => Promise<MemberIdentity | undefined>;
+export type Handshake = (
+  connection: Connection,
+  previousRefusal: GuardError | undefined,
+) => Promise<MemberIdentity | undefined>;
 
 interface Opened {
   readonly connection: Connection;
@@ -163,7 +166,7 @@ export class Endpoint {
     const opened = connection;
     const stopListening = onAbort(signal, () => opened.close());
     try {
-      const identity = await this.#handshake(opened);
+      const identity = await this.#handshake(opened, this.#refusal);
       if (!opened.isUsable)
         throw new CallFailure(grpcStatus.unavailable, `${this.address.url}: closed at once`, "unsent");
       return { connection: opened, identity };

@@ -183,6 +183,7 @@ export class KeepAlive {
 
   #leave(stream: OpenStream, unansweredMs: number): void {
     const text = `a keepalive was not answered within ${Math.round(unansweredMs)} ms`;
+    this.#caller.reportTimeout(stream.token);
     this.#fade(stream);
     this.#onFailure(new CallFailure(grpcStatus.unavailable, text, "sent"), stream);
   }
@@ -353,7 +354,7 @@ export async function renewOnce(
   signal: AbortSignal | undefined,
 ): Promise<{ readonly response: LeaseKeepAliveResponse; readonly sentMs: number }> {
   const ready = caller.pool.ready ?? (await caller.pool.acquire(timeoutMs, signal));
-  const { metadata } = await caller.metadata({ signal });
+  const { metadata, token } = await caller.metadata({ signal });
   const waiting = new AbortController();
   const stopListening = onAbort(signal, () => waiting.abort());
   let call: StreamCall | undefined;
@@ -375,6 +376,7 @@ export async function renewOnce(
       sentMs = monotonicMs();
       call.write(LeaseKeepAliveRequest.encode({ ID: id }).finish());
       void sleep(timeoutMs, waiting.signal).then(() => {
+        if (!waiting.signal.aborted) caller.reportTimeout(token);
         const status = signal?.aborted ? grpcStatus.canceled : grpcStatus.deadlineExceeded;
         reject(new CallFailure(status, "the keepalive was not answered", "sent"));
       });

@@ -71,6 +71,8 @@ export class WatchMux {
   readonly #attached = new Map<bigint, Attached>();
   readonly #ids = new Map<MuxWatcher, bigint>();
   #stream: OpenStream | undefined;
+  /** A login that the next stream waits for, because the last stream timed out. */
+  #tokenRenewal: Promise<void> | undefined;
   #isRunning = false;
   #failures = 0;
   /** Never reused, so that what is still under way for a cancelled watch cannot reach a new one. 0 would let the server choose. */
@@ -157,6 +159,7 @@ export class WatchMux {
       const oldestMs = monotonicMs() - Math.min(...waiting.map((attached) => attached.askedMs));
       if (this.#stream !== stream || oldestMs < this.#confirmMs) return this.#expectCreated();
       const text = `a watch was not confirmed within ${Math.round(oldestMs)} ms`;
+      this.#tokenRenewal = this.#caller.renewToken(this.#stream.token);
       this.#restart(this.#stream, new CallFailure(grpcStatus.unavailable, text, "answered"));
     }, this.#confirmMs);
     this.#confirmTimer.unref();
@@ -174,6 +177,7 @@ export class WatchMux {
 
   async #openStream(): Promise<void> {
     const { signal } = this.#closing;
+    if (this.#tokenRenewal !== undefined) await this.#tokenRenewal;
     if (this.#failures > 0) await sleep(backoffMs(restartBackoff, this.#failures), signal);
     if (this.#attached.size === 0 || signal.aborted) return;
     try {

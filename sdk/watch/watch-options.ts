@@ -45,11 +45,6 @@ export interface WatchOptions<T> {
 
 const bufferMaxDefault = 4096;
 
-/** Puts alone can be made up for by revision; only a missed delete takes knowing which keys there were. */
-export function needsState(options: WatchOptions<unknown>): boolean {
-  return options.resync !== "error" && options.only !== "put";
-}
-
 export function checkedBufferMax(bufferMax: number = bufferMaxDefault): number {
   if (!(bufferMax >= 1)) throw new InvalidArgumentError(`bufferMax: expected at least 1, found ${bufferMax}`);
   return bufferMax;

@@ -60,8 +60,8 @@ export class WatchState {
     const gone = new Map(this.#keys);
     for (const kv of kvs) {
       const id = keyIdentity(kv.key);
-      const known = this.#keys.get(id);
-      if (!this.#isBaseKnown || known === undefined || known < kv.modRevision) puts.push(kv);
+      // A snapshot restore can lower the revision of a key.
+      if (!this.#isBaseKnown || this.#keys.get(id) !== kv.modRevision) puts.push(kv);
       gone.delete(id);
       this.#keys.set(id, kv.modRevision);
     }

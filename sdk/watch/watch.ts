@@ -23,7 +23,7 @@ import { type RawBatch, WatchBuffer } from "./watch-buffer.ts";
 import { toWatchBatch, type WatchBatch } from "./watch-event.ts";
 import type { WatchHost } from "./watch-host.ts";
 import type { MuxWatcher } from "./watch-mux.ts";
-import { checkedBufferMax, needsState, type WatchOptions } from "./watch-options.ts";
+import { checkedBufferMax, type WatchOptions } from "./watch-options.ts";
 import { byModRevision, putEvent, WatchState } from "./watch-state.ts";
 
 /** Made once: an error for each watch that ends would cost more than ending it. */
@@ -54,7 +54,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   readonly #options: WatchOptions<T>;
   readonly #codec: Codec<T, never>;
   readonly #buffer: WatchBuffer;
-  /** Undefined where no difference will ever have to be made: see `needsState`. */
+  /** Undefined with `resync: "error"`, which never computes a difference. */
   readonly #state: WatchState | undefined;
   readonly #ending = new AbortController();
   readonly #watcher: MuxWatcher;
@@ -89,7 +89,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     const wire = toWireRange(keys, host.context.namespace);
     this.#name = keyText(wire.key) + (isRange(keys) ? "*" : "");
     this.#buffer = new WatchBuffer(checkedBufferMax(options.bufferMax));
-    this.#state = needsState(options) ? new WatchState() : undefined;
+    this.#state = options.resync === "error" ? undefined : new WatchState();
     this.#isRef = options.ref ?? true;
     if (options.snapshot && options.startRevision !== undefined) {
       throw new InvalidArgumentError("watch: `snapshot` and `startRevision` exclude each other");
@@ -262,8 +262,8 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment"> {
     const { only, previous = false } = this.#options;
     const filters: WatchCreateRequest["filters"] = [];
-    // Puts can be left out by the server only where no state has to follow them.
-    if (only === "put") filters.push(WatchCreateRequest_FilterType.NODELETE);
+    // The state needs every event, so the server filters only for watches without one.
+    if (only === "put" && this.#state === undefined) filters.push(WatchCreateRequest_FilterType.NODELETE);
     if (only === "delete" && this.#state === undefined) filters.push(WatchCreateRequest_FilterType.NOPUT);
     return {
       ...toWireRange(this.#keys, this.#host.context.namespace),
@@ -344,8 +344,8 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     const state = this.#state;
     const keysOnly = kind === "resync" && this.#options.only === "delete";
     this.#list({ keysOnly }, (kvs, revision) => {
-      const isWhole = kind === "snapshot" || (state === undefined ? this.#next === 0n : !state.isBaseKnown);
-      const events = kind === "snapshot" ? [...kvs].sort(byModRevision).map(putEvent) : this.#difference(kvs, revision);
+      const isWhole = kind === "snapshot" || !state!.isBaseKnown;
+      const events = kind === "snapshot" ? [...kvs].sort(byModRevision).map(putEvent) : state!.advance(kvs, revision);
       if (kind === "snapshot") state?.setBase(kvs);
       this.#next = revision + 1n;
       if (kind === "resync") this.#publish("resync");
@@ -370,18 +370,6 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     // Deletes are told by what the new store lacks of the old one.
     if (only !== "delete") this.#state?.forget();
     this.#relist(hasBegun ? "resync" : "snapshot");
-  }
-
-  /** The events that lead from where the watch stands to `kvs`, the range at `revision`. */
-  #difference(kvs: Page["kvs"], revision: bigint): readonly Event[] {
-    // For puts alone no state is kept: what changed since the position is what has a higher revision.
-    return (
-      this.#state?.advance(kvs, revision) ??
-      kvs
-        .filter((kv) => kv.modRevision >= this.#next)
-        .sort(byModRevision)
-        .map(putEvent)
-    );
   }
 
   /** Lists the range, again and again until it works or the watch ends, and hands the result over. */

@@ -1,9 +1,10 @@
 // Starts a real server for a test: our own member, and etcd where it is found, with the same flags. Each gets free ports
 // of 127.0.0.1 and a data directory of its own, and ends with the test.
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
+import { promisify } from "node:util";
 import { freePorts } from "./free-ports.ts";
 import { quorateProgram, repositoryRoot } from "./paths.ts";
 
@@ -42,6 +43,20 @@ export function findEtcd(program: "etcd" | "etcdctl" | "etcdutl" = "etcd"): stri
     .map((folder) => join(folder, program))
     .find(existsSync);
 }
+
+/** The release series of the etcd that {@link findEtcd} finds, such as "3.7"; `undefined` if there is none. */
+export function etcdSeries(): string | undefined {
+  const program = findEtcd();
+  if (program === undefined) return undefined;
+  return /etcd Version: (\d+\.\d+)/.exec(execFileSync(program, ["--version"], { encoding: "utf8" }))?.[1];
+}
+
+/** etcdctl 3.5, whose output our CLI reproduces: `$QUORATE_ETCDCTL_35`, else the one that belongs to an etcd 3.5 under test. */
+export const findEtcdctl35 = (): string | undefined =>
+  process.env["QUORATE_ETCDCTL_35"] ?? (etcdSeries() === "3.5" ? findEtcd("etcdctl") : undefined);
+
+/** Set by `npm run test:etcd`, so that the cases for our own member are not repeated for each etcd release. */
+export const isEtcdOnly = process.env["QUORATE_ETCD_ONLY"] === "yes";
 
 let isAbsenceTold = false;
 
@@ -239,6 +254,20 @@ export class ServerUnderTest implements AsyncDisposable {
   /** Starts it again, on the same ports and data; stops it first if it runs. */
   async restart(): Promise<void> {
     await this.stop();
+    await this.start();
+  }
+
+  /** Kills the member, replaces its data with a snapshot, and starts it again on the same ports. */
+  async restore(snapshotPath: string, flags: readonly string[] = []): Promise<void> {
+    const program = this.target === "etcd" ? findEtcd("etcdutl") : process.execPath;
+    const args = this.target === "etcd" ? [] : [quorateProgram];
+    if (program === undefined) throw new Error("failed to restore the snapshot: no etcdutl. Run scripts/get-etcd");
+    const identity = ["--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls"].map(
+      (flag) => `${flag}=${this.#args[this.#args.indexOf(flag) + 1]}`,
+    );
+    await this.kill();
+    rmSync(this.dataDir, { recursive: true });
+    await promisify(execFile)(program, [...args, "snapshot", "restore", snapshotPath, ...identity, ...flags]);
     await this.start();
   }
 

@@ -67,7 +67,11 @@ export class Mirror {
     for await (const { kind, revision, events, isWhole } of watch) {
       // Without a base to compare with, nobody knows what was deleted.
       if (kind === "resync" && isWhole) throw compacted(startRevision);
-      for (const changes of this.#byRevision(events)) await this.#writer.add(changes);
+      // Skip changes that the initial copy contains. A resync counts by its own revision: a restore lowers those of keys.
+      const pending = events.filter(
+        (event) => (kind === "resync" ? revision : event.modRevision) > this.#copiedAt(event.keyBytes),
+      );
+      for (const changes of this.#byRevision(pending)) await this.#writer.add(changes);
       await this.#writer.flush();
       if (revision > this.#revision) this.#revision = revision;
     }
@@ -111,12 +115,11 @@ export class Mirror {
     }
   }
 
-  /** The changes that the copy does not show yet, those of one revision together. */
+  /** Groups events by revision. */
   *#byRevision(events: readonly WatchEvent<Uint8Array>[]): Iterable<readonly Change[]> {
     let changes: Change[] = [];
     let revision = 0n;
     for (const event of events) {
-      if (event.modRevision <= this.#copiedAt(event.keyBytes)) continue;
       if (event.modRevision !== revision && changes.length > 0) {
         yield changes;
         changes = [];

@@ -1,0 +1,248 @@
+// Clients that keep running while their cluster is restored from a snapshot. A restored etcd keeps its cluster ID; our
+// member gets a new one, so its clients continue only with `onStoreReplaced: "follow"`.
+import assert from "node:assert/strict";
+import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, type TestContext, test } from "node:test";
+import { cluster, loadConfig, Mutex, openSession, Registry, Topic } from "../../recipes/index.ts";
+import { type Client, type ClientError, type ClientOptions, connect, type StandardSchema } from "../../sdk/index.ts";
+import { Mirror } from "../../server/cli/mirror/mirror.ts";
+import { goValue, startDiscovery } from "../discovery/http-support.ts";
+import { fastArgs, fastClient, patient, until } from "../sdk/harness.ts";
+import { isEtcdOnly, type Target, targets } from "../support/server-under-test.ts";
+
+const bump = ["--bump-revision=1000000", "--mark-compacted"];
+const credentials = { name: "root", password: "secret" };
+const schema: StandardSchema = { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } };
+const configOf = (client: Client) =>
+  loadConfig({ schema, sources: [cluster(client, { prefix: "config/" })], wait: "1m" });
+const shows = (config: object, color: string) => () => JSON.stringify(config) === JSON.stringify({ color });
+
+async function setUp(t: TestContext, target: Target, { hasAuth = false } = {}) {
+  const server = await target.start({ args: [...fastArgs, "--bcrypt-cost=4"] });
+  const directory = mkdtempSync(join(tmpdir(), "quorate-restore-"));
+  const path = join(directory, "snapshot.db");
+  const clients: Client[] = [];
+  t.after(async () => {
+    await Promise.all(clients.map((client) => client.close()));
+    await server.kill();
+    await server.dispose();
+    rmSync(directory, { recursive: true });
+  });
+  const open = async (options: Partial<ClientOptions> = {}): Promise<Client> => {
+    const client = await connect({
+      endpoints: server.endpoint,
+      onStoreReplaced: target.name === "quorate" ? "follow" : "refuse",
+      ...fastClient,
+      ...patient,
+      ...(hasAuth ? { credentials } : {}),
+      ...options,
+    });
+    clients.push(client);
+    return client;
+  };
+  await using admin = await open();
+  if (hasAuth) {
+    await admin.auth.users.add(credentials.name, credentials.password);
+    await admin.auth.users.grantRole(credentials.name, "root");
+    await admin.auth.enable();
+    // Later tokens then contain a Raft index that the restored cluster does not reach.
+    for (let count = 0; count < 100; count++) await admin.kv.put("filler", "");
+  }
+  await admin.kv.put("config/color", "saved");
+  const save = async (): Promise<void> => {
+    await using client = await open();
+    for await (const chunk of client.maintenance.snapshot()) appendFileSync(path, chunk.blob);
+  };
+  return { server, open, save, restore: (flags?: readonly string[]) => server.restore(path, flags) };
+}
+
+for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOnly)) {
+  describe(`restoring ${target.name}`, { concurrency: 3 }, () => {
+    for (const hasAuth of [true, false]) {
+      const auth = hasAuth ? "with auth" : "without auth";
+
+      test(`config returns to the restored value, ${auth}`, async (t) => {
+        const { open, save, restore } = await setUp(t, target, { hasAuth });
+        await save();
+        const client = await open({ liveness: { probeAfter: 500, deadAfter: 1000 } });
+        await (await open()).kv.put("config/color", "undone");
+        await using config = await configOf(client);
+        await restore(bump);
+        await until("the restored value is shown", shows(config, "saved"));
+        assert.equal(config.origin.kind, "live");
+      });
+
+      test(`a client that rejects the store warns once, stays lost and is not live, ${auth}`, async (t) => {
+        const { server, open, save, restore } = await setUp(t, target, { hasAuth });
+        const warnings: string[] = [];
+        const onWarning = ({ name, message }: Error): void => {
+          if (name === "QuorateClusterWarning" && message.includes(server.endpoint)) warnings.push(message);
+        };
+        process.on("warning", onWarning);
+        t.after(() => void process.off("warning", onWarning));
+        await save();
+        await using writer = await open();
+        await writer.kv.put("config/color", "undone");
+        await writer.close();
+        const client = await open({ onStoreReplaced: "refuse", liveness: { probeAfter: 500, deadAfter: 1000 } });
+        await using config = await configOf(client);
+        await restore();
+        await until("the config is stale", () => config.origin.kind === "stale");
+        const statuses: string[] = [];
+        client.on("status", (status) => statuses.push(status));
+        const failures = (): number => client.inspect().endpoints[0]!.failures;
+        const before = failures();
+        await until("the member is checked again", () => failures() > before);
+        assert.deepEqual([client.status, statuses], ["lost", []]);
+        assert.equal(warnings.length, 1);
+        assert.match(warnings[0]!, /restart the process, or connect with onStoreReplaced: "follow"/);
+      });
+    }
+
+    for (const [kind, options] of [
+      ["deadlines", () => ({ deadline: 1000 })],
+      ["signals", () => ({ signal: AbortSignal.timeout(1000) })],
+    ] as const) {
+      test(`requests that time out by ${kind} lead to a new login`, async (t) => {
+        const { open, save, restore } = await setUp(t, target, { hasAuth: true });
+        const client = await open();
+        await client.kv.get("config/color");
+        await save();
+        await restore(bump);
+        await until("a read succeeds", () =>
+          client.kv.get("config/color", options()).then(
+            (kv) => kv?.value === "saved",
+            (error: ClientError) => {
+              assert.match(error.code, /^(DEADLINE_EXCEEDED|ABORTED|UNAVAILABLE|CLUSTER_MISMATCH)$/);
+              return false;
+            },
+          ),
+        );
+      });
+    }
+
+    test("a watch for puts reports the restored value", async (t) => {
+      const { open, save, restore } = await setUp(t, target);
+      const client = await open();
+      await save();
+      await client.kv.put("config/color", "undone");
+      await using watch = client.watch("config/color", { only: "put" });
+      await watch.ready;
+      await restore(bump);
+      const { value: batch } = await watch.next();
+      assert.equal(batch?.kind, "resync");
+      assert.deepEqual(
+        batch.events.map((event) => event.type === "put" && event.kv.value),
+        ["saved"],
+      );
+    });
+
+    test("config accepts lower revisions when its client follows the store", async (t) => {
+      const { open, save, restore } = await setUp(t, target);
+      const client = await open({ onStoreReplaced: "follow" });
+      await save();
+      await client.kv.put("config/color", "undone");
+      await using config = await configOf(client);
+      await restore();
+      await until("the restored value is shown", shows(config, "saved"));
+      assert.equal(config.revision, client.revision);
+    });
+
+    for (const previous of ["its own", "its predecessor's"]) {
+      test(`a registration overwrites ${previous} restored record`, async (t) => {
+        const { open, save, restore } = await setUp(t, target);
+        const client = await open();
+        const instance = { service: "web", id: "a", address: "10.0.0.1:80", metadata: { state: "saved" } };
+        const register = (by: Client) => new Registry(by, { session: { ttl: "1m" } }).register(instance);
+        let registration = await register(client);
+        await save();
+        if (previous !== "its own") registration = await register(await open());
+        await registration.update({ metadata: { state: "current" } });
+        await restore(bump);
+        const reader = await open();
+        await until("the record is current", async () => /current/.test((await reader.kv.get("web/a"))?.value ?? ""));
+      });
+    }
+
+    test("discovery serves the restored address, and the revision of the service rises", async (t) => {
+      const { open, save, restore } = await setUp(t, target);
+      const client = await open();
+      await client.kv.put("web/a", goValue("10.0.0.1:80"));
+      await save();
+      await client.kv.put("web/a", goValue("10.0.0.2:80"));
+      await using services = await new Registry(client).services();
+      await using discovery = await startDiscovery(client);
+      const { revision } = services.services[0]!;
+      const { index } = await discovery.get("/v1/health/service/web");
+      await restore(bump);
+      const { json } = await discovery.get(`/v1/health/service/web?index=${index}&wait=30s`);
+      assert.equal(json[0].Service.Address, "10.0.0.1");
+      await until("the revision rises", () => services.services[0]!.revision > revision);
+    });
+
+    test("a lock that was acquired after the snapshot is lost", async (t) => {
+      const { open, save, restore } = await setUp(t, target);
+      const client = await open();
+      const session = await openSession(client, { ttl: "1m" });
+      await save();
+      const lock = await new Mutex(client, "lock", { session }).acquire();
+      await restore(bump);
+      await until("the holder is notified", () => lock.lost !== undefined);
+      assert((await new Mutex(await open(), "lock").acquire()).token > lock.token);
+    });
+
+    test("a topic reader fails if its position is ahead of the store", async (t) => {
+      const { open, save, restore } = await setUp(t, target);
+      const client = await open({ onStoreReplaced: "follow" });
+      await save();
+      await client.kv.put("config/color", "undone");
+      await using reader = new Topic(client, "news").read({ signal: AbortSignal.timeout(30_000) });
+      await reader.ready;
+      await restore();
+      await assert.rejects(reader.next(), { code: "CONFLICT", message: /is ahead of store revision/ });
+    });
+
+    // Leases and mirrors end when the cluster ID changes, so only a restored etcd can keep them.
+    if (target.name !== "etcd") return;
+
+    test("keepalives that time out lead to a new login", async (t) => {
+      const { open, save, restore } = await setUp(t, target, { hasAuth: true });
+      const client = await open();
+      const lease = await client.lease.open({ ttl: "30s" });
+      await save();
+      await restore(bump);
+      const { deadlineMs } = lease;
+      await until("the lease is renewed", () => lease.deadlineMs > deadlineMs);
+    });
+
+    test("make-mirror copies the restored value", async (t) => {
+      const { open, save, restore } = await setUp(t, target);
+      const source = await open();
+      const destination = await (await setUp(t, target)).open();
+      await save();
+      await source.kv.put("config/color", "undone");
+      const stop = new AbortController();
+      const prefix = Buffer.from("config/");
+      const mirror = new Mirror({
+        source,
+        destination,
+        prefix,
+        destinationPrefix: prefix,
+        startRevision: 0n,
+        operationsMax: 128,
+        deletesOthers: false,
+        signal: stop.signal,
+        say: () => undefined,
+      });
+      const ended = assert.rejects(mirror.run(), { name: "AbortError" });
+      const has = (value: string) => async () => (await destination.kv.get("config/color"))?.value === value;
+      await until("the initial copy is complete", has("undone"));
+      await restore(bump);
+      await until("the restored value is copied", has("saved"));
+      stop.abort();
+      await ended;
+    });
+  });
+}
