@@ -1,5 +1,5 @@
-// Every place where our member may answer other than etcd 3.5, with the reason. Nothing is loose about it: the other answer
-// is a later etcd's, recorded like the first, or is written down here, or differs in a library's words alone.
+// Every case in which our member may differ from etcd 3.7 (from 3.5 for the v2 API), with the reason. The expected
+// response is then that of an earlier release, is given here, or differs only in a library's error text.
 import type { Json } from "./normalise.ts";
 
 export type AllowedDifference = {
@@ -8,9 +8,9 @@ export type AllowedDifference = {
   readonly reason: string;
 } & (
   | {
-      /** The answers of a later etcd, in etcd-LINE.recorded.json. */
-      readonly kind: "as a later etcd";
-      readonly line: "3.6" | "3.7";
+      /** The answers of an earlier etcd, in etcd-LINE.recorded.json. */
+      readonly kind: "as an earlier etcd";
+      readonly line: "3.5" | "3.6";
     }
   | {
       /** Answers of our own, by index; "end" for the state afterwards. What is not named must be as recorded. */
@@ -19,8 +19,6 @@ export type AllowedDifference = {
     }
   /** The same answer but for an error's text, which is the gRPC library's and not etcd's. The code must agree. */
   | { readonly kind: "other words" }
-  /** The same answers with fields that 3.5 does not have. */
-  | { readonly kind: "newer fields"; readonly fields: readonly string[] }
 );
 
 const v2At = (index: number) => ({
@@ -47,38 +45,32 @@ Without TLS only known host names are served, against DNS rebinding (CVE-2018-57
 export const allowedDifferences: readonly AllowedDifference[] = [
   {
     cases: [
-      "kv-sort: unknown sort order",
-      "kv-sort: unknown sort target",
-      "kv-sort: unknown sort order with a target",
-      "kv-sort: unknown sort target with an order",
-      "kv-sort: negative sort order",
-      "kv-txn-check: an unknown sort option inside a txn",
+      "kv-range: keys only",
+      ...[1, 2, 1000, 1977, 1978, 1979, 2000, 10_000, 200_000].map((size) => `limits: keys of ${size} bytes`),
     ],
-    kind: "as a later etcd",
+    kind: "as an earlier etcd",
     line: "3.6",
-    reason: "3.5 ignores an unknown sort order and dies of an unknown sort target; 3.6 refuses both",
+    reason: "3.7 omits the lease from keys-only reads; clients written for earlier releases depend on it",
   },
   {
-    cases: ["services: status"],
-    kind: "as a later etcd",
+    cases: ["services: status", "pages: version"],
+    kind: "as an earlier etcd",
     line: "3.6",
-    reason: "storageVersion, dbSizeQuota and downgradeInfo are new in 3.6, whose API version we report",
-  },
-  {
-    cases: ["hash-kv: *"],
-    kind: "newer fields",
-    fields: ["hashRevision"],
-    reason: "3.6 says which revision was hashed",
+    reason: "we report API and storage version 3.6",
   },
   {
     cases: [
-      "gateway: etcd3gw",
-      "gateway-paths: maintenance/status: an empty message",
-      "gateway-paths: maintenance/hashkv: an empty message",
+      "kv-txn-faults: two faults beside each other",
+      "kv-txn-faults: two faults behind a write",
+      "kv-txn-faults: the first fault in a nested txn",
+      "kv-txn-faults: the second fault in a nested txn",
+      "kv-txn-faults: two faults in a nested txn",
+      "kv-txn-faults: two nested txns with a fault each",
+      "two-faults: the future, then no lease",
     ],
-    kind: "newer fields",
-    fields: ["storageVersion", "dbSizeQuota", "downgradeInfo", "hash_revision"],
-    reason: "new in 3.6, as over gRPC",
+    kind: "as an earlier etcd",
+    line: "3.5",
+    reason: "a txn with two errors is rejected by every release; we report the same one of the two as 3.5",
   },
   {
     cases: ["v2-keys: a directory's time is changed"],
@@ -193,18 +185,11 @@ export const allowedDifferences: readonly AllowedDifference[] = [
     reason: "as of requests without a leader in them",
   },
   {
-    cases: ["gateway-values: the beginning of a snapshot"],
-    kind: "newer fields",
-    fields: ["version"],
-    reason: "new in 3.6",
-  },
-  {
     cases: ["hosts: a host that is not on the list"],
     kind: "answers of our own",
     answers: { 0: unknownHost("example.com"), 3: unknownHost("localhost") },
     reason: "the same refusal in our words",
   },
-  { cases: ["pages: version"], kind: "newer fields", fields: ["storage"], reason: "new in 3.6" },
   {
     cases: ["gateway-paths: cluster/member/update: an empty message"],
     kind: "answers of our own",
@@ -212,35 +197,10 @@ export const allowedDifferences: readonly AllowedDifference[] = [
     reason: "etcd would give a member no URLs at all; we refuse that before we look for the member",
   },
   {
-    cases: ["accounts: roles"],
-    kind: "answers of our own",
-    reason: "a role root that was made shows what it may do, as in later versions",
-    answers: { 9: { header: "+0", perm: [{ permType: 2, rangeEnd: "\\x00" }] } },
-  },
-  {
     cases: ["accounts-keys: ranges"],
     kind: "answers of our own",
-    reason: "3.5 lets a user read a range that ends before it begins; there is nothing in it, and nobody may",
+    reason: "etcd lets a user read a range that ends before it begins; there is nothing in it, and nobody may",
     answers: { 8: { error: "PermissionDenied: etcdserver: permission denied" } },
-  },
-  {
-    cases: ["accounts-keys: watches"],
-    kind: "answers of our own",
-    reason: "3.5 takes an open range for its first key, and shows its user everything behind it",
-    answers: {
-      0: [
-        { header: "+4", created: true },
-        ...Array.from({ length: 4 }, () => ({
-          header: "+4",
-          watchId: -1,
-          created: true,
-          canceled: true,
-          cancelReason: "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
-        })),
-        { header: "+4", watchId: 1, created: true },
-      ],
-      4: [],
-    },
   },
   {
     cases: ["accounts-keys: a watch whose right is taken back"],
@@ -257,19 +217,6 @@ export const allowedDifferences: readonly AllowedDifference[] = [
       5: [{ header: "+6", watchId: 1, events: [{ kv: "a=2 c+1 m+6 v2" }] }],
       6: [],
     },
-  },
-  {
-    cases: ["small-quota: a put inside a nested txn of a full store"],
-    kind: "as a later etcd",
-    line: "3.6",
-    reason: "3.5 overlooks puts of nested txns when the store is full; 3.6 refuses them",
-  },
-  {
-    cases: ["range-stream: *"],
-    kind: "as a later etcd",
-    line: "3.7",
-    reason:
-      "RangeStream is new in 3.7; we have it although we present ourselves as 3.6, and it takes nothing from 3.6 clients",
   },
   {
     cases: [

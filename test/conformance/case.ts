@@ -126,7 +126,7 @@ export interface Case {
   readonly v2?: true;
   /** Rows of the behaviour table that the case covers: KV7, W5, L3. */
   readonly rows: readonly string[];
-  /** Why etcd 3.5 cannot be asked; all answers are then in allowed-differences.ts. */
+  /** Why etcd 3.5 cannot be asked. */
   readonly notOn35?: string;
   /** What to know when the case surprises. */
   readonly note?: string;

@@ -5,7 +5,7 @@ import { seedFromEnvironment } from "../support/seed.ts";
 import { differenceOf } from "./allowed-differences.ts";
 import { problemsOf } from "./compare.ts";
 import type { Json } from "./normalise.ts";
-import { recordedCase } from "./recorded.ts";
+import { oracle, recordedCase, referenceOf } from "./recorded.ts";
 import type { CaseAnswers } from "./runner.ts";
 import { caseName, groups } from "./table.ts";
 
@@ -45,19 +45,20 @@ test("a change anywhere in an answer is noticed", (t) => {
   const pick = createPicker(seed);
   let changes = 0;
   for (const { name, item } of cases) {
-    const recorded = recordedCase("3.5", name);
-    if (recorded === undefined || recorded.end === null) continue;
+    const line = referenceOf(name);
+    const recorded = recordedCase(line, name);
+    assert(recorded !== undefined, name);
     const { answers, end }: CaseAnswers = recorded;
-    assert.deepEqual(problemsOf(name, item, { answers, end }, "etcd"), [], name);
+    assert.deepEqual(problemsOf(name, item, { answers, end }, line), [], name);
     for (const [index, answer] of answers.entries()) {
       const other = answers.with(index, changed(answer, pick));
-      assert.notDeepEqual(problemsOf(name, item, { answers: other, end }, "etcd"), [], `${name}, answer ${index}`);
+      assert.notDeepEqual(problemsOf(name, item, { answers: other, end }, line), [], `${name}, answer ${index}`);
       if (differenceOf(name) === undefined)
         assert.notDeepEqual(problemsOf(name, item, { answers: other, end }, "member"), [], `${name}, answer ${index}`);
       changes += 1;
     }
-    assert.notDeepEqual(problemsOf(name, item, { answers, end: changed(end, pick) }, "etcd"), [], `${name}, the end`);
-    assert.notDeepEqual(problemsOf(name, item, { answers: answers.slice(1), end }, "etcd"), [], `${name}, one too few`);
+    assert.notDeepEqual(problemsOf(name, item, { answers, end: changed(end, pick) }, line), [], `${name}, the end`);
+    assert.notDeepEqual(problemsOf(name, item, { answers: answers.slice(1), end }, line), [], `${name}, one too few`);
   }
   t.diagnostic(`${changes} changed answers`);
 });
@@ -72,17 +73,17 @@ test("an allowed difference allows what it says and nothing more", () => {
     assert(found !== undefined, name);
     return problemsOf(name, found.item, got, "member");
   };
-  const sorted = "kv-sort: unknown sort order";
-  assert.deepEqual(judge(sorted, answersOf(sorted, "3.6")), []);
-  assert.notDeepEqual(judge(sorted, answersOf(sorted, "3.5")), []);
+  const keysOnly = "kv-range: keys only";
+  assert.deepEqual(judge(keysOnly, answersOf(keysOnly, "3.6")), []);
+  assert.notDeepEqual(judge(keysOnly, answersOf(keysOnly, "3.7")), []);
 
   const garbage = "kv-range: garbage in place of a request";
-  const { end } = answersOf(garbage, "3.5");
+  const { end } = answersOf(garbage, oracle);
   assert.deepEqual(judge(garbage, { answers: [{ error: "Internal: other words" }], end }), []);
   assert.notDeepEqual(judge(garbage, { answers: [{ error: "Unknown: other words" }], end }), []);
   assert.notDeepEqual(judge(garbage, { answers: ["no error"], end }), []);
 
   const plain = "services: Auth/UserList";
-  assert.deepEqual(judge(plain, answersOf(plain, "3.5")), []);
+  assert.deepEqual(judge(plain, answersOf(plain, oracle)), []);
   assert.notDeepEqual(judge(plain, { answers: [{ error: "Unimplemented: not served" }], end: {} }), []);
 });

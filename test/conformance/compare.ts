@@ -3,11 +3,11 @@ import { isDeepStrictEqual } from "node:util";
 import { differenceOf } from "./allowed-differences.ts";
 import type { Case, Step } from "./case.ts";
 import { type Json, toJson } from "./normalise.ts";
-import { digestOf, type RecordedCase, recordedCase } from "./recorded.ts";
+import { digestOf, type Line, recordedCase, referenceOf } from "./recorded.ts";
 import type { CaseAnswers } from "./runner.ts";
 
 /** Whose answers are judged: our member may differ where that is written down, an etcd of the recorded line may not. */
-export type Party = "member" | "etcd";
+export type Party = "member" | Line;
 
 const hasAnswer = (step: Step): boolean =>
   !["open", "send", "half-close", "restart", "rebase", "sleep"].includes(step.kind);
@@ -33,27 +33,13 @@ function scriptOf(item: Case): string {
 const mismatch = (want: Json, have: Json): string =>
   `    expected ${JSON.stringify(want)}\n    got      ${JSON.stringify(have)}`;
 
-/** An answer without fields that the recorded line does not have. */
-function without(fields: readonly string[], answer: Json): Json {
-  if (typeof answer !== "object" || answer === null || Array.isArray(answer)) return answer;
-  const known = Object.entries(answer).filter(([field]) => !fields.includes(field));
-  return Object.fromEntries(known.map(([field, value]) => [field, without(fields, value)]));
-}
-
-/** The answers that the party must give. */
-function expectedOf(name: string, party: Party): RecordedCase | undefined {
-  const difference = party === "member" ? differenceOf(name) : undefined;
-  return recordedCase(difference?.kind === "as a later etcd" ? difference.line : "3.5", name);
-}
-
 /** Readable account of what is wrong with the case's answers; empty where nothing is. */
 export function problemsOf(name: string, item: Case, got: CaseAnswers, party: Party): string[] {
-  const expected = expectedOf(name, party);
+  const expected = recordedCase(party === "member" ? referenceOf(name) : party, name);
   if (expected === undefined || expected.digest !== digestOf(item))
     return [`${name}: not recorded in this form; run record.js`];
   const difference = party === "member" ? differenceOf(name) : undefined;
   const allowed = difference?.kind;
-  const newer = difference?.kind === "newer fields" ? difference.fields : [];
   const own = difference?.kind === "answers of our own" ? difference.answers : {};
   const problems: string[] = [];
   const agree = (want: Json, have: Json): boolean =>
@@ -61,7 +47,7 @@ export function problemsOf(name: string, item: Case, got: CaseAnswers, party: Pa
 
   for (const [index, step] of item.steps.filter(hasAnswer).entries()) {
     const want = own[index] ?? expected.answers[index] ?? "nothing recorded";
-    const have = without(newer, got.answers[index] ?? "no answer");
+    const have = got.answers[index] ?? "no answer";
     if (!agree(want, have)) problems.push(`  answer ${index}, of ${stepLine(step).trim()}\n${mismatch(want, have)}`);
   }
   const end = own["end"] ?? expected.end;

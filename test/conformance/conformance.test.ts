@@ -6,16 +6,16 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { clusterIdOf, memberIdOf } from "../../server/state/cluster/member-id.ts";
 import { repositoryRoot } from "../support/paths.ts";
-import { allowedDifferences, differenceOf } from "./allowed-differences.ts";
+import { allowedDifferences } from "./allowed-differences.ts";
 import { type Party, problemsOf } from "./compare.ts";
-import { digestOf, readRecorded, recordedCase } from "./recorded.ts";
+import { digestOf, isRecordedFrom, lineOf, lines, oracle, readRecorded, recordedCase } from "./recorded.ts";
 import { deliberateDifferences, errorsOfTheSurface, notShown, shownElsewhere } from "./rows.ts";
 import { findEtcd, findMember, type Program } from "./server-process.ts";
 import { surface } from "./surface.ts";
 import { sweepProgram } from "./sweep.ts";
 import { caseName, groups } from "./table.ts";
 
-const recorded = readRecorded("3.5");
+const recorded = readRecorded(oracle);
 const cases = groups.flatMap((group) => group.cases.map((item) => ({ name: caseName(group, item), item })));
 const requestCount = cases
   .flatMap(({ item }) => [...(item.setup ?? []), ...item.steps])
@@ -24,7 +24,8 @@ const requestCount = cases
 test("the table covers the surface and is recorded", (t) => {
   const names = cases.map(({ name }) => name);
   assert.equal(new Set(names).size, names.length, "two cases have one name");
-  assert.deepEqual(Object.keys(recorded.cases).sort(), [...names].sort(), "run record.js");
+  const recordedNames = new Set(lines.flatMap((line) => Object.keys(readRecorded(line).cases)));
+  assert.deepEqual([...recordedNames].sort(), [...names].sort(), "run record.js");
   assert(cases.length >= 900, `${cases.length} cases`);
 
   const covered = new Set(cases.flatMap(({ item }) => item.rows));
@@ -34,11 +35,14 @@ test("the table covers the surface and is recorded", (t) => {
     assert(readFileSync(join(repositoryRoot, file), "utf8").includes(test), `${row}: no such test in ${file}: ${test}`);
 
   for (const { name, item } of cases) {
-    const difference = differenceOf(name);
-    const line = difference?.kind === "as a later etcd" ? difference.line : "3.5";
-    const said = recordedCase(line, name);
-    assert.equal(said?.digest, digestOf(item), `${name} is not recorded from etcd ${line} in this form: run record.js`);
-    assert(said.end !== null, `${name} has no answers to be compared with: ${item.notOn35}`);
+    for (const line of lines.filter((candidate) => isRecordedFrom(candidate, name))) {
+      const said = recordedCase(line, name);
+      assert.equal(
+        said?.digest,
+        digestOf(item),
+        `${name} is not recorded from etcd ${line} in this form: run record.js`,
+      );
+    }
   }
   const known = new Set([...names, ...groups.map((group) => `${group.name}: *`)]);
   assert.deepEqual(
@@ -48,7 +52,7 @@ test("the table covers the surface and is recorded", (t) => {
   );
   const strange = allowedDifferences.flatMap((difference) => difference.cases).filter((name) => !known.has(name));
   assert.deepEqual(strange, [], "allowed differences of cases that are not there");
-  const errors = JSON.stringify(recorded) + JSON.stringify(readRecorded("3.6"));
+  const errors = JSON.stringify(lines.map(readRecorded));
   assert.deepEqual(
     errorsOfTheSurface.filter((text) => !errors.includes(text)),
     [],
@@ -86,7 +90,7 @@ async function judge(program: Program, party: Party): Promise<{ readonly version
   const problems: string[] = [];
   let failed = 0;
   for (const { name, item } of cases) {
-    if (party === "etcd" && item.notOn35 !== undefined) continue;
+    if (party !== "member" && !isRecordedFrom(party, name)) continue;
     const problemsIn = (found: typeof outcomes): readonly string[] => {
       const outcome = found.get(name) ?? { problem: "not run" };
       if ("problem" in outcome) return [`${name} could not be run: ${outcome.problem}`];
@@ -94,7 +98,7 @@ async function judge(program: Program, party: Party): Promise<{ readonly version
     };
     let found = problemsIn(outcomes);
     // What a real etcd does now and then is its own affair, as long as it does what was recorded at other times.
-    const isToldAgain = party === "etcd" || timedCases.has(name);
+    const isToldAgain = party !== "member" || timedCases.has(name);
     for (let tries = 1; found.length > 0 && isToldAgain && tries < triesMax; tries++) {
       found = problemsIn((await sweepProgram(program, groups, (wanted) => wanted === name)).outcomes);
     }
@@ -102,7 +106,7 @@ async function judge(program: Program, party: Party): Promise<{ readonly version
     problems.push(...found);
   }
   assert(failed === 0, `${failed} of ${cases.length} cases differ\n\n${problems.join("\n")}`);
-  return { version, passed: cases.length };
+  return { version, passed: outcomes.size };
 }
 
 test("our member answers as recorded", async (t) => {
@@ -121,10 +125,6 @@ test("a real etcd still answers as recorded", async (t) => {
     t.diagnostic("left out: no etcd on PATH or in $QUORATE_ETCD_DIR");
     return;
   }
-  if (etcd.version?.startsWith("3.5.") !== true) {
-    t.diagnostic(`left out: the etcd found is ${etcd.version}, the table is recorded from 3.5`);
-    return;
-  }
-  const { version, passed } = await judge(etcd, "etcd");
+  const { version, passed } = await judge(etcd, lineOf(etcd.version));
   t.diagnostic(`${passed} cases pass on etcd ${version}`);
 });

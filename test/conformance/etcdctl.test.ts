@@ -113,10 +113,15 @@ function normal(text: string, args: readonly string[]): string {
     plain = plain
       .replace(/("(?:ID)"\s*:\s*)\d+/g, "$1N")
       .replace(/("(?:version|Version)"\s*:\s*)"[^"]*"/g, "$1V")
-      .replace(/("(?:dbSize|dbSizeInUse|DBSize|[rR]aftIndex|[rR]aftTerm|[rR]aftAppliedIndex)"\s*:\s*)\d+/g, "$1N")
+      .replace(
+        /("(?:dbSize|dbSizeInUse|DBSize|DBSizeInUse|[rR]aftIndex|[rR]aftTerm|[rR]aftAppliedIndex)"\s*:\s*)\d+/g,
+        "$1N",
+      )
       .replace(/\b[0-9a-f]{13,16}\b/g, "ID")
       .replace(/\b3\.\d+\.\d+\b/g, "V")
-      .replace(/\b[\d.]+ [kM]?B\b/g, "SIZE");
+      .replace(/\b[\d.]+ [kM]?B\b/g, "SIZE")
+      // etcdctl 3.6 and later also print the ratio of the two sizes.
+      .replace(/\b\d+%/g, "RATIO");
   // The last three numbers of the simple form, and the table's columns of the same.
   if (args.includes("status")) plain = plain.replace(/(?<=[,│] *)\d+(?= *[,│])/g, "N");
   return plain

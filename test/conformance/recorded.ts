@@ -3,18 +3,41 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../support/paths.ts";
+import { differenceOf } from "./allowed-differences.ts";
 import type { Case } from "./case.ts";
 import { sha256, toJson } from "./normalise.ts";
 import type { CaseAnswers } from "./runner.ts";
 
-/** 3.5 has every case; later lines have those that allowed-differences.ts takes from them. */
-export type Line = "3.5" | "3.6" | "3.7";
+export const lines = ["3.5", "3.6", "3.7"] as const;
+export type Line = (typeof lines)[number];
+
+/** The reference release. The files of older releases contain only the cases that our member takes from them. */
+export const oracle: Line = "3.7";
+
+/** The release series of a version such as "3.7.5". Throws for a series without recorded responses. */
+export function lineOf(version: string | undefined): Line {
+  const line = lines.find((candidate) => version?.startsWith(`${candidate}.`));
+  if (line !== undefined) return line;
+  throw new Error(`failed to find recorded responses: etcd ${version} is not supported. Use ${lines.join(", ")}`);
+}
+
+const isV2 = (name: string): boolean => name.startsWith("v2-keys:");
+
+/** The release whose responses our member must match in a case. etcd 3.6 removed the v2 API. */
+export function referenceOf(name: string): Line {
+  const difference = differenceOf(name);
+  if (difference?.kind === "as an earlier etcd") return difference.line;
+  return isV2(name) ? "3.5" : oracle;
+}
+
+/** Whether a case is recorded from a release. */
+export const isRecordedFrom = (line: Line, name: string): boolean =>
+  line === oracle ? !isV2(name) : line === referenceOf(name);
 
 export const recordedFile = (line: Line): string =>
   join(repositoryRoot, "test", "conformance", `etcd-${line}.recorded.json`);
 
 export interface RecordedCase extends CaseAnswers {
-  // A case that etcd 3.5 cannot be asked has no answers and null for an end.
   /** Of the case's data: tells an answer to another question from an answer to this one. */
   readonly digest: string;
 }

@@ -3,7 +3,7 @@
 // or, without --endpoint, --program member|etcd to start servers for it. WORD is part of a case's name or a row (KV7).
 import { parseArgs } from "node:util";
 import { type Party, problemsOf } from "./compare.ts";
-import { readRecorded } from "./recorded.ts";
+import { lineOf, oracle, readRecorded } from "./recorded.ts";
 import { findEtcd, findMember } from "./server-process.ts";
 import { type Sweep, sweepEndpoint, sweepProgram } from "./sweep.ts";
 import { caseName, groups } from "./table.ts";
@@ -16,7 +16,6 @@ const { values: options } = parseArgs({
     as: { type: "string" },
   },
 });
-const party: Party = (options.as ?? options.program) === "etcd" ? "etcd" : "member";
 
 const cases = new Map(groups.flatMap((group) => group.cases.map((item) => [caseName(group, item), item] as const)));
 const wanted = (name: string): boolean =>
@@ -32,7 +31,8 @@ async function sweep(): Promise<Sweep & { readonly leftOut?: readonly string[] }
 
 const started = Date.now();
 const { version, outcomes, leftOut } = await sweep();
-const recorded = readRecorded("3.5");
+const party: Party = (options.as ?? options.program) === "etcd" ? lineOf(version) : "member";
+const recorded = readRecorded(party === "member" ? oracle : party);
 let failed = 0;
 for (const [name, outcome] of outcomes) {
   const item = cases.get(name);

@@ -1,5 +1,6 @@
 // Runs groups of the table, several at a time on a few servers, or one after the other against an endpoint.
 import type { Group } from "./case.ts";
+import { isRecordedFrom, lineOf } from "./recorded.ts";
 import { type CaseAnswers, Connection, factsOf, runCase } from "./runner.ts";
 import { type Program, type RunningServer, startServer } from "./server-process.ts";
 import { caseName } from "./table.ts";
@@ -77,7 +78,7 @@ class Lane {
   }
 }
 
-/** All wanted cases, on servers of the given program that are started for them. */
+/** Starts servers of the program and runs the wanted cases; for etcd, those that are recorded from its release. */
 export async function sweepProgram(program: Program, groups: readonly Group[], wanted: Wanted): Promise<Sweep> {
   const outcomes = new Map<string, Outcome>();
   let version = "";
@@ -96,7 +97,11 @@ export async function sweepProgram(program: Program, groups: readonly Group[], w
     await lane.close();
   };
   const queues = new Map<string, { readonly flags: readonly string[]; readonly queue: Group[] }>();
-  for (const group of groups) {
+  for (const whole of groups) {
+    const cases = whole.cases.filter(
+      (item) => program.name === "quorate" || isRecordedFrom(lineOf(program.version), caseName(whole, item)),
+    );
+    const group = { ...whole, cases };
     if (!group.cases.some((item) => wanted(caseName(group, item)))) continue;
     const flags = (is35(program) ? group.flagsOn35 : undefined) ?? group.flags ?? [];
     const known = queues.get(flags.join(" ")) ?? { flags, queue: [] };
