@@ -180,6 +180,8 @@ const topLevel = [
   "proto",
   "test",
   "findings",
+  "scripts",
+  "docs",
   "README.md",
   "LICENSE",
   "CHANGELOG.md",

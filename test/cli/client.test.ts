@@ -10,10 +10,10 @@ import { bytes, type Client, connect } from "../../sdk/index.ts";
 import { createSelfSigned } from "../../server/transport/tls/self-signed.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { quorateProgram } from "../support/paths.ts";
-import { findEtcd, type ServerUnderTest, type Target, targets } from "../support/server-under-test.ts";
+import { findEtcdctl35, type ServerUnderTest, type Target, targets } from "../support/server-under-test.ts";
 import { cleanEnvironment, patience, runProgram, runQuorate } from "./run-program.ts";
 
-const etcdctl = findEtcd("etcdctl");
+const etcdctl = findEtcdctl35();
 
 for (const target of targets()) commandsOn(target);
 
@@ -205,7 +205,7 @@ function commandsOn(target: Target): void {
 
   on("what a watch prints is what etcdctl prints, in every form", async () => {
     if (etcdctl === undefined) {
-      console.log("# no etcdctl: watches are not compared");
+      console.log("# no etcdctl 3.5: watches are not compared");
       return;
     }
     const { revision } = await client.kv.put("s/a", "1");

@@ -10,6 +10,13 @@ interface Difference {
 
 const differences: readonly Difference[] = [
   {
+    row: /^-w fields endpoint status$/,
+    reason: "repeats RaftTerm after RaftIndex, as 3.5.30 does; 3.5.37 prints it only in the header",
+    isMeant: (ours, theirs) =>
+      ours.error === theirs.error &&
+      isAlikeButErrors(ours, { ...theirs, stdout: theirs.stdout.replace('"RaftIndex" : 0\n', '$&"RaftTerm" : 0\n') }),
+  },
+  {
     row: /txn <<< "(\\nlease|foo|mod)/,
     reason: "says what is wrong with the line, where etcdctl repeats it or its usage",
     isMeant: (ours, theirs) => isAlikeButErrors(ours, theirs) && ours.error.startsWith("Error: "),

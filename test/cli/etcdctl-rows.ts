@@ -45,10 +45,20 @@ export function readRows(): readonly Row[] {
 export async function answer(program: string | undefined, endpoint: string, row: Row): Promise<Answered> {
   const args = ["--endpoints", endpoint.replace("http://", ""), ...row.args];
   const options = { input: bytesOf(row.input) };
-  return answeredBy(
-    await (program === undefined ? runInProcess(args, options) : runProgram(program, args, options)),
-    row.message,
-  );
+  if (program === undefined) return answeredBy(await runInProcess(args, options), row.message);
+  const ended = await runProgram(program, args, options);
+  const isAsciiTable = ended.stdout.toString().startsWith("+-");
+  return answeredBy(isAsciiTable ? { ...ended, stdout: withBoxBorders(ended.stdout) } : ended, row.message);
+}
+
+/** Upstream etcdctl 3.5 draws tables in ASCII. Our CLI uses box characters, as do 3.7 and Debian's build of 3.5. */
+function withBoxBorders(table: Buffer): Buffer {
+  const junctions = ["┌┬┐", "├┼┤", "└┴┘"];
+  const redrawn = table.toString().replace(/^\+([-+]+)\+$/gm, (_, inner: string) => {
+    const [left, middle, right] = junctions.shift()!;
+    return `${left}${inner.replaceAll("-", "─").replaceAll("+", middle!)}${right}`;
+  });
+  return Buffer.from(redrawn.replaceAll("|", "│"));
 }
 
 /** What is compared of what a program wrote. */

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryRoot } from "../support/paths.ts";
-import { findEtcd, type Target, targets } from "../support/server-under-test.ts";
+import { findEtcdctl35, type Target, targets } from "../support/server-under-test.ts";
 import { allowed } from "./etcdctl-differences.ts";
 import { type Answered, answer, type Row, readRows } from "./etcdctl-rows.ts";
 
@@ -16,7 +16,7 @@ interface Recorded {
 }
 
 const rows = readRows();
-const etcdctl = findEtcd("etcdctl");
+const etcdctl = findEtcdctl35();
 const recorded = JSON.parse(
   readFileSync(join(repositoryRoot, "test", "cli", "etcdctl-3.5.recorded.json"), "utf8"),
 ) as Recorded;
@@ -40,6 +40,11 @@ async function compare(target: Target, some: readonly Row[]) {
   const env = { QUORATE_API_VERSION: recorded.version };
   await using ours = await target.start({ env });
   await using theirs = etcdctl === undefined ? undefined : await target.start({ env });
+  const { etcdserver } = (await (await fetch(`${ours.endpoint}/version`)).json()) as { etcdserver: string };
+  const withServerVersion = (answered: Answered): Answered => ({
+    ...answered,
+    stdout: answered.stdout.replaceAll(recorded.version, etcdserver),
+  });
   const differences: unknown[] = [];
   const leftOut: string[] = [];
   const seen = new Map<string, number>();
@@ -49,7 +54,7 @@ async function compare(target: Target, some: readonly Row[]) {
     const [found, expected] = await Promise.all([
       answer(undefined, ours.endpoint, row),
       theirs === undefined || etcdctl === undefined
-        ? recorded.answers[row.text]![nth]!
+        ? withServerVersion(recorded.answers[row.text]![nth]!)
         : answer(etcdctl, theirs.endpoint, row),
     ]);
     if (isSame(found, expected) || allowed(row.text, found, expected)) continue;

@@ -3,10 +3,10 @@ import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../support/paths.ts";
-import { findEtcd, targets } from "../support/server-under-test.ts";
+import { findEtcdctl35, targets } from "../support/server-under-test.ts";
 import { type Answered, answer, readRows } from "./etcdctl-rows.ts";
 
-const etcdctl = findEtcd("etcdctl");
+const etcdctl = findEtcdctl35();
 const etcd = targets().find(({ name }) => name === "etcd");
 if (etcdctl === undefined || etcd === undefined) throw new Error("etcd and etcdctl are needed");
 const version = /version: (\S+)/.exec(spawnSync(etcdctl, ["version"], { encoding: "utf8" }).stdout)?.[1] ?? "unknown";

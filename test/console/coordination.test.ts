@@ -5,8 +5,10 @@ import { Election, Mutex, Queue, ReadWriteLock, Semaphore } from "../../recipes/
 import { type Client, connect } from "../../sdk/index.ts";
 import { readOwnedKey, readQueueKey } from "../../server/console/live/owned-keys.ts";
 import type { Coordination, OwnedDetail, Party } from "../../server/console/shared/coordination.ts";
-import { startTestServer } from "../../server/testing/index.ts";
-import { until } from "../sdk/harness.ts";
+import type { LeasePage } from "../../server/console/shared/leases.ts";
+import { patient, until } from "../sdk/harness.ts";
+import { testEachStore } from "../support/each-store.ts";
+import { fill } from "../support/fill.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
@@ -50,8 +52,7 @@ async function contend(one: Client, two: Client): Promise<void> {
   await queue.take();
 }
 
-test("everything that is held is found, with who holds it and who waits", async () => {
-  await using member = await startTestServer();
+testEachStore("everything that is held is found, with who holds it and who waits", async (member) => {
   await using one = await connect(member.endpoint);
   await using two = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -78,8 +79,7 @@ test("everything that is held is found, with who holds it and who waits", async 
   assert.deepEqual([isCut, isHidden], [false, false]);
 });
 
-test("a holder is made to let go: of one thing, or of all that its session has", async () => {
-  await using member = await startTestServer();
+testEachStore("a holder is made to let go: of one thing, or of all that its session has", async (member) => {
   await using one = await connect(member.endpoint);
   await using two = await connect(member.endpoint);
   await using server = await startConsole({ endpoints: member.endpoint });
@@ -119,8 +119,7 @@ test("a holder is made to let go: of one thing, or of all that its session has",
   assert.equal((await detail()).earlier.length, 2);
 });
 
-test("who may read a part of the store sees what is held there", async () => {
-  await using member = await startTestServer();
+testEachStore("who may read a part of the store sees what is held there", async (member) => {
   await using client = await connect(member.endpoint);
   await using elsewhere = await connect(member.endpoint);
   const { users, roles } = client.auth;
@@ -140,4 +139,17 @@ test("who may read a part of the store sees what is held there", async () => {
   assert.equal(status, 200, JSON.stringify(body));
   assert.deepEqual([body.owned.map(({ name }) => name), body.isHidden], [["mine/lock"], true]);
   assert.equal((await ask(server, "/coordination/names/theirs", { cookie })).status, 403);
+});
+
+testEachStore("the holder and its lease are found among older data keys", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...patient });
+  await using server = await startConsole({ endpoints: endpoint });
+  const holder = async () =>
+    (await ask<OwnedDetail>(server, "/coordination/names/orders")).body.lines[0]?.holders[0]?.key;
+  await fill(client, "orders/!", 2500);
+  const { key } = await new Mutex(client, "orders", { session: { ttl: "5m" } }).acquire();
+  assert.equal(await holder(), key);
+  assert.equal((await ask<LeasePage>(server, `/leases?find=${key}`)).body.leases.length, 1);
+  await fill(client, "orders/#", 18_000);
+  assert.equal(await holder(), key);
 });

@@ -4,9 +4,10 @@ import { test } from "node:test";
 import { Election, Mutex, openSession, Queue, ReadWriteLock, Registry, Semaphore } from "../../recipes/index.ts";
 import { type Client, connect } from "../../sdk/index.ts";
 import { type Explanation, explain } from "../../server/diagnosis/index.ts";
-import { startTestServer } from "../../server/testing/index.ts";
 import { goValue } from "../discovery/http-support.ts";
-import { until } from "../sdk/harness.ts";
+import { patient, until } from "../sdk/harness.ts";
+import { testEachStore } from "../support/each-store.ts";
+import { fill } from "../support/fill.ts";
 import { eachServer } from "./each-server.ts";
 
 const codes = ({ findings }: Explanation): readonly string[] => findings.map(({ code }) => code);
@@ -179,8 +180,7 @@ eachServer((world) => {
   });
 });
 
-test("who may not look is told which grant is missing", async () => {
-  await using server = await startTestServer();
+testEachStore("who may not look is told which grant is missing", async (server) => {
   await using root = await connect({ endpoints: server.endpoint });
   await root.auth.users.add("root", "secret");
   await root.auth.users.grantRole("root", "root");
@@ -198,12 +198,21 @@ test("who may not look is told which grant is missing", async () => {
   assert.deepEqual(codes(await explain(client, "lease", id.toString(16))), ["lease.left", "lease.hidden"]);
 });
 
-test("instances that are not told one by one are counted", async () => {
-  await using server = await startTestServer();
+testEachStore("instances that are not told one by one are counted", async (server) => {
   await using client = await connect(server.endpoint);
   for (let port = 1; port <= 23; port++) {
     await client.kv.put(`billing/127.0.0.1:${port}`, goValue(`127.0.0.1:${port}`));
   }
   const last = (await explain(client, "service", "billing")).findings.at(-1);
   assert.deepEqual([last?.values, last?.advice], [{ count: 3 }, "quorate service show billing"]);
+});
+
+testEachStore("a truncated listing is not reported as a free lock or a vacant election", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...patient });
+  await new Mutex(client, "orders", { session: { ttl: "5m" } }).acquire();
+  await fill(client, "orders/!", 100_000);
+  for (const kind of ["lock", "election"] as const) {
+    const found = codes(await explain(client, kind, "orders"));
+    assert.deepEqual([found.includes("name.crowded"), found.includes(`${kind}.none`)], [true, false]);
+  }
 });

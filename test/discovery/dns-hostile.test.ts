@@ -16,8 +16,8 @@ import { silentLogger } from "../../server/lib/logger.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { discoveryDescriptions } from "../../server/services/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../server/services/metrics.ts";
-import { startTestServer } from "../../server/testing/index.ts";
 import { until } from "../sdk/harness.ts";
+import { testEachStore } from "../support/each-store.ts";
 import { ask, startDns } from "./dns-support.ts";
 import { goValue } from "./http-support.ts";
 
@@ -27,8 +27,7 @@ const put = (client: Client, service: string, address: string, metadata?: unknow
 const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
   answers.map((answer) => ("data" in answer ? answer.data : undefined));
 
-test("what DNS cannot say is left out, and everything beside it is answered", async () => {
-  await using member = await startTestServer();
+testEachStore("what DNS cannot say is left out, and everything beside it is answered", async (member) => {
   await using client = await connect(member.endpoint);
   const long = "x".repeat(64);
   const many = Object.fromEntries(Array.from({ length: 1_000 }, (_, number) => [`field${number}`, "x".repeat(200)]));
@@ -62,8 +61,7 @@ test("what DNS cannot say is left out, and everything beside it is answered", as
   assert.equal((await find("example.org", "SRV")).length, 1);
 });
 
-test("an answer ends when its name comes to stand for another service", async () => {
-  await using member = await startTestServer();
+testEachStore("an answer ends when its name comes to stand for another service", async (member) => {
   await using client = await connect(member.endpoint);
   await put(client, "web", "10.0.0.1:80", { tags: ["v2"] });
   await put(client, "shop/web", "10.0.0.1:80");
@@ -78,8 +76,7 @@ test("an answer ends when its name comes to stand for another service", async ()
   assert.deepEqual([await find("v2.web"), await find("web.shop")], [["10.0.0.2"], ["10.0.0.1", "10.0.0.2"]]);
 });
 
-test("a service with addresses is not called another name for the family that it lacks", async () => {
-  await using member = await startTestServer();
+testEachStore("a service with addresses is not called another name for the family that it lacks", async (member) => {
   await using client = await connect(member.endpoint);
   await put(client, "web", "10.0.0.1:80");
   await put(client, "web", "host.lan:80");
@@ -105,8 +102,7 @@ async function startUpstream(t: TestContext, code: "SERVFAIL" | "NOERROR"): Prom
   return socket.address().port;
 }
 
-test("an upstream server that fails makes no empty list, and the next one is asked", async (t) => {
-  await using member = await startTestServer();
+testEachStore("an upstream server that fails makes no empty list, and the next one is asked", async (member, t) => {
   await using client = await connect(member.endpoint);
   await put(client, "web", "host.lan:80");
   const [broken, sound] = [await startUpstream(t, "SERVFAIL"), await startUpstream(t, "NOERROR")];

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import type { DecodedPacket } from "dns-packet";
 import { Registry } from "../../recipes/index.ts";
 import { type Client, connect } from "../../sdk/index.ts";
-import { startTestServer } from "../../server/testing/index.ts";
 import { until } from "../sdk/harness.ts";
+import { testEachStore } from "../support/each-store.ts";
 import { seedFromEnvironment } from "../support/seed.ts";
 import { ask, send, startDns } from "./dns-support.ts";
 import { fuzzDns } from "./fuzz/dns-fuzzer.ts";
@@ -22,8 +22,7 @@ async function list(client: Client, service: string, count: number, metadata?: u
 const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
   answers.map((answer) => ("data" in answer ? answer.data : undefined));
 
-test("a service is found by name, tag and port name, by addresses, ports and texts", async () => {
-  await using member = await startTestServer();
+testEachStore("a service is found by name, tag and port name, by addresses, ports and texts", async (member) => {
   await using client = await connect(member.endpoint);
   const registry = new Registry(client);
   const metadata = { tags: ["v2"], ports: { grpc: 9443 }, version: 2 };
@@ -57,34 +56,35 @@ test("a service is found by name, tag and port name, by addresses, ports and tex
   await assert.rejects(resolver.resolve4("example.com"), { code: "EREFUSED" });
 });
 
-test("an asker gets what fits, in turn, is told that there is more, and gets all of it by TCP", async () => {
-  await using member = await startTestServer();
-  await using client = await connect(member.endpoint);
-  await list(client, "web", 60);
-  await using dns = await startDns(client);
-  await until("the registry is known", () => dns.view.isReady);
-  const name = "web.service.quorate";
+testEachStore(
+  "an asker gets what fits, in turn, is told that there is more, and gets all of it by TCP",
+  async (member) => {
+    await using client = await connect(member.endpoint);
+    await list(client, "web", 60);
+    await using dns = await startDns(client);
+    await until("the registry is known", () => dns.view.isReady);
+    const name = "web.service.quorate";
 
-  const seen = new Set<unknown>();
-  for (let turn = 0; turn < 60; turn++) {
-    const answer = await ask(dns.port, name, "A");
-    assert(answer.flag_tc && answer.length <= 512 && answer.answers!.length >= 25);
-    // Most programs call the first address and no other.
-    seen.add(dataOf(answer)[0]);
-  }
-  assert.equal(seen.size, 60);
-  const larger = await ask(dns.port, name, "A", { udpBytesMax: 4_096 });
-  assert.deepEqual([larger.flag_tc, larger.answers!.length], [false, 60]);
-  const services = await ask(dns.port, name, "SRV", { udpBytesMax: 1_232 });
-  assert(services.flag_tc && services.length <= 1_232 && services.answers!.length >= 20);
-  const all = await ask(dns.port, name, "SRV", { isTcp: true });
-  assert.deepEqual([all.flag_tc, all.answers!.length, all.additionals!.length], [false, 60, 60]);
-  const [first] = all.additionals!;
-  assert.deepEqual(dataOf(await ask(dns.port, first!.name, "A")), [first!.type === "A" && first!.data]);
-});
+    const seen = new Set<unknown>();
+    for (let turn = 0; turn < 60; turn++) {
+      const answer = await ask(dns.port, name, "A");
+      assert(answer.flag_tc && answer.length <= 512 && answer.answers!.length >= 25);
+      // Most programs call the first address and no other.
+      seen.add(dataOf(answer)[0]);
+    }
+    assert.equal(seen.size, 60);
+    const larger = await ask(dns.port, name, "A", { udpBytesMax: 4_096 });
+    assert.deepEqual([larger.flag_tc, larger.answers!.length], [false, 60]);
+    const services = await ask(dns.port, name, "SRV", { udpBytesMax: 1_232 });
+    assert(services.flag_tc && services.length <= 1_232 && services.answers!.length >= 20);
+    const all = await ask(dns.port, name, "SRV", { isTcp: true });
+    assert.deepEqual([all.flag_tc, all.answers!.length, all.additionals!.length], [false, 60, 60]);
+    const [first] = all.additionals!;
+    assert.deepEqual(dataOf(await ask(dns.port, first!.name, "A")), [first!.type === "A" && first!.data]);
+  },
+);
 
-test("an answer follows the registry, and no says for how long", async () => {
-  await using member = await startTestServer();
+testEachStore("an answer follows the registry, and no says for how long", async (member) => {
   await using client = await connect(member.endpoint);
   await using dns = await startDns(client);
   await until("the registry is known", () => dns.view.isReady);
@@ -103,8 +103,7 @@ test("an answer follows the registry, and no says for how long", async () => {
   assert.equal(await addresses(), "10.0.0.2");
 });
 
-test("a name with something below it exists, for resolvers that go down label by label", async () => {
-  await using member = await startTestServer();
+testEachStore("a name with something below it exists, for resolvers that go down label by label", async (member) => {
   await using client = await connect(member.endpoint);
   await list(client, "eu/shop/web", 1, { ports: { grpc: 9443 } });
   await list(client, "eu/mail", 1);
@@ -133,22 +132,23 @@ test("a name with something below it exists, for resolvers that go down label by
   assert.equal(await codeOf("eu.service.quorate"), "NOERROR");
 });
 
-test("instances that are registered by name take turns, also where two families are asked for each time", async () => {
-  await using member = await startTestServer();
-  await using client = await connect(member.endpoint);
-  for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, goValue(Addr));
-  await using dns = await startDns(client);
-  await dns.view.ready;
-  const seen = new Set<unknown>();
-  for (let turn = 0; turn < 10; turn++) {
-    seen.add(dataOf(await ask(dns.port, "web.service.quorate", "A"))[0]);
-    await ask(dns.port, "web.service.quorate", "AAAA");
-  }
-  assert.deepEqual(seen, new Set(["a.lan", "b.lan"]));
-});
+testEachStore(
+  "instances that are registered by name take turns, also where two families are asked for each time",
+  async (member) => {
+    await using client = await connect(member.endpoint);
+    for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, goValue(Addr));
+    await using dns = await startDns(client);
+    await dns.view.ready;
+    const seen = new Set<unknown>();
+    for (let turn = 0; turn < 10; turn++) {
+      seen.add(dataOf(await ask(dns.port, "web.service.quorate", "A"))[0]);
+      await ask(dns.port, "web.service.quorate", "AAAA");
+    }
+    assert.deepEqual(seen, new Set(["a.lan", "b.lan"]));
+  },
+);
 
-test("it listens at a host that is given by its name", async () => {
-  await using member = await startTestServer();
+testEachStore("it listens at a host that is given by its name", async (member) => {
   await using client = await connect(member.endpoint);
   await using dns = await startDns(client, { host: "localhost" });
   const { address, family } = await lookup("localhost");
@@ -157,51 +157,55 @@ test("it listens at a host that is given by its name", async () => {
   assert.equal((await resolver.resolveSoa("quorate")).nsname, "ns.quorate");
 });
 
-test("records that others have written for CoreDNS are served, the sound beside the broken", async () => {
-  await using member = await startTestServer();
-  await using client = await connect(member.endpoint);
-  await using dns = await startDns(client);
-  const put = (path: string, value: unknown): Promise<unknown> =>
-    client.kv.put(`/skydns/org/example/${path}`, typeof value === "string" ? value : JSON.stringify(value));
-  await put("b/a", { host: "10.0.0.1", port: 80, ttl: 60 });
-  await put("b/c", { host: "10.0.0.2", text: "hello" });
-  await put("b/d", "broken");
-  await put("mail/1", { host: "mx.example.com", mail: true, priority: 5 });
-  const of = async (name: string, type: "A" | "SRV" | "TXT" | "MX") => (await ask(dns.port, name, type)).answers ?? [];
-  await until("all are known", async () => (await of("mail.example.org", "MX")).length === 1);
-  assert.deepEqual(
-    (await of("b.example.org", "A")).map((answer) => "ttl" in answer && [answer.ttl, answer.data]).sort(),
-    [
-      [300, "10.0.0.2"],
-      [60, "10.0.0.1"],
-    ],
-  );
-  const [service] = await of("a.b.example.org", "SRV");
-  assert(service?.type === "SRV");
-  assert.deepEqual(service.data, { priority: 10, weight: 100, port: 80, target: "a.b.example.org" });
-  assert.equal((await of("c.b.example.org", "TXT")).length, 1);
-  const missing = await ask(dns.port, "nobody.example.org", "A");
-  assert.deepEqual([missing.rcode, missing.authorities![0]!.name], ["NXDOMAIN", "example.org"]);
-});
+testEachStore(
+  "records that others have written for CoreDNS are served, the sound beside the broken",
+  async (member) => {
+    await using client = await connect(member.endpoint);
+    await using dns = await startDns(client);
+    const put = (path: string, value: unknown): Promise<unknown> =>
+      client.kv.put(`/skydns/org/example/${path}`, typeof value === "string" ? value : JSON.stringify(value));
+    await put("b/a", { host: "10.0.0.1", port: 80, ttl: 60 });
+    await put("b/c", { host: "10.0.0.2", text: "hello" });
+    await put("b/d", "broken");
+    await put("mail/1", { host: "mx.example.com", mail: true, priority: 5 });
+    const of = async (name: string, type: "A" | "SRV" | "TXT" | "MX") =>
+      (await ask(dns.port, name, type)).answers ?? [];
+    await until("all are known", async () => (await of("mail.example.org", "MX")).length === 1);
+    assert.deepEqual(
+      (await of("b.example.org", "A")).map((answer) => "ttl" in answer && [answer.ttl, answer.data]).sort(),
+      [
+        [300, "10.0.0.2"],
+        [60, "10.0.0.1"],
+      ],
+    );
+    const [service] = await of("a.b.example.org", "SRV");
+    assert(service?.type === "SRV");
+    assert.deepEqual(service.data, { priority: 10, weight: 100, port: 80, target: "a.b.example.org" });
+    assert.equal((await of("c.b.example.org", "TXT")).length, 1);
+    const missing = await ask(dns.port, "nobody.example.org", "A");
+    assert.deepEqual([missing.rcode, missing.authorities![0]!.name], ["NXDOMAIN", "example.org"]);
+  },
+);
 
-test("other names are asked of upstream servers, also those that instances are registered under", async () => {
-  await using member = await startTestServer();
-  await using client = await connect(member.endpoint);
-  await client.kv.put("/skydns/lan/host/1", JSON.stringify({ host: "10.9.9.9" }));
-  await client.kv.put("web/host.lan:80", JSON.stringify({ Op: 0, Addr: "host.lan:80" }));
-  await using above = await startDns(client, { skyDomains: ["lan"] });
-  await using dns = await startDns(client, { upstreamPort: above.port, skyDomains: ["nowhere"] });
-  await until("both know the registry", async () => {
-    const answers = [await ask(above.port, "host.lan", "A"), await ask(dns.port, "web.service.quorate", "A")];
-    return answers.every((answer) => dataOf(answer).includes("10.9.9.9"));
-  });
-  assert.deepEqual(dataOf(await ask(dns.port, "Host.LAN", "A", { isTcp: true })), ["10.9.9.9"]);
-  // Without one there is only the name.
-  assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan"]);
-});
+testEachStore(
+  "other names are asked of upstream servers, also those that instances are registered under",
+  async (member) => {
+    await using client = await connect(member.endpoint);
+    await client.kv.put("/skydns/lan/host/1", JSON.stringify({ host: "10.9.9.9" }));
+    await client.kv.put("web/host.lan:80", JSON.stringify({ Op: 0, Addr: "host.lan:80" }));
+    await using above = await startDns(client, { skyDomains: ["lan"] });
+    await using dns = await startDns(client, { upstreamPort: above.port, skyDomains: ["nowhere"] });
+    await until("both know the registry", async () => {
+      const answers = [await ask(above.port, "host.lan", "A"), await ask(dns.port, "web.service.quorate", "A")];
+      return answers.every((answer) => dataOf(answer).includes("10.9.9.9"));
+    });
+    assert.deepEqual(dataOf(await ask(dns.port, "Host.LAN", "A", { isTcp: true })), ["10.9.9.9"]);
+    // Without one there is only the name.
+    assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan"]);
+  },
+);
 
-test("what is no question gets an error or nothing, and the next one its answer", async () => {
-  await using member = await startTestServer();
+testEachStore("what is no question gets an error or nothing, and the next one its answer", async (member) => {
   await using client = await connect(member.endpoint);
   await list(client, "web", 1);
   await using dns = await startDns(client);

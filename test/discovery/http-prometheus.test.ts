@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { connect } from "../../sdk/index.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { patient, until } from "../sdk/harness.ts";
+import { testEachStore } from "../support/each-store.ts";
 import { VirtualClock } from "../support/virtual-clock.ts";
 import { TestPki } from "../transport/support/certificates.ts";
 import { http1 } from "../transport/support/clients.ts";
@@ -25,8 +26,7 @@ function assertTaken({ status, headers, json }: Reply): void {
 const targetsOf = ({ json }: Reply): string =>
   json.map(({ targets }: { targets: readonly string[] }) => targets.join()).join(" ");
 
-test("targets are where an instance says that its metrics are", async () => {
-  await using server = await startTestServer();
+testEachStore("targets are where an instance says that its metrics are", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   const instances = {
     "a/own": { prometheus: { port: 9100, path: "/stats", scheme: "https" }, ports: { metrics: 9200 }, "team-name": 5 },
@@ -67,8 +67,7 @@ test("targets are where an instance says that its metrics are", async () => {
   assert.deepEqual((await get("/prometheus/targets/nobody")).json, []);
 });
 
-test("before the cluster has answered nothing is taken for empty", async () => {
-  await using server = await startTestServer();
+testEachStore("before the cluster has answered nothing is taken for empty", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   await client.kv.put("web/a", goValue("10.0.0.1:80"));
   server.partition({ as: "silence" });
@@ -88,8 +87,7 @@ test("before the cluster has answered nothing is taken for empty", async () => {
   for (const path of paths) assert.equal((await get(path)).status, 200, path);
 });
 
-test("without the permission to read it says so, and finds out by itself when it has it", async () => {
-  await using server = await startTestServer();
+testEachStore("without the permission to read it says so, and finds out by itself when it has it", async (server) => {
   await using root = await connect({
     endpoints: server.endpoint,
     ...patient,
@@ -119,8 +117,7 @@ test("without the permission to read it says so, and finds out by itself when it
   assert.equal(targetsOf(await discovery.get("/prometheus/targets")), "10.0.0.1:80");
 });
 
-test("the first page has examples that work, and metrics count", async () => {
-  await using server = await startTestServer();
+testEachStore("the first page has examples that work, and metrics count", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   await client.kv.put("it's/shop/a", goValue("10.0.0.1:80"));
   await using discovery = await startDiscovery(client);
@@ -147,8 +144,7 @@ test("the first page has examples that work, and metrics count", async () => {
   assert.doesNotMatch(text, /etcd_/);
 });
 
-test("instances that vanished together stay, and their checks say so", async () => {
-  await using server = await startTestServer();
+testEachStore("instances that vanished together stay, and their checks say so", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) {
@@ -157,7 +153,7 @@ test("instances that vanished together stay, and their checks say so", async () 
   await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
   const { get } = discovery;
   const before = await get("/v1/health/service/web");
-  await server.expire(leaseId);
+  await client.lease.revoke(leaseId);
   const after = await get(`/v1/health/service/web?index=${before.index}`);
   assert.equal(after.json.length, 3);
   for (const { Checks } of after.json) {
@@ -168,8 +164,7 @@ test("instances that vanished together stay, and their checks say so", async () 
   assert.match((await get("/metrics")).text, /^quorate_discovery_kept_instances 3$/m);
 });
 
-test("instances without a lease go when somebody removes them, however many", async () => {
-  await using server = await startTestServer();
+testEachStore("instances without a lease go when somebody removes them, however many", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) await client.kv.put(`web/${host}`, goValue(`${host}:80`));
   await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });

@@ -1,32 +1,31 @@
-// Answers over HTTP, by a member in memory: what each endpoint says, and when.
+// Answers over HTTP: what each endpoint says, and when.
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { type Client, connect } from "../../sdk/index.ts";
-import { startTestServer, type TestServer } from "../../server/testing/index.ts";
 import { patient, until } from "../sdk/harness.ts";
+import { type Store, testEachStore } from "../support/each-store.ts";
 import { VirtualClock } from "../support/virtual-clock.ts";
 import { type Discovery, type DiscoverySettings, goValue, type Reply, startDiscovery } from "./http-support.ts";
 
 interface World extends AsyncDisposable {
-  readonly server: TestServer;
   readonly client: Client;
   readonly discovery: Discovery;
 }
 
 /** Puts these keys first, so that they are in the first list. */
-async function start(keys: { readonly [key: string]: string } = {}, settings: DiscoverySettings = {}): Promise<World> {
-  const server = await startTestServer();
+async function start(
+  server: Store,
+  keys: { readonly [key: string]: string } = {},
+  settings: DiscoverySettings = {},
+): Promise<World> {
   const client = await connect({ endpoints: server.endpoint, ...patient });
   for (const [key, value] of Object.entries(keys)) await client.kv.put(key, value);
   const discovery = await startDiscovery(client, settings);
   return {
-    server,
     client,
     discovery,
     async [Symbol.asyncDispose]() {
       await discovery[Symbol.asyncDispose]();
       await client.close();
-      await server.close();
     },
   };
 }
@@ -43,8 +42,8 @@ const shop = {
   "web/10.0.0.1:80": goValue("10.0.0.1:80"),
 };
 
-test("Consul's endpoints show what is registered", async () => {
-  await using world = await start(shop);
+testEachStore("Consul's endpoints show what is registered", async (store) => {
+  await using world = await start(store, shop);
   const { get } = world.discovery;
   assert.deepEqual((await get("/v1/catalog/services")).json, { "shop/billing": ["Prod", "v1", "v2"], web: [] });
   const health = await get("/v1/health/service/shop%2Fbilling?passing&near=_agent");
@@ -105,8 +104,8 @@ test("Consul's endpoints show what is registered", async () => {
   assert(unknown.index >= 1);
 });
 
-test("instances are chosen by tags, zone and filter", async () => {
-  await using world = await start(shop);
+testEachStore("instances are chosen by tags, zone and filter", async (store) => {
+  await using world = await start(store, shop);
   const { get } = world.discovery;
   const ids = async (query: string): Promise<string> =>
     (await get(`/v1/health/service/shop/billing?${query}`)).json
@@ -122,8 +121,8 @@ test("instances are chosen by tags, zone and filter", async () => {
   assert.deepEqual(await services(`filter=${encodeURIComponent("ServiceName == web")}`), { web: [] });
 });
 
-test("what cannot be answered is refused, with what to ask instead", async () => {
-  await using world = await start(shop);
+testEachStore("what cannot be answered is refused, with what to ask instead", async (store) => {
+  await using world = await start(store, shop);
   const { get } = world.discovery;
   for (const [path, status, words] of [
     ["/v1/health/service/", 400, /Missing name/],
@@ -159,8 +158,8 @@ function askNext({ get }: Discovery, path: string, { index }: Reply) {
   return { state, reply };
 }
 
-test("a query waits for a change of its own answer", async () => {
-  await using world = await start(shop);
+testEachStore("a query waits for a change of its own answer", async (store) => {
+  await using world = await start(store, shop);
   const { client, discovery } = world;
   const { get } = discovery;
   const paths = [
@@ -204,9 +203,9 @@ test("a query waits for a change of its own answer", async () => {
   for (const { reply } of waiting.values()) assert.equal((await reply).status, 503, "readers keep what they had");
 });
 
-test("a wait ends after its time, and after a moment when its index is of another store", async () => {
+testEachStore("a wait ends after its time, and after a moment when its index is of another store", async (store) => {
   const clock = new VirtualClock();
-  await using world = await start(shop, { clock });
+  await using world = await start(store, shop, { clock });
   const { get, view } = world.discovery;
   const path = "/v1/health/service/web";
   const first = await get(path);
@@ -232,8 +231,8 @@ test("a wait ends after its time, and after a moment when its index is of anothe
   assert.equal((await known).json.length, 2);
 });
 
-test("while the store is away every answer stays, and afterwards changes come again", async () => {
-  await using world = await start(shop);
+testEachStore("while the store is away every answer stays, and afterwards changes come again", async (store) => {
+  await using world = await start(store, shop);
   const { get } = world.discovery;
   const paths = ["/v1/catalog/services", "/v1/health/service/web", "/v1/catalog/nodes", "/prometheus/targets"];
   const ask = async () => {
@@ -242,21 +241,21 @@ test("while the store is away every answer stays, and afterwards changes come ag
   };
   const before = await ask();
   const next = get(`${paths[1]}?index=${before[1]!.index}`);
-  world.server.partition();
+  store.partition();
   const ageMs = async (): Promise<number> => Number((await get(paths[0]!)).headers.get("x-consul-lastcontact"));
   await until("its age grows", async () => (await ageMs()) > 0);
   assert.deepEqual(await ask(), before);
   assert.equal((await get(paths[0]!)).headers.get("x-consul-knownleader"), "false");
   assert.equal((await get(`${paths[1]}?consistent`)).status, 500, "who wants to be sure is told");
   assert.match((await get("/ready")).text, /It is ready/);
-  world.server.heal();
+  store.heal();
   await world.client.kv.put("web/more", goValue("10.0.0.2:80"));
   assert.equal((await next).json.length, 2);
 });
 
-test("an index of one server is good for another one of the same store", async () => {
+testEachStore("an index of one server is good for another one of the same store", async (store) => {
   const clock = new VirtualClock();
-  await using world = await start(shop, { clock });
+  await using world = await start(store, shop, { clock });
   const { client, discovery: older } = world;
   for (let revision = 0; revision < 3; revision++) await client.kv.put("elsewhere", "a text");
   await using younger = await startDiscovery(client);
@@ -279,8 +278,8 @@ test("an index of one server is good for another one of the same store", async (
   assert.equal(answers[0]!.index, answers[1]!.index);
 });
 
-test("a port that is taken is no start", async () => {
-  await using world = await start(shop);
+testEachStore("a port that is taken is no start", async (store) => {
+  await using world = await start(store, shop);
   const { http, view } = world.discovery;
   const address = { host: "127.0.0.1", port: http.port };
   await assert.rejects(startDiscovery(world.client, { address }), { code: "EADDRINUSE" });

@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import { runProgram } from "../cli/run-program.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { quorateProgram } from "../support/paths.ts";
-import { findEtcd } from "../support/server-under-test.ts";
+import { etcdSeries, findEtcd } from "../support/server-under-test.ts";
 import { Cluster, pause } from "./cluster/cluster.ts";
 import { MemberProcess, type UnexpectedEnd } from "./cluster/member-process.ts";
 
@@ -83,7 +83,7 @@ async function createFourth(cluster: Cluster, electionTimeout: string): Promise<
   return { endpoint, peerUrl, process, unexpectedEnds, [Symbol.asyncDispose]: () => process.kill() };
 }
 
-async function operate(t: TestContext, run: Tool): Promise<void> {
+async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
   // Long enough for a busy machine: leadership is to move when it is told to, and not in between.
   const electionTimeout = "4000";
   await using cluster = await Cluster.start({ size: 3, args: ["--election-timeout", electionTimeout] });
@@ -105,7 +105,8 @@ async function operate(t: TestContext, run: Tool): Promise<void> {
 
   await using fourth = await createFourth(cluster, electionTimeout);
   const added = await run(all, "member", "add", "fourth", "--learner", `--peer-urls=${fourth.peerUrl}`);
-  assert.match(added, /Member +[0-9a-f]+ added to cluster/);
+  const verb = tool === "etcdctl" && etcdSeries() !== "3.5" ? "added as learner" : "added";
+  assert.match(added, new RegExp(`Member +[0-9a-f]+ ${verb} to cluster`));
   assert.match(added, /ETCD_INITIAL_CLUSTER_STATE="existing"/);
   const id = /Member +([0-9a-f]+) added/.exec(added)?.[1] as string;
   fourth.process.start();
@@ -145,4 +146,4 @@ async function operate(t: TestContext, run: Tool): Promise<void> {
 type Member = Cluster["members"][number];
 
 if (tools.length === 1) console.log("# no etcdctl on PATH or in QUORATE_ETCD_DIR: our own client commands only");
-for (const [name, run] of tools) test(`three members and a fourth, with ${name}`, (t) => operate(t, run));
+for (const [name, run] of tools) test(`three members and a fourth, with ${name}`, (t) => operate(t, name, run));

@@ -1,7 +1,13 @@
 // What the SDK's tests share: one server per target and file, and small helpers to wait for something.
 import { after, before, describe } from "node:test";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
-import { type ServerUnderTest, type StartOptions, type Target, targets } from "../support/server-under-test.ts";
+import {
+  isEtcdOnly,
+  type ServerUnderTest,
+  type StartOptions,
+  type Target,
+  targets,
+} from "../support/server-under-test.ts";
 
 /** Short elections, so that servers start fast and leases of 1 s are granted. */
 export const fastArgs = ["--heartbeat-interval", "10", "--election-timeout", "100"] as const;
@@ -26,7 +32,7 @@ export function eachTarget(
   define: (world: World) => void,
   { isConcurrent = false, ...options }: StartOptions & { readonly isConcurrent?: boolean } = {},
 ): void {
-  for (const target of targets()) {
+  for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOnly)) {
     describe(`against ${target.name}`, { concurrency: isConcurrent }, () => {
       let server: ServerUnderTest | undefined;
       const clients: Client[] = [];
