@@ -85,7 +85,8 @@ eachTarget((world) => {
   });
 
   test("a stray key of an unanswered joining is swept as soon as it appears", async () => {
-    await using cut = await connectThroughProxy(world);
+    // Without liveness probes, whose response could be cut instead of the one to the transaction.
+    await using cut = await connectThroughProxy(world, patient);
     const direct = await world.connect();
     const name = `${world.prefix()}lock`;
     const session = await openSession(cut.client, { ttl: "60s" });
