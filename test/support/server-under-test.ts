@@ -51,9 +51,9 @@ export function etcdSeries(): string | undefined {
   return /etcd Version: (\d+\.\d+)/.exec(execFileSync(program, ["--version"], { encoding: "utf8" }))?.[1];
 }
 
-/** etcdctl 3.5, whose output our CLI reproduces: `$QUORATE_ETCDCTL_35`, else the one that belongs to an etcd 3.5 under test. */
+/** etcdctl 3.5, whose output our CLI reproduces: `$TEST_ETCDCTL_35`, else the one that belongs to an etcd 3.5 under test. */
 export const findEtcdctl35 = (): string | undefined =>
-  process.env["QUORATE_ETCDCTL_35"] ?? (etcdSeries() === "3.5" ? findEtcd("etcdctl") : undefined);
+  process.env["TEST_ETCDCTL_35"] ?? (etcdSeries() === "3.5" ? findEtcd("etcdctl") : undefined);
 
 /** Set by `npm run test:etcd`, so that the cases for our own member are not repeated for each etcd release. */
 export const isEtcdOnly = process.env["QUORATE_ETCD_ONLY"] === "yes";
