@@ -66,7 +66,7 @@ export class DoubleBarrier {
 
   /**
    * Waits until so many have come. Rejects as {@link Lockable.acquire} does, and with code `CONFLICT` when this round is
-   * complete without us.
+   * complete without us, or a compaction prevents checking that.
    */
   async enter(options: WaitOptions = {}): Promise<BarrierPlace> {
     const { name } = this;
@@ -112,33 +112,35 @@ export class DoubleBarrier {
 
   /** Refuses whoever comes when as many as are expected are there: the round is about to begin without it. */
   async #checkRoom(entry: QueueEntry, patience: Patience): Promise<void> {
-    const arrival = { revision: entry.token };
-    const look = this.#client
-      .txn()
-      .then(
-        op.list({ prefix: waitersPrefix(this.name) }, { ...arrival, codec: bytes }),
-        op.keys(readyKey(this.name), arrival),
+    // Until the round opens, the current state also shows the earlier arrivals.
+    const { others, readyRevision } = await this.#look(entry, patience, { revision: entry.token });
+    if (readyRevision > entry.token) {
+      throw new RecipeError(
+        "CONFLICT",
+        `failed to enter ${this.name}: the round has opened and its history was compacted, so it may have been full. ` +
+          "Enter the next round",
       );
-    const seen = await persist(entry.session, patience, async (signal) => {
-      try {
-        return (await look.commit({ signal })).responses;
-      } catch (error) {
-        // Forgotten already: then nothing can be said, and whoever is too many waits with the next ones.
-        if (error instanceof CompactedError) return undefined;
-        throw error;
-      }
-    });
-    const readyRevision = seen?.[1]?.[0]?.modRevision ?? 0n;
-    const round = (seen?.[0]?.items ?? []).filter((info) => isSessionKey(info) && info.createRevision > readyRevision);
+    }
+    const round = others.filter(
+      ({ createRevision }) => createRevision > readyRevision && createRevision <= entry.token,
+    );
     if (round.length <= this.count) return;
     throw new RecipeError("CONFLICT", `${this.name}: ${this.count} were expected, and as many have come already`);
   }
 
-  async #look(entry: QueueEntry, patience: Patience) {
-    const look = this.#client
-      .txn()
-      .then(op.list({ prefix: waitersPrefix(this.name) }, { codec: bytes }), op.keys(readyKey(this.name)));
-    const { revision, responses } = await persist(entry.session, patience, (signal) => look.commit({ signal }));
+  /** Reads the barrier at a revision; by default, or if that was compacted, at the current one. */
+  async #look(entry: QueueEntry, patience: Patience, preferred: { readonly revision?: bigint } = {}) {
+    const read = (at: typeof preferred, signal: AbortSignal) =>
+      this.#client
+        .txn()
+        .then(op.list({ prefix: waitersPrefix(this.name) }, { ...at, codec: bytes }), op.keys(readyKey(this.name), at))
+        .commit({ signal });
+    const { revision, responses } = await persist(entry.session, patience, (signal) =>
+      read(preferred, signal).catch((error) => {
+        if (!(error instanceof CompactedError)) throw error;
+        return read({}, signal);
+      }),
+    );
     const waiters = responses[0]!.items;
     return {
       revision,

@@ -136,3 +136,34 @@ eachTarget((world) => {
     await barrier.wait();
   });
 });
+
+// Compaction affects every client of a server, so these tests run one at a time.
+eachTarget(
+  (world) => {
+    for (const [round, count, isOpened, error] of [
+      ["is full", 1, false, /as many have come already/],
+      ["has opened", 1, true, /history was compacted/],
+      ["has a free place", 2, false, undefined],
+    ] as const) {
+      test(`a compaction right after arrival admits no extra party when the round ${round}`, async (t) => {
+        const [client, other] = [await world.connect(), await world.connect()];
+        const name = `${world.prefix()}round`;
+        const { id: leaseId } = await other.lease.grant({ ttl: "60s" });
+        await other.kv.put(`${name}/waiters/earlier`, "", { leaseId });
+        const prototype = Object.getPrototypeOf(client.txn());
+        const { commit } = prototype;
+        const mocked = t.mock.method(prototype, "commit", async function (this: unknown, options: unknown) {
+          const result = await commit.call(this, options);
+          if ((await keysBelow(other, `${name}/waiters/`)).length < 2) return result;
+          mocked.mock.restore();
+          const { revision } = await other.kv.put(isOpened ? `${name}/ready` : `${name}-other`, "");
+          await other.kv.compact(revision);
+          return result;
+        });
+        const entering = new DoubleBarrier(client, name, { count }).enter().then((place) => place.release());
+        await (error === undefined ? entering : assert.rejects(entering, { code: "CONFLICT", message: error }));
+      });
+    }
+  },
+  { isAlone: true },
+);
