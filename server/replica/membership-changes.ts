@@ -5,19 +5,19 @@ import type { Logger } from "../lib/logger.ts";
 import { decodeConfChange, encodeConfChange } from "../raft/conf-change-codec.ts";
 import type { ProposeOutcome, RawNode } from "../raft/raw-node.ts";
 import type { ConfState, Entry, RoleState } from "../raft/types.ts";
-import type { Author } from "../state/auth/auth-command.ts";
+import { type Author, byMembers } from "../state/auth/auth-command.ts";
 import type { Command, MembershipCommand } from "../state/command.ts";
 import { decodeEnvelope, encodeInternalCommand, type ProposalId } from "../state/command-codec.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { encodeConfState } from "./conf-state-codec.ts";
-import { checkReconfiguration, stepsOf } from "./membership.ts";
+import { checkLearnerReady, checkReconfiguration, stepsOf } from "./membership.ts";
 import type { PeerAddress, Transport } from "./transport.ts";
 
 export interface MembershipChangesOptions {
   readonly memberId: bigint;
   readonly machine: StateMachine;
-  readonly node: Pick<RawNode, "proposeConfChange" | "applyConfChange">;
+  readonly node: Pick<RawNode, "proposeConfChange" | "applyConfChange" | "status">;
   readonly transport: Pick<Transport, "connectedMs" | "setPeers">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -83,6 +83,17 @@ export class MembershipChanges {
       if (!isBusy || clock.nowMs() >= deadlineMs) return this.#options.awaitOutcome(id, command, outcome);
       await new Promise<void>((resolve) => clock.setTimer(retryMs, resolve));
     }
+  }
+
+  /**
+   * Promotes a learner. Call it on the leader, the only member that tracks replication progress. The member that
+   * received the client's request has already authorized it.
+   * @throws ReplicaError if the learner has not caught up, or the state machine's error if it rejects the change.
+   */
+  async promote(id: bigint): Promise<void> {
+    checkLearnerReady(this.#options.node.status(), id);
+    const { result } = await this.change({ kind: "member-promote", id }, byMembers);
+    if (result.kind === "refused") throw result.error;
   }
 
   /** Applies a change's entry, to the state machine and to raft. Returns whose it was and what it came to. */

@@ -19,7 +19,6 @@ import { LeaderTransfer } from "./leader-transfer.ts";
 import { Lessor } from "./lessor.ts";
 import { LogRelease } from "./log-release.ts";
 import { LoginTable } from "./login-table.ts";
-import { checkLearnerReady } from "./membership.ts";
 import { MembershipChanges } from "./membership-changes.ts";
 import { withNewestSnapshot } from "./newest-snapshot.ts";
 import { OperationCounts } from "./operation-counts.ts";
@@ -219,7 +218,7 @@ export class Replica {
       timeoutMs,
       roleState: () => this.#roleState,
       readBarrier: () => this.readBarrier(),
-      promote: (id) => this.#promote(id),
+      promote: (id) => this.#membership.promote(id),
     });
     this.leaderTransfer = new LeaderTransfer({
       memberId: options.memberId,
@@ -367,13 +366,6 @@ export class Replica {
   /** See {@link MembershipChanges.change}. */
   changeMembership(command: MembershipCommand, author?: Author): Promise<ApplyOutcome> {
     return this.#membership.change(command, author);
-  }
-
-  /** Promotes a learner, as leader: nobody else knows how far it is. Whoever passed the request on has seen who asks. */
-  async #promote(id: bigint): Promise<void> {
-    checkLearnerReady(this.#node.status(), id);
-    const { result } = await this.changeMembership({ kind: "member-promote", id }, byMembers);
-    if (result.kind === "refused") throw result.error;
   }
 
   #onRoleState(state: RoleState): void {
