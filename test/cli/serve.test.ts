@@ -29,6 +29,7 @@ import { type LogSettings, openLogOutputs } from "../../server/cli/serve/log-out
 import { createSystemLogger } from "../../server/lib/system-logger.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { quorateProgram } from "../support/paths.ts";
+import { suspend } from "../support/suspend.ts";
 import { cleanEnvironment, type Ended, runQuorate } from "./run-program.ts";
 
 const readyText = "ready to serve client requests";
@@ -156,7 +157,7 @@ test("SIGTERM and SIGINT stop it in order, and it ends by that signal", async (t
 test("a second signal ends it at once", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"));
   // Stopped meanwhile, the process finds both when it goes on.
-  member.child.kill("SIGSTOP");
+  await suspend(member.child);
   member.child.kill("SIGTERM");
   member.child.kill("SIGINT");
   member.child.kill("SIGCONT");

@@ -8,6 +8,7 @@ import { ClientError, Status } from "nice-grpc";
 import { noMetrics } from "../../server/lib/metrics.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { LmdbStore } from "../../server/storage/lmdb-store.ts";
+import { suspend } from "../support/suspend.ts";
 import { contentOf, scratchFolder, startHere } from "./local-member.ts";
 import { type Ended, linesOf, type ProcessMember, startProcess } from "./process-member.ts";
 import { openWire } from "./wire.ts";
@@ -88,12 +89,8 @@ test("a data directory that is in use is refused with status 1, and its holder d
   const dataDir = join(scratchFolder(t), "d");
   const holder = await startProcess(t, dataDir);
   // It must not change anything by itself meanwhile; its lock holds while it stands still.
-  holder.child.kill("SIGSTOP");
-  let before = contentOf(dataDir);
-  for (let last = ""; last !== before; before = contentOf(dataDir)) {
-    last = before;
-    await sleep(50);
-  }
+  await suspend(holder.child);
+  const before = contentOf(dataDir);
   const second = await endOf(await startProcess(t, dataDir));
   assert.deepEqual([second.status, second.signal], [1, null]);
   assert.match(linesOf(second.log).at(-1)?.msg ?? "", new RegExp(`in use by process ${holder.child.pid}`));

@@ -122,7 +122,7 @@ async function oneDies(
   // by chance, and one that has left is reported only when it is answered.
   const headStartMs = ttlMs * 0.28;
   await victim.hears("renewed", victim.count("renewed"));
-  victim.freeze();
+  await victim.freeze();
   await pause(headStartMs);
   await victim.kill();
   const killedMs = performance.now();
@@ -162,7 +162,7 @@ export async function lock({ stage, client, cast }: Scene): Promise<void> {
   await first.hears("wrote");
   stage.line(first.name, "writes under the lock");
 
-  first.freeze();
+  await first.freeze();
   stage.line(first.name, "stands still (SIGSTOP), as in a long pause of its machine, holding the lock");
   const { token: next } = await second.hears("acquired");
   stage.line(second.name, `gets the lock when the lease has run out, with token ${next}`);

@@ -1,6 +1,7 @@
 // The processes of the story: started, listened to, and ended by their own process ids, however the story ends.
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
+import { suspend } from "../support/suspend.ts";
 import { type Order, type Report, type ReportOf, shortTtl } from "./messages.ts";
 
 export type Role = "greeter" | "worker" | "candidate";
@@ -68,8 +69,8 @@ export class Actor {
   }
 
   /** Stops it from running, as a long pause of the machine does. */
-  freeze(): void {
-    this.#child.kill("SIGSTOP");
+  freeze(): Promise<void> {
+    return suspend(this.#child);
   }
 
   thaw(): void {

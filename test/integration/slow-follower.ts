@@ -34,7 +34,7 @@ export async function catchUpUnderWrites(options: SlowFollowerOptions): Promise<
   const follower = cluster.members.find((member) => member !== leader) as ClusterMember;
   const others = cluster.members.filter((member) => member !== follower);
   await using client = await connect({ endpoints: others.map(({ endpoint }) => endpoint) });
-  follower.process.freeze();
+  await follower.process.freeze();
   await fill(client, options.storeMebibytes);
   // Until then the log may still hold all of it.
   await untilFlushed(leader);

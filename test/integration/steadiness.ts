@@ -107,7 +107,7 @@ export async function followerStalls(cluster: Cluster, how: "process" | "event l
       process.kill(follower.pid, "SIGUSR2");
       await pause(2500);
     } else {
-      follower.freeze();
+      await follower.freeze();
       await pause(2000);
       follower.thaw();
     }

@@ -61,7 +61,7 @@ eachTarget(
         return lock;
       });
       await until("it waits", async () => (await keysBelow(one, `${name}/`)).length === 2);
-      world.server.pause();
+      await world.server.pause();
       await until("the holder gives up", () => held.signal.aborted);
       world.server.resume();
       const successor = await next;

@@ -95,7 +95,7 @@ for (const target of targets().filter(({ canCluster }) => canCluster)) {
         await pause(1500);
         await first.start();
         const second = await leader();
-        second.pause();
+        await second.pause();
         await pause(1500);
         second.resume();
         await pause(500);
@@ -185,7 +185,7 @@ for (const target of targets().filter(({ canCluster }) => canCluster)) {
       await persistently(() => single.kv.put("judged", "1"));
       const exists = compare("judged").exists();
       assert((await persistently(() => single.txn().if(exists).commit())).succeeded);
-      for (const server of others) server.pause();
+      await Promise.all(others.map((server) => server.pause()));
       try {
         const deadline = { deadline: "1s" } as const;
         const unfounded = [

@@ -7,6 +7,7 @@ import { delimiter, join } from "node:path";
 import { promisify } from "node:util";
 import { freePorts } from "./free-ports.ts";
 import { quorateProgram, repositoryRoot } from "./paths.ts";
+import { suspend } from "./suspend.ts";
 
 export interface StartOptions {
   /** More flags, in etcd's spelling. */
@@ -271,9 +272,9 @@ export class ServerUnderTest implements AsyncDisposable {
     await this.start();
   }
 
-  /** Freezes the process; connections to it stay open. */
-  pause(): void {
-    this.#child?.kill("SIGSTOP");
+  /** Suspends the process and resolves when all its threads have stopped. Connections to it stay open. */
+  pause(): Promise<void> {
+    return suspend(this.#child);
   }
 
   /** Lets a frozen process go on. */

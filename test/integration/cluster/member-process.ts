@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { appendFileSync, closeSync, openSync, readFileSync } from "node:fs";
 import { quorateProgram } from "../../support/paths.ts";
+import { suspend } from "../../support/suspend.ts";
 
 export type ProcessState = "down" | "running" | "frozen";
 
@@ -152,11 +153,11 @@ export class MemberProcess {
     clearTimeout(timer);
   }
 
-  /** SIGSTOP: connections stay open, and nothing moves. */
-  freeze(): void {
+  /** Suspends the process and resolves when all its threads have stopped. Connections to it stay open. */
+  async freeze(): Promise<void> {
     if (this.#state !== "running") return;
-    this.#child?.kill("SIGSTOP");
     this.#state = "frozen";
+    await suspend(this.#child);
   }
 
   thaw(): void {

@@ -47,7 +47,7 @@ function freeze(role: "leader" | "follower", weight: number): Fault {
       const member = await chooseRole(scene, role);
       if (member === undefined) return undefined;
       const frozenMs = between(scene.random, 200, 5000);
-      member.process.freeze();
+      await member.process.freeze();
       await pause(frozenMs);
       member.process.thaw();
       return `${member.name} for ${frozenMs} ms`;
@@ -62,7 +62,7 @@ const stutter: Fault = {
     const member = anyMember(scene);
     if (member === undefined) return undefined;
     for (let round = 0; round < 12; round++) {
-      member.process.freeze();
+      await member.process.freeze();
       await pause(between(scene.random, 20, 250));
       member.process.thaw();
       await pause(between(scene.random, 20, 100));

@@ -329,7 +329,7 @@ class Weather {
       case "jump":
         return worker.send({ kind: "jump", ms: (this.#random.below(2) === 0 ? 1 : -1) * 3_600_000 });
       case "server-stop":
-        this.#server.pause();
+        await this.#server.pause();
         await pause(this.#random.below(ttlMs * 1.5));
         return this.#server.resume();
       case "server-kill":
