@@ -22,6 +22,8 @@ export interface ProposalRouteOptions {
   readonly electionTimeoutMs: number;
   /** Nobody else can ever have an entry: there is nothing to keep track of. */
   readonly isLoneVoter: () => boolean;
+  /** Whether this member has applied its own removal from the cluster. */
+  readonly isRemoved: () => boolean;
   /** Asks for a turn of the ready loop. */
   readonly schedule: () => void;
 }
@@ -141,7 +143,11 @@ export class ProposalRoute {
       case "not-leader":
         return nowMs + this.#holdMs;
       case "no-leader": {
-        const untilMs = this.#leaderlessMs + this.#holdMs;
+        // No leader will contact a removed member; a definite error lets the client retry on another one.
+        if (this.#options.isRemoved()) return undefined;
+        // The rejection can precede the role change: a removed leader rejects forwarded proposals before it steps down,
+        // and Raft reports a lost leader only with the next Ready.
+        const untilMs = (this.#hasLeader ? nowMs : this.#leaderlessMs) + this.#holdMs;
         return untilMs > nowMs ? untilMs : undefined;
       }
       case "uncommitted-full":

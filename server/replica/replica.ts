@@ -103,6 +103,7 @@ export class Replica {
       clock,
       electionTimeoutMs: options.electionTimeoutMs,
       isLoneVoter: () => this.#membership.isLoneVoter,
+      isRemoved: () => machine.members.wasRemoved(options.memberId),
       schedule: () => this.#readyLoop.schedule(),
     });
     this.#proposer = new Proposer({

@@ -403,6 +403,31 @@ test("a leader that removes itself leaves a cluster that goes on", async () => {
   await world.close();
 });
 
+test("a write through a lagging follower waits for the successor of a removed leader", async () => {
+  const { world, leader, first } = await three();
+  // A follower that has applied the removal ignores the old leader's rejection, so this one must not see the removal yet.
+  world.cut(leader, first);
+  await world.value(leader.replica.changeMembership({ kind: "member-remove", id: leader.id }));
+  assert.equal(leader.replica.roleState.role, "leader");
+  assert.equal(first.replica.machine.members.wasRemoved(leader.id), false);
+  world.healAll();
+  await world.value(first.put("k", "v"));
+  assert.notEqual(first.replica.roleState.leader, leader.id);
+  await world.clock.advance(2000);
+  assert.equal(first.replica.machine.mvcc.currentRevision, 2, "the write is applied once");
+  await world.close();
+});
+
+test("a removed leader rejects writes at once, so that clients can retry on another member", async () => {
+  const { world, leader } = await three();
+  await world.value(leader.replica.changeMembership({ kind: "member-remove", id: leader.id }));
+  await world.until(() => leader.replica.roleState.role !== "leader");
+  const startMs = world.clock.nowMs();
+  assert.equal(await world.failure(leader.put("k", "v")), "no-leader");
+  assert.equal(world.clock.nowMs(), startMs);
+  await world.close();
+});
+
 test("leaders that come and go lose nothing that was acknowledged", async () => {
   const { world } = await three();
   const acknowledged: string[] = [];

@@ -34,6 +34,7 @@ function setUp() {
     clock,
     electionTimeoutMs,
     isLoneVoter: () => false,
+    isRemoved: () => false,
     schedule: () => undefined,
   });
   const outcomes: string[] = [];
@@ -137,6 +138,20 @@ test("without a leader a proposal waits for an election timeout after it was los
   propose();
   await clock.advance(0);
   assert.deepEqual(outcomes.slice(2), ["3 no-leader"]);
+});
+
+test("a proposal waits if Raft has lost the leader but has not reported the change yet", async () => {
+  for (const before of [follower(2n), { role: "leader", term: 1, leader: 1n } as const]) {
+    const { clock, route, answers, proposed, outcomes, propose } = setUp();
+    route.onRoleState(before);
+    propose();
+    route.onRoleState(follower(undefined));
+    answers.push({ kind: "forwarded", to: 3n, sequence: 1 });
+    route.onRoleState(follower(3n));
+    await clock.advance(0);
+    assert.deepEqual([outcomes, proposed.length], [[], 2], before.role);
+    route.close();
+  }
 });
 
 test("what is held goes to the next leader, in the order in which it came", async () => {
