@@ -24,11 +24,14 @@ export interface HandOverOptions {
 const beforeMs = 400;
 const afterMs = 800;
 const deadlineMs = 15_000;
+/** As in etcd, MemberRemove fails with "unhealthy cluster" until the remaining members have been connected this long. */
+const healthIntervalMs = 5000;
 let rounds = 0;
 
 /** Keeps `writes` puts under way, each of a key of its own, and hands leadership over in the middle of it. */
 export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandOverOptions): Promise<HandOver> {
   const prefix = `hand-over/${++rounds}/`;
+  if (how === "remove") await pause(healthIntervalMs);
   const leader = await cluster.untilLeader();
   const others = cluster.members.filter((member) => member !== leader);
   const answers = new Map<string, number>();
