@@ -15,7 +15,7 @@ export interface MembershipCheckOptions {
 }
 
 /** How long a member must have been connected to count as working, as in etcd. */
-const connectedForMs = 5000;
+export const connectedForMs = 5000;
 /** What part of the leader's log a learner must have to be promoted. */
 const readyShare = 0.9;
 

@@ -1,5 +1,6 @@
 // What clients notice when leadership is handed over while many writes are under way: on request (MoveLeader), when the
 // leader stops (SIGTERM), and when it is removed from the cluster. `node dist/test/integration/hand-over.js [--rounds 5] [--writes 1000]` prints a table.
+import { connectedForMs } from "../../server/replica/membership.ts";
 import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
 
 export interface HandOver {
@@ -24,14 +25,13 @@ export interface HandOverOptions {
 const beforeMs = 400;
 const afterMs = 800;
 const deadlineMs = 15_000;
-/** As in etcd, MemberRemove fails with "unhealthy cluster" until the remaining members have been connected this long. */
-const healthIntervalMs = 5000;
 let rounds = 0;
 
 /** Keeps `writes` puts under way, each of a key of its own, and hands leadership over in the middle of it. */
 export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandOverOptions): Promise<HandOver> {
   const prefix = `hand-over/${++rounds}/`;
-  if (how === "remove") await pause(healthIntervalMs);
+  // MemberRemove fails with "unhealthy cluster" until the remaining members have been connected this long.
+  if (how === "remove") await pause(connectedForMs);
   const leader = await cluster.untilLeader();
   const others = cluster.members.filter((member) => member !== leader);
   const answers = new Map<string, number>();

@@ -9,6 +9,8 @@ import {
   targets,
 } from "../support/server-under-test.ts";
 
+export { until } from "../support/until.ts";
+
 /** Short elections, so that servers start fast and leases of 1 s are granted. */
 export const fastArgs = ["--heartbeat-interval", "10", "--election-timeout", "100"] as const;
 export const fastClient = { electionTimeout: 100 } as const;
@@ -63,19 +65,6 @@ export function eachTarget(
         prefix: () => `t${++prefixes}/`,
       });
     });
-  }
-}
-
-/** Waits until `condition` holds. The limit only bounds a test that hangs: it is far above what should happen. */
-export async function until(
-  what: string,
-  condition: () => boolean | Promise<boolean>,
-  limitMs = 30_000,
-): Promise<void> {
-  const endMs = performance.now() + limitMs;
-  while (!(await condition())) {
-    if (performance.now() > endMs) throw new Error(`waited ${limitMs} ms in vain: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 5));
   }
 }
 

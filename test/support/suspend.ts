@@ -2,9 +2,7 @@
 // the thread that receives it is scheduled. On a busy machine, an etcd member can acknowledge a heartbeat in that window.
 import { type ChildProcess, spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
-
-const timeoutMs = 30_000;
+import { until } from "./until.ts";
 
 /**
  * Sends SIGSTOP and resolves when every thread of the process has stopped, or the process has exited.
@@ -13,14 +11,9 @@ const timeoutMs = 30_000;
  */
 export async function suspend(child: ChildProcess | undefined): Promise<void> {
   if (child?.pid === undefined || !child.kill("SIGSTOP")) return;
-  const deadlineMs = performance.now() + timeoutMs;
+  const { pid } = child;
   // T: stopped. Z and X: exited.
-  while (threadStates(child.pid).some((state) => !"TZX".includes(state))) {
-    if (performance.now() > deadlineMs) {
-      throw new Error(`failed to suspend process ${child.pid}: still running ${timeoutMs} ms after SIGSTOP`);
-    }
-    await sleep(1);
-  }
+  await until(`process ${pid} stops after SIGSTOP`, () => threadStates(pid).every((state) => "TZX".includes(state)));
 }
 
 /** The state letter of each thread, as in ps(1). Empty if the process is gone. Outside Linux, the state of the process. */
