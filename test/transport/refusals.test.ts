@@ -109,7 +109,8 @@ test("nobody gets in without the right certificate, at any port", async (t) => {
 
     let refused = 0;
     const expectRefusal = (answer: string, what: string): void => {
-      assert.doesNotMatch(answer, /200|"members"/, `${name}: ${what}`);
+      // Match the status line only: a rejection quotes the certificate's random serial number.
+      assert.doesNotMatch(answer, /HTTP\/1\.[01] 200|"members"/, `${name}: ${what}`);
       refused++;
     };
     for (const [what, identity] of identities) {
