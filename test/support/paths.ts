@@ -5,5 +5,6 @@ import { fileURLToPath } from "node:url";
 /** The checkout's top folder. */
 export const repositoryRoot = join(dirname(fileURLToPath(import.meta.url)), "..", "..", "..");
 
-/** The program that users run. */
-export const quorateProgram = join(repositoryRoot, "dist", "server", "cli", "main.js");
+/** The program that users run. Set `TEST_QUORATE_MAIN` to another build's main.js to see a regression test fail on it. */
+export const quorateProgram =
+  process.env["TEST_QUORATE_MAIN"] ?? join(repositoryRoot, "dist", "server", "cli", "main.js");
