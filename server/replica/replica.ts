@@ -1,9 +1,6 @@
 // One member of the replicated state machine: puts the parts of this folder together and offers what services need.
 // It decides nothing itself; each duty has a file of its own.
-import { assert } from "../lib/assert.ts";
 import type { Counter, Gauge } from "../lib/metrics.ts";
-import type { SnapshotFile } from "../log/snapshot-store.ts";
-import type { Message, SnapshotMessage } from "../raft/message.ts";
 import { RawNode } from "../raft/raw-node.ts";
 import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
 import { type Author, byMembers } from "../state/auth/auth-command.ts";
@@ -22,12 +19,14 @@ import { LoginTable } from "./login-table.ts";
 import { MembershipChanges } from "./membership-changes.ts";
 import { withNewestSnapshot } from "./newest-snapshot.ts";
 import { OperationCounts } from "./operation-counts.ts";
+import { createPeerHandler } from "./peer-handler.ts";
 import { ProposalRoute } from "./proposal-route.ts";
 import { type OutcomeWaiter, outcomeOf, ProposalTable } from "./proposals.ts";
 import { Proposer } from "./proposer.ts";
 import { ReadIndex } from "./read-index.ts";
 import { ReadyLoop } from "./ready-loop.ts";
 import type { InternalCommand, ReplicaOptions, WireCommand } from "./replica-options.ts";
+import { SnapshotInstaller } from "./snapshot-installer.ts";
 import { Snapshotter } from "./snapshotter.ts";
 import type { PeerHandler } from "./transport.ts";
 import { Upkeep } from "./upkeep.ts";
@@ -55,6 +54,7 @@ export class Replica {
   readonly #readIndex: ReadIndex;
   readonly #readyLoop: ReadyLoop;
   readonly #applyLoop: ApplyLoop;
+  readonly #installer: SnapshotInstaller;
   readonly #flusher: Flusher;
   readonly #logRelease: LogRelease;
   readonly #membership: MembershipChanges;
@@ -64,8 +64,6 @@ export class Replica {
   readonly #operationCounts: OperationCounts;
   #roleState: RoleState = { role: "follower", term: 0, leader: undefined };
   #storeInUseBytes: number;
-  /** A snapshot is about to take the place of the state, which is read until then, and not written any more. */
-  #isInstalling = false;
   #hasFailed = false;
   #isClosed = false;
 
@@ -146,7 +144,7 @@ export class Replica {
       raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, byMembers),
       handOver: () => this.leaderTransfer.handOver(),
       untilWhole: () => this.#applyLoop.betweenCommands(),
-      isPaused: () => this.#isInstalling || !machine.isWhole,
+      isPaused: () => this.#installer.isInstalling || !machine.isWhole,
       onWrites: () => this.#flusher.noteWrites(),
       flush: () => this.#flusher.flush(),
       onFailed: (error) => this.fail(error),
@@ -196,9 +194,22 @@ export class Replica {
       applyConfChange: (entry) => this.#membership.apply(entry),
       onEntry: (entry, id) => this.#route.onEntry(entry, id),
       onApplied: (index) => this.#onApplied(index),
-      isPaused: () => this.#flusher.isOverfull || this.#isInstalling,
+      isPaused: () => this.#flusher.isOverfull || this.#installer.isInstalling,
       slowMs: options.slowApplyMs,
       logger: logger.child("replica/apply-loop"),
+      onFailed: (error) => this.fail(error),
+    });
+    this.#installer = new SnapshotInstaller({
+      ...options,
+      node: this.#node,
+      snapshotter: this.snapshotter,
+      applyLoop: this.#applyLoop,
+      step: (message) => {
+        if (this.#isClosed) return;
+        this.#node.step(message);
+        this.#readyLoop.run();
+      },
+      onInstalled: (snapshot) => this.#onSnapshotInstalled(snapshot),
       onFailed: (error) => this.fail(error),
     });
     this.lessor = new Lessor({
@@ -239,14 +250,25 @@ export class Replica {
       tickMs,
       beforeReady: () => this.#readIndex.request(),
       onSnapshotMessage: (message) => this.snapshotter.send(message),
-      installSnapshot: (snapshot) => this.#beginInstallation(snapshot),
+      installSnapshot: (snapshot) => this.#installer.begin(snapshot),
       onRoleState: (state) => this.#onRoleState(state),
       onCommitted: (entries, commit) => this.#onCommitted(entries, commit),
       onReadStates: (states) => this.#readIndex.onReadStates(states),
       onForwarded: (message) => this.#route.onForwarded(message),
       onRefusals: (refusals) => this.#route.onRefusals(refusals),
     });
-    this.peerHandler = this.#createPeerHandler();
+    this.peerHandler = createPeerHandler({
+      node: this.#node,
+      readyLoop: this.#readyLoop,
+      route: this.#route,
+      membership: this.#membership,
+      leaderCalls: this.leaderCalls,
+      checks: this.upkeep.checks,
+      snapshotter: this.snapshotter,
+      installer: this.#installer,
+      isClosed: () => this.#isClosed,
+      onRemoved: options.onRemoved,
+    });
   }
 
   #snapshotMeta(): SnapshotMeta {
@@ -254,32 +276,10 @@ export class Replica {
     return { index: appliedIndex, term: appliedTerm, confState: this.#membership.confState };
   }
 
-  #createPeerHandler(): PeerHandler {
-    return {
-      onMessage: (message: Message) => {
-        if (this.#isClosed) return;
-        this.#node.step(message);
-        this.#readyLoop.schedule();
-      },
-      onRequest: async (request) => {
-        if (request.kind === "snapshot-offer") return this.snapshotter.answerOffer();
-        return "revision" in request ? this.upkeep.checks.answer(request) : this.leaderCalls.answer(request);
-      },
-      openSnapshot: (message) => this.snapshotter.openIncoming(message),
-      onSnapshot: (message, file) => this.#onSnapshotArrived(message, file),
-      onUnreachable: (id) => {
-        if (!this.#isClosed) this.#node.reportUnreachable(id);
-      },
-      onConnected: (id) => this.#route.onConnected(id),
-      onRemoved: () => this.#options.onRemoved(),
-      isDismissed: (id) => this.#membership.isDismissed(id),
-    };
-  }
-
   /** Starts taking part. A member without others leads within a turn. */
   start(): void {
     this.#membership.updatePeers();
-    if (this.#options.unfinished !== undefined) this.#beginInstallation(this.#options.unfinished.meta);
+    if (this.#options.unfinished !== undefined) this.#installer.begin(this.#options.unfinished.meta);
     if (this.#membership.isLoneVoter) this.#node.campaign();
     this.#readyLoop.start();
     this.upkeep.start();
@@ -399,39 +399,8 @@ export class Replica {
     this.#readyLoop.schedule();
   }
 
-  #onSnapshotArrived(message: SnapshotMessage, file: SnapshotFile): void {
-    this.snapshotter.offer(message.snapshot, file);
-    if (!this.#isClosed) {
-      this.#node.step(message);
-      this.#readyLoop.run();
-    }
-    // Raft decides at once whether it wants it.
-    if (this.#node.installing === message.snapshot.index) this.snapshotter.accept();
-    else this.snapshotter.dismiss();
-  }
-
-  #beginInstallation(snapshot: SnapshotMeta): void {
-    this.#installSnapshot(snapshot).catch((error: unknown) => this.fail(error));
-  }
-
-  async #installSnapshot(snapshot: SnapshotMeta): Promise<void> {
-    this.#isInstalling = true;
-    this.#applyLoop.drop();
-    // What was begun is ended: watchers know of it, and nothing of it is written over the new rows.
-    await this.#applyLoop.settle();
-    await this.snapshotter.install(snapshot, () => this.#onStateReplaced(snapshot));
-  }
-
-  /** All that was kept in memory of the old state goes in the same turn: nobody may see a mixture. */
-  #onStateReplaced(snapshot: SnapshotMeta): void {
-    this.machine.reload();
-    const { appliedIndex, appliedTerm } = this.machine;
-    assert(
-      appliedIndex === snapshot.index && appliedTerm === snapshot.term,
-      () => `snapshot ${snapshot.index} of term ${snapshot.term} holds the state of ${appliedIndex}, ${appliedTerm}`,
-    );
+  #onSnapshotInstalled(snapshot: SnapshotMeta): void {
     this.#membership.adopt(snapshot.confState);
-    this.#isInstalling = false;
     this.#options.onStateReplaced();
     this.#route.onSnapshot(snapshot);
     if (this.#isClosed) return;
@@ -439,7 +408,6 @@ export class Replica {
     this.#readyLoop.schedule();
     this.#readIndex.onApplied(snapshot.index);
     this.upkeep.onStateReplaced();
-    this.#options.logger.log("info", "installed a snapshot", { index: snapshot.index, term: snapshot.term });
   }
 
   #onSeal(): SnapshotMeta {
@@ -484,7 +452,7 @@ export class Replica {
     await this.snapshotter.close();
     await this.#flusher.close();
     // Half a command must not reach the disk either: the log has it whole.
-    if (this.#isInstalling || this.#hasFailed || !this.machine.isWhole) return;
+    if (this.#installer.isInstalling || this.#hasFailed || !this.machine.isWhole) return;
     await this.#flusher.flush().catch((error: unknown) => {
       // The log has it all; the next start takes a little longer.
       this.#options.logger.log("warn", "the last flush failed", { error: String(error) });

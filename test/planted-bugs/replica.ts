@@ -34,8 +34,8 @@ export const replicaBugs: readonly PlantedBug[] = [
   {
     name: "replica/snapshot-keeps-queue",
     sentence: "Entries that waited to be applied are applied over a snapshot that has them.",
-    file: "server/replica/replica.ts",
-    line: "this.#applyLoop.drop();",
+    file: "server/replica/snapshot-installer.ts",
+    line: "applyLoop.drop();",
     broken: "",
   },
   {

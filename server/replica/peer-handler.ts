@@ -1,0 +1,46 @@
+// Dispatches messages, requests and connection events from other members to the parts of the replica.
+import type { RawNode } from "../raft/raw-node.ts";
+import type { CorruptionChecks } from "./corruption-checks.ts";
+import type { LeaderCalls } from "./leader-calls.ts";
+import type { MembershipChanges } from "./membership-changes.ts";
+import type { ProposalRoute } from "./proposal-route.ts";
+import type { ReadyLoop } from "./ready-loop.ts";
+import type { SnapshotInstaller } from "./snapshot-installer.ts";
+import type { Snapshotter } from "./snapshotter.ts";
+import type { PeerHandler } from "./transport.ts";
+
+export interface PeerHandlerOptions {
+  readonly node: RawNode;
+  readonly readyLoop: ReadyLoop;
+  readonly route: ProposalRoute;
+  readonly membership: MembershipChanges;
+  readonly leaderCalls: LeaderCalls;
+  readonly checks: CorruptionChecks;
+  readonly snapshotter: Snapshotter;
+  readonly installer: SnapshotInstaller;
+  readonly isClosed: () => boolean;
+  readonly onRemoved: () => void;
+}
+
+export function createPeerHandler(options: PeerHandlerOptions): PeerHandler {
+  const { node, snapshotter, isClosed } = options;
+  return {
+    onMessage: (message) => {
+      if (isClosed()) return;
+      node.step(message);
+      options.readyLoop.schedule();
+    },
+    onRequest: async (request) => {
+      if (request.kind === "snapshot-offer") return snapshotter.answerOffer();
+      return "revision" in request ? options.checks.answer(request) : options.leaderCalls.answer(request);
+    },
+    openSnapshot: (message) => snapshotter.openIncoming(message),
+    onSnapshot: (message, file) => options.installer.onReceived(message, file),
+    onUnreachable: (id) => {
+      if (!isClosed()) node.reportUnreachable(id);
+    },
+    onConnected: (id) => options.route.onConnected(id),
+    onRemoved: options.onRemoved,
+    isDismissed: (id) => options.membership.isDismissed(id),
+  };
+}
