@@ -270,6 +270,8 @@ export class WatchHub {
     const batches: WatchedBatch[] = [];
     let looksPerWatcher = 1;
     for (const { revision, events } of this.#source.readEvents(from, catchUpRevisionsMax, catchUpBytesMax)) {
+      // The store can be ahead of the hub. Later revisions arrive through notify(), so no event is newer than its header.
+      if (revision > this.#notifiedRevision) break;
       if (events === undefined) {
         const watchers = new Set([...this.#unsynced].filter(({ nextRevision }) => nextRevision <= revision));
         this.#wide = new WideReplay(this.#source, revision, watchers, this.#floor);

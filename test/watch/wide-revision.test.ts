@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Event } from "../../proto/gen/mvccpb/kv.ts";
+import type { EventBatch } from "../../server/state/mvcc/events.ts";
 import type { WatchMessage } from "../../server/watch/watch-stream.ts";
 import { plantBugs } from "../planted-bugs/plant.ts";
 
@@ -27,9 +28,22 @@ async function setUp(build: URL) {
   const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);
   const { mvcc } = machine;
   let index = 0;
+  /** While set, batches are collected here instead of reaching the hub, as they are behind a wide deletion. */
+  let delayed: EventBatch[] | undefined;
   const apply = (command: Parameters<typeof machine.apply>[2]) => {
     const { events } = machine.apply(++index, 1, command);
-    if (events !== undefined) hub.notify(events);
+    if (events === undefined) return;
+    if (delayed === undefined) hub.notify(events);
+    else delayed.push(events);
+  };
+  /** Returns a function that delivers the delayed batches. */
+  const delayNotifications = (): (() => void) => {
+    const batches: EventBatch[] = [];
+    delayed = batches;
+    return () => {
+      delayed = undefined;
+      for (const batch of batches) hub.notify(batch);
+    };
   };
   const hub = new WatchHub(mvcc, () => undefined, { ...watchLimitsDefault, catchUpRevisionsMax: 60 });
   const put = (key: string) =>
@@ -65,10 +79,10 @@ async function setUp(build: URL) {
     for (let message: WatchMessage | undefined = stream.take(); message !== undefined; message = stream.take()) {
       assert.notEqual(message.kind, "canceled");
       if (message.kind !== "events") continue;
-      heard.set(message.watchId, [
-        ...(heard.get(message.watchId) ?? []),
-        ...message.events.map((bytes) => Event.decode(bytes)),
-      ]);
+      const events = message.events.map((bytes) => Event.decode(bytes));
+      const newest = Number(events.at(-1)?.kv?.modRevision);
+      assert(newest <= message.revision, `event of revision ${newest} under a header of revision ${message.revision}`);
+      heard.set(message.watchId, [...(heard.get(message.watchId) ?? []), ...events]);
     }
     return heard;
   };
@@ -76,7 +90,7 @@ async function setUp(build: URL) {
     apply({ kind: "delete-range", range: { kind: "interval", from: "k/", to: "k0" }, wantsPrevious: false });
     return mvcc.currentRevision;
   };
-  return { mvcc, hub, put, watch, compact, takeHeard, deleteAll };
+  return { mvcc, hub, put, watch, compact, takeHeard, deleteAll, delayNotifications };
 }
 
 async function hearWideDeletion(build: URL): Promise<void> {
@@ -134,4 +148,15 @@ test("nothing is held for a watcher that was given up while it read a wide revis
   hub.cancelUnsynced("gone");
   compact(deletion);
   assert.equal(mvcc.position.sweptRevision, deletion);
+});
+
+test("a watcher that catches up never gets an event newer than its header", async () => {
+  const { mvcc, hub, put, watch, takeHeard, delayNotifications } = await setUp(plantBugs([]));
+  watch(1n, "k/", "k0", false, mvcc.currentRevision);
+  const deliver = delayNotifications();
+  put("k/new");
+  while (hub.catchUp());
+  assert.equal(takeHeard().get(1n)?.length, 1);
+  deliver();
+  assert.equal(takeHeard().get(1n)?.length, 1);
 });
