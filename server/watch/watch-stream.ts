@@ -55,6 +55,8 @@ export type WatchMessage =
 export interface EventsMessage {
   readonly kind: "events";
   readonly watchId: bigint;
+  /** It may have been cancelled since the events were queued. */
+  readonly watcher: Watcher;
   /** Revision of the store when the newest of these events was handed over. */
   readonly revision: number;
   /** mvccpb.Event each, in wire form. Whole revisions, ascending. */

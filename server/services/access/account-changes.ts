@@ -5,7 +5,7 @@ import type { AuthStore } from "../../state/auth/auth-store.ts";
 /** Looks at all that it holds open, and yields after each. */
 export type LookAgain = () => Iterable<void>;
 
-/** How often it is looked whether anything changed. A right that was taken back counts for at most about so long. */
+/** Poll interval. It only bounds when an idle watcher is cancelled: events are authorized again when they are sent. */
 const lookMs = 250;
 /** Looks in one turn of the event loop. */
 const looksMax = 2000;

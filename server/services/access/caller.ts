@@ -4,13 +4,17 @@ import type { ByteString } from "../../lib/byte-string.ts";
 import type { Author } from "../../state/auth/auth-command.ts";
 import { type AccessRequest, type AccountState, checkRights } from "../../state/auth/rights.ts";
 import { StateError } from "../../state/errors.ts";
+import { AccessError } from "./access-error.ts";
 
 export interface Caller {
   /** Who is named as the author of what it writes. */
   readonly author: Author;
-  /** @throws StateError `permission-denied`, `auth-changed`, `user-empty` */
+  /**
+   * @throws StateError `permission-denied`, `auth-changed`, `user-empty`
+   * @throws AccessError `invalid-token` if the user's password has changed since the login.
+   */
   check(request: AccessRequest | "user" | "root"): void;
-  /** The same for what was allowed once and goes on. That the caller's token has ended since does not count. */
+  /** Like `check`, for a stream that was already authorized: the expiry of the caller's token does not end it. */
   checkStill(request: AccessRequest): void;
 }
 
@@ -32,17 +36,25 @@ export class Stranger implements Caller {
   }
 }
 
+/** What a token says about its login: a simple token names the password hash, a JWT the auth revision. */
+export type TokenOrigin = { readonly passwordHash: string } | { readonly authRevision: number };
+
 /** A user that has shown who it is. */
 export class KnownUser implements Caller {
   readonly author: ByteString;
   readonly #state: AccountState;
-  readonly #authRevision: number;
+  /** Later auth changes invalidate the caller's access to keys. Infinite if they do not. */
+  readonly #authRevision: number = Number.POSITIVE_INFINITY;
+  /** The password hash at the time of the login, if known. */
+  #passwordHash: string | undefined;
 
-  /** @param authRevision Later changes of accounts end what this caller may do with keys. Infinite: they do not. */
-  constructor(state: AccountState, name: ByteString, authRevision = Number.POSITIVE_INFINITY) {
+  /** @param origin Omitted for a user identified by a certificate, who is not affected by password changes. */
+  constructor(state: AccountState, name: ByteString, origin?: TokenOrigin) {
     this.#state = state;
     this.author = name;
-    this.#authRevision = authRevision;
+    if (origin === undefined) return;
+    if ("passwordHash" in origin) this.#passwordHash = origin.passwordHash;
+    else this.#authRevision = origin.authRevision;
   }
 
   check(request: AccessRequest | "user" | "root"): void {
@@ -55,9 +67,21 @@ export class KnownUser implements Caller {
     }
     const rights = auth.rightsOf(this.author);
     if (rights === undefined || (request === "root" && !rights.isRoot)) throw new StateError("permission-denied");
+    this.#checkPassword();
   }
 
   checkStill(request: AccessRequest): void {
-    if (this.#state.auth.isEnabled) checkRights(this.#state, this.author, request);
+    if (!this.#state.auth.isEnabled) return;
+    checkRights(this.#state, this.author, request);
+    this.#checkPassword();
+  }
+
+  #checkPassword(): void {
+    const { auth } = this.#state;
+    const current = auth.rightsOf(this.author)?.user.passwordHash;
+    // While no auth change is newer than a JWT, the stored password is the one it was issued for. Access to keys is
+    // only granted in that state, so the hash is known for every watch.
+    if (Number.isFinite(this.#authRevision) && this.#authRevision >= auth.revision) this.#passwordHash = current;
+    if (this.#passwordHash !== undefined && this.#passwordHash !== current) throw new AccessError("invalid-token");
   }
 }

@@ -63,7 +63,7 @@ export class JwtTokens implements Tokens {
     if (typeof username !== "string" || username === "" || typeof revision !== "number" || exp === undefined) {
       throw new AccessError("invalid-token");
     }
-    const caller = new KnownUser(this.#state, nameOfText(username), revision);
+    const caller = new KnownUser(this.#state, nameOfText(username), { authRevision: revision });
     this.#known.set(token, { caller, endsMs: exp * 1000 });
     return caller;
   }

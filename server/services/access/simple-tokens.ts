@@ -48,7 +48,7 @@ export class SimpleTokens implements Tokens {
     const find = (): Caller => {
       const login = logins.find(digest);
       if (login?.index !== index || !this.#isGood(login)) throw new AccessError("invalid-token");
-      const caller = new KnownUser(machine, login.name);
+      const caller = new KnownUser(machine, login.name, { passwordHash: login.passwordHash });
       this.#known.set(token, { login, caller });
       return caller;
     };

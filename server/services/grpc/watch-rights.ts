@@ -1,11 +1,18 @@
-// Whether the client of a watch stream may hear of what it asks for: judged when a watcher is made, and again whenever
-// accounts were changed.
+// Authorizes the watchers of one stream: at creation, after every auth change, and for every message with events.
+//
+// The last check guarantees that no event committed after a revocation is delivered: the member has applied the
+// revocation before it can send such an event, whether that comes from the apply loop, from history or from a snapshot.
 import type { CallContext } from "nice-grpc-common";
+import { assert } from "../../lib/assert.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
-import type { WatchStream } from "../../watch/watch-stream.ts";
+import type { Watcher, WatcherOptions, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
+import { AccessError } from "../access/access-error.ts";
 import type { Caller } from "../access/caller.ts";
 import { refusalTextOf } from "./errors.ts";
 import type { RpcGuard } from "./rpc-guard.ts";
+
+/** The watch ID of a progress notification for the whole stream. */
+const everyWatch = -1n;
 
 export class WatchRights {
   readonly #hub: WatchHub;
@@ -15,6 +22,8 @@ export class WatchRights {
   /** Who called when the last watcher was made. */
   #caller: Caller | undefined;
   #unfollow: (() => void) | undefined;
+  /** Watch IDs whose events were dropped, until their cancellation has been sent. */
+  readonly #revoked = new Set<bigint>();
 
   constructor({ hub, guard }: { hub: WatchHub; guard: RpcGuard }, stream: WatchStream, context: CallContext) {
     this.#hub = hub;
@@ -36,33 +45,73 @@ export class WatchRights {
     }
   }
 
-  #judge(caller: Caller, { range, wantsPrevious }: WatchCreate): undefined {
+  #judge(caller: Caller, { range, wantsPrevious }: WatcherOptions): undefined {
     caller.check({ kind: "watch", range, wantsPrevious });
     this.#caller = caller;
   }
 
+  /** Takes the stream's next message, skipping events that the caller may no longer read. */
+  take(): WatchMessage | undefined {
+    for (;;) {
+      const message = this.#stream.take();
+      if (message === undefined || this.#mayDeliver(message)) return message;
+    }
+  }
+
+  #mayDeliver(message: WatchMessage): boolean {
+    switch (message.kind) {
+      case "events":
+        if (this.#revoked.has(message.watchId)) return false;
+        if (this.#reauthorize(message.watcher)) return true;
+        this.#revoked.add(message.watchId);
+        return false;
+      case "progress":
+        // A client that resumed from this revision would skip the dropped events.
+        return message.watchId === everyWatch ? this.#revoked.size === 0 : !this.#revoked.has(message.watchId);
+      case "canceled":
+        this.#revoked.delete(message.watchId);
+        return true;
+      case "created":
+        return true;
+    }
+  }
+
   *#lookAgain(): Iterable<void> {
-    const caller = this.#callerNow();
-    for (const { id, options } of [...this.#stream.watchers.values()]) {
-      try {
-        caller?.checkStill({ kind: "watch", range: options.range, wantsPrevious: options.wantsPrevious });
-      } catch (error) {
-        this.#hub.cancel(this.#stream, id, reasonOf(error));
-      }
+    for (const watcher of [...this.#stream.watchers.values()]) {
+      this.#reauthorize(watcher);
       yield;
     }
   }
 
-  /** Whoever came while accounts were off may have a certificate that says more. */
-  #callerNow(): Caller | undefined {
-    if (this.#caller?.author !== undefined) return this.#caller;
+  /** Returns whether the caller may still read the watcher's range, and cancels the watcher if not. */
+  #reauthorize({ id, state, options }: Watcher): boolean {
+    if (this.#guard.isOpen) return true;
+    try {
+      const caller = this.#caller;
+      assert(caller !== undefined, "a watcher was created without authorization");
+      const { range, wantsPrevious } = options;
+      if (caller.author === undefined) this.#judge(this.#identify() ?? caller, options);
+      else caller.checkStill({ kind: "watch", range, wantsPrevious });
+      return true;
+    } catch (error) {
+      const reason = reasonOf(error);
+      // The ID of a closed watcher may already belong to another one.
+      if (state !== "closed") this.#hub.cancel(this.#stream, id, reason);
+      return false;
+    }
+  }
+
+  /** Identifies a client that opened its stream while auth was disabled, by its certificate or a token that is still valid. */
+  #identify(): Caller | undefined {
     try {
       const caller = this.#guard.callerOf(this.#context);
       if (!(caller instanceof Promise)) return caller;
-    } catch {
-      // A token from before accounts were on says nothing.
+      // Sending cannot wait for the token's verification. The watcher is cancelled, whatever the result.
+      caller.catch(() => undefined);
+    } catch (error) {
+      if (!(error instanceof AccessError)) throw error;
     }
-    return this.#caller;
+    return undefined;
   }
 
   close(): void {

@@ -70,7 +70,7 @@ function serveStream(
     signal,
     next: () => {
       if (pieces.length > 0) return pieces.shift();
-      const message = stream.take();
+      const message = rights.take();
       if (message === undefined) return undefined;
       if (message.kind === "events" && (!message.allowsFragments || message.bytes < options.fragmentBytes)) {
         return new EventsAnswer(header, message, 0, message.events.length, false);
