@@ -35,6 +35,7 @@ const queueBytesMax = 4 * 1024 * 1024;
 const waitingMax = 10_000;
 const everyWatch = -1n;
 const unavailable = 14;
+const staleToken = /etcdserver: (invalid auth token|revision of auth store is old)$/;
 
 export class ClientWatches {
   readonly #options: ClientWatchesOptions;
@@ -182,6 +183,13 @@ export class ClientWatches {
 
   /** The watch gets nothing more. After a compaction its id stays taken until the client cancels it, as with a member. */
   #tellEnd(watch: ClientWatch, { about }: UpstreamResponse): void {
+    // The token was valid when the client created the watch, and only the client can get a new one. Clients do that when
+    // they reopen a broken stream, and resume their watches; a cancellation would be final.
+    if (about.created && staleToken.test(about.cancelReason)) {
+      const text = "grpc-proxy: failed to resume a watch: the auth token is no longer valid; open a new stream";
+      this.outlet.end(new ServerError(unavailable, text));
+      return;
+    }
     this.#send(messageOf({ ...about, created: false, watchId: watch.id! }));
     if (about.compactRevision === 0n) this.#watches.delete(watch.id!);
   }
