@@ -5,6 +5,7 @@ import type { RoleState } from "../raft/types.ts";
 import { StateError, type StateErrorCode, stateErrorCodes } from "../state/errors.ts";
 import { ReplicaError, type ReplicaErrorCode } from "./errors.ts";
 import type { LeaseTime, Lessor } from "./lessor.ts";
+import type { PendingLeaseChanges } from "./pending-lease-changes.ts";
 import type { LeaderRequest, PeerResponse, Transport } from "./transport.ts";
 
 export interface LeaderCallsOptions {
@@ -15,6 +16,9 @@ export interface LeaderCallsOptions {
   readonly roleState: () => RoleState;
   /** Resolves once this member's state is current; undefined when it is. */
   readonly readBarrier: () => Promise<void> | undefined;
+  /** Resolves once a quorum has confirmed the leader, without waiting for apply; undefined for a single member. */
+  readonly leadershipBarrier: () => Promise<void> | undefined;
+  readonly pendingLeaseChanges: PendingLeaseChanges;
   /** Promotes a learner, as leader. */
   readonly promote: (id: bigint) => Promise<void>;
 }
@@ -74,12 +78,14 @@ export class LeaderCalls {
   async answer(request: LeaderRequest): Promise<PeerResponse> {
     const { lessor, readBarrier, promote } = this.#options;
     try {
+      if (request.kind === "lease-renew") {
+        const ttlSeconds = await lessor.whileRenewing(request.id, () => this.#renew(request.id));
+        return { kind: "lease-renewed", ttlSeconds };
+      }
       // Proof that this member still decides comes before every answer: another one may have let the lease end.
       await readBarrier();
       if (!lessor.isPrimary) throw new ReplicaError("not-leader");
       switch (request.kind) {
-        case "lease-renew":
-          return { kind: "lease-renewed", ttlSeconds: (await lessor.renew(request.id))?.ttlSeconds ?? 0 };
         case "lease-time-to-live": {
           const time = lessor.timeToLive(request.id);
           return { kind: "lease-time", grantedTtlSeconds: 0, remainingSeconds: 0, ...time };
@@ -91,6 +97,15 @@ export class LeaderCalls {
     } catch (error) {
       return toFailure(error);
     }
+  }
+
+  /** Waits for apply only where the result depends on it: apply can be blocked for longer than a TTL. */
+  async #renew(id: bigint): Promise<number> {
+    const { lessor, leadershipBarrier, readBarrier, pendingLeaseChanges } = this.#options;
+    await leadershipBarrier();
+    if (!lessor.isPrimary || pendingLeaseChanges.has(id)) await readBarrier();
+    if (!lessor.isPrimary) throw new ReplicaError("not-leader");
+    return (await lessor.renew(id))?.ttlSeconds ?? 0;
   }
 }
 

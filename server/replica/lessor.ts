@@ -79,6 +79,8 @@ export class Lessor {
    */
   readonly #shortened = new Map<bigint, number>();
   #shortenedLast = 0;
+  /** The number of renewals in progress, by lease ID. */
+  readonly #renewals = new Map<bigint, number>();
   /** The term that this member was elected in, and the one that it decides about leases in. */
   #electedTerm: number | undefined;
   #leaderTerm: number | undefined;
@@ -182,6 +184,25 @@ export class Lessor {
   /** Whether this member decides about leases. */
   get isPrimary(): boolean {
     return this.#leaderTerm !== undefined;
+  }
+
+  /**
+   * Keeps a lease from expiring while `renewal` runs, and restarts its TTL afterwards even if the renewal failed: the
+   * client was alive and waiting for this member. Extending a lease is always safe; only promising it needs a quorum.
+   */
+  async whileRenewing<T>(id: bigint, renewal: () => Promise<T>): Promise<T> {
+    this.#renewals.set(id, (this.#renewals.get(id) ?? 0) + 1);
+    try {
+      return await renewal();
+    } catch (error) {
+      const lease = this.#renewable(id);
+      if (lease !== undefined) this.#extend(id, lease.ttlSeconds);
+      throw error;
+    } finally {
+      const others = (this.#renewals.get(id) as number) - 1;
+      if (others === 0) this.#renewals.delete(id);
+      else this.#renewals.set(id, others);
+    }
   }
 
   /**
@@ -301,6 +322,11 @@ export class Lessor {
       // of the same id, and end that one.
       if (!this.#options.leases.has(end.id)) {
         this.#forget(end);
+        continue;
+      }
+      if (this.#renewals.has(end.id)) {
+        end.endMs = nowMs + checkMs;
+        this.#rank(end);
         continue;
       }
       if (revokes++ === revokesPerCheckMax) return;

@@ -24,6 +24,8 @@ export interface ReadyLoopOptions {
   /** The log begins with this snapshot, durably: its state is to take the place of what is here. */
   readonly installSnapshot: (snapshot: SnapshotMeta) => void;
   readonly onRoleState: (state: RoleState) => void;
+  /** Entries were added to the log. They are neither durable nor committed yet. */
+  readonly onAppended: (entries: readonly Entry[]) => void;
   readonly onCommitted: (entries: readonly Entry[], commit: number) => void;
   readonly onReadStates: (states: readonly ReadState[]) => void;
   /** Proposals leave for the leader. */
@@ -135,6 +137,7 @@ export class ReadyLoop {
     const { id: saveId, messagesAfter, snapshot } = save;
     if (messagesAfter.length > 0) this.#promises.push({ saveId, messages: messagesAfter });
     if (snapshot !== undefined) this.#beginning = { saveId, snapshot };
+    this.#options.onAppended(save.entries);
     this.#options.log.save(save);
   }
 

@@ -20,6 +20,7 @@ import { MembershipChanges } from "./membership-changes.ts";
 import { withNewestSnapshot } from "./newest-snapshot.ts";
 import { OperationCounts } from "./operation-counts.ts";
 import { createPeerHandler } from "./peer-handler.ts";
+import { PendingLeaseChanges } from "./pending-lease-changes.ts";
 import { ProposalRoute } from "./proposal-route.ts";
 import { type OutcomeWaiter, outcomeOf, ProposalTable } from "./proposals.ts";
 import { Proposer } from "./proposer.ts";
@@ -52,6 +53,9 @@ export class Replica {
   readonly #route: ProposalRoute;
   readonly #proposer: Proposer;
   readonly #readIndex: ReadIndex;
+  /** A ReadIndex that does not wait for apply. */
+  readonly #leadershipCheck: ReadIndex;
+  readonly #pendingLeaseChanges = new PendingLeaseChanges();
   readonly #readyLoop: ReadyLoop;
   readonly #applyLoop: ApplyLoop;
   readonly #installer: SnapshotInstaller;
@@ -110,15 +114,16 @@ export class Replica {
       admit: (command, sizeBytes) => this.#admit(command, sizeBytes),
       route: this.#route,
     });
-    this.#readIndex = new ReadIndex({
+    const readOptions = {
       node: this.#node,
       clock,
       metrics,
       timeoutMs,
-      appliedIndex: () => machine.appliedIndex,
       leadsAlone: () => this.#leadsAlone,
       schedule: () => this.#readyLoop.schedule(),
-    });
+    };
+    this.#readIndex = new ReadIndex({ ...readOptions, appliedIndex: () => machine.appliedIndex });
+    this.#leadershipCheck = new ReadIndex({ ...readOptions, appliedIndex: () => Number.POSITIVE_INFINITY });
     this.#flusher = new Flusher({
       backend: options.backend,
       clock,
@@ -230,6 +235,8 @@ export class Replica {
       timeoutMs,
       roleState: () => this.#roleState,
       readBarrier: () => this.readBarrier(),
+      leadershipBarrier: () => this.leadershipBarrier(),
+      pendingLeaseChanges: this.#pendingLeaseChanges,
       promote: (id) => this.#membership.promote(id),
     });
     this.leaderTransfer = new LeaderTransfer({
@@ -248,12 +255,21 @@ export class Replica {
       transport,
       clock,
       tickMs,
-      beforeReady: () => this.#readIndex.request(),
+      beforeReady: () => {
+        this.#readIndex.request();
+        this.#leadershipCheck.request();
+      },
       onSnapshotMessage: (message) => this.snapshotter.send(message),
       installSnapshot: (snapshot) => this.#installer.begin(snapshot),
       onRoleState: (state) => this.#onRoleState(state),
+      onAppended: (entries) => {
+        if (this.#roleState.role === "leader") this.#pendingLeaseChanges.onAppended(entries);
+      },
       onCommitted: (entries, commit) => this.#onCommitted(entries, commit),
-      onReadStates: (states) => this.#readIndex.onReadStates(states),
+      onReadStates: (states) => {
+        this.#readIndex.onReadStates(states);
+        this.#leadershipCheck.onReadStates(states);
+      },
       onForwarded: (message) => this.#route.onForwarded(message),
       onRefusals: (refusals) => this.#route.onRefusals(refusals),
     });
@@ -318,6 +334,12 @@ export class Replica {
     return this.#readIndex.barrier();
   }
 
+  /** Like {@link Replica.readBarrier}, but only waits for a quorum to confirm the leader, not for apply. */
+  leadershipBarrier(): Promise<void> | undefined {
+    this.#assertRunning();
+    return this.#leadershipCheck.barrier();
+  }
+
   /**
    * To be called before this member's own state is read, however old it is. There is nothing to wait for.
    * @throws ReplicaError `stopped`
@@ -374,6 +396,7 @@ export class Replica {
     this.#roleState = state;
     this.#membership.onRoleState(state);
     this.lessor.onRoleState(state);
+    if (state.role !== "leader") this.#pendingLeaseChanges.clear();
     this.#route.onRoleState(state);
     this.#options.onRoleState(state);
   }
@@ -393,6 +416,7 @@ export class Replica {
   #onApplied(index: number): void {
     this.#node.onApplied(index);
     this.lessor.onApplied(this.machine.appliedTerm);
+    this.#pendingLeaseChanges.onApplied(index);
     this.#readIndex.onApplied(index);
     if (this.#membership.isAlone) this.#options.log.forget(index);
     this.#flusher.noteWrites();
@@ -448,6 +472,7 @@ export class Replica {
     this.#route.close();
     this.#proposals.close();
     this.#readIndex.close();
+    this.#leadershipCheck.close();
     await this.#options.transport.close();
     await this.snapshotter.close();
     await this.#flusher.close();

@@ -151,6 +151,11 @@ export function proposalIdOf(data: Uint8Array): ProposalId {
   return { proposer: bytes.readUInt32LE(2), sequence: bytes.readUInt32LE(6) };
 }
 
+/** Whether an entry of the log carries a lease grant or revoke, without decoding it. */
+export function isGrantOrRevoke(data: Uint8Array): boolean {
+  return data[1] === kindNumbers["lease-grant"] || data[1] === kindNumbers["lease-revoke"];
+}
+
 /** Who asked for the command that an entry of the log carries, without decoding it. */
 export function authorOf(data: Uint8Array): Author {
   if (data[0] === format) return undefined;

@@ -70,7 +70,7 @@ export const replicaBugs: readonly PlantedBug[] = [
     name: "replica/renewed-without-quorum",
     sentence: "A keepalive is answered by a leader that may have been replaced.",
     file: "server/replica/leader-calls.ts",
-    line: "await readBarrier();",
+    line: "await leadershipBarrier();",
     broken: "",
   },
   {

@@ -196,6 +196,12 @@ export class WorldMember {
   diskFault: ((operation: DiskOperation) => DiskFault | undefined) | undefined;
   /** What the transport says of connections, instead of how they are. */
   connectedMs: ((id: bigint) => number | undefined) | undefined;
+  /** Peer requests to this member fail, while Raft messages still arrive. */
+  rejectsRequests = false;
+  /** While set, disk operations wait here instead of completing. */
+  #stalledDiskOperations: (() => void)[] | undefined;
+  /** How long each disk operation takes. */
+  diskLatencyMs = 0;
   isRemoved = false;
   readonly image = createMemoryImage();
   disk: MemoryDisk;
@@ -222,6 +228,11 @@ export class WorldMember {
     return {
       random: createRandom(Number(this.id)),
       faultOf: (operation: DiskOperation) => this.diskFault?.(operation),
+      schedule: (_: DiskOperation, complete: () => void) => {
+        if (this.#stalledDiskOperations !== undefined) this.#stalledDiskOperations.push(complete);
+        else if (this.diskLatencyMs > 0) this.#world.clock.setTimer(this.diskLatencyMs, complete);
+        else queueMicrotask(complete);
+      },
       ...(capacityBytes === undefined ? {} : { capacityBytes }),
     };
   }
@@ -305,7 +316,12 @@ export class WorldMember {
         for (const message of messages) clock.setTimer(hopMs, () => handlerOf(message.to)?.onMessage(message));
       },
       setPeers: () => undefined,
-      call: async (to, request) => (await reach(to)).onRequest(request),
+      call: async (to, request) => {
+        const handler = await reach(to);
+        if (this.#world.members.some(({ id, rejectsRequests }) => id === to && rejectsRequests))
+          throw new ReplicaError("timed-out");
+        return handler.onRequest(request);
+      },
       sendSnapshot: async (message, file) => {
         const handler = await reach(message.to);
         this.#world.snapshots.push(message);
@@ -323,6 +339,27 @@ export class WorldMember {
       },
       close: async () => undefined,
     };
+  }
+
+  /** Makes every write and fsync of the WAL hang. */
+  stallDisk(): void {
+    this.#stalledDiskOperations ??= [];
+  }
+
+  resumeDisk(): void {
+    const stalled = this.#stalledDiskOperations ?? [];
+    this.#stalledDiskOperations = undefined;
+    for (const complete of stalled) complete();
+  }
+
+  /** Pauses apply as a hanging flush does: too much memory waits for the disk. */
+  pauseApply(): void {
+    Object.defineProperty(this.core.backend, "memoryBytes", { value: 2 ** 40, configurable: true });
+  }
+
+  /** Apply continues with the next flush or committed entry. */
+  resumeApply(): void {
+    Reflect.deleteProperty(this.core.backend, "memoryBytes");
   }
 
   put(key: string, value: string | Uint8Array, lease = 0n): Promise<ApplyOutcome> {

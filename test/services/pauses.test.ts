@@ -155,7 +155,7 @@ function keepAlives(random: Random, answersAtOnce: () => boolean) {
   const waiting: (() => void)[] = [];
   const replica = {
     lessor: { isPrimary: true, renewAtOnce: () => 60 },
-    readBarrier: () => (answersAtOnce() ? undefined : Promise.resolve()),
+    leadershipBarrier: () => (answersAtOnce() ? undefined : Promise.resolve()),
     leaderCalls: { renewLease: () => new Promise<number>((resolve) => waiting.push(() => resolve(60))) },
   } as unknown as Replica;
   const reads = new RangeReads(new VirtualClock());

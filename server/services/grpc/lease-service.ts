@@ -140,7 +140,7 @@ function keepAlive(options: LeaseServiceOptions, ids: AsyncIterable<bigint>, con
 /** Gives a lease its full time again; undefined where this member cannot do so alone, or not at once. */
 function renewAtOnce(replica: Replica, id: bigint): number | undefined {
   if (!replica.lessor.isPrimary) return undefined;
-  const barrier = replica.readBarrier();
+  const barrier = replica.leadershipBarrier();
   if (barrier === undefined) return replica.lessor.renewAtOnce(id);
   // Reads of one turn share their question to the others: whoever renews later, in this turn, waits for this one.
   barrier.catch(() => undefined);

@@ -1,0 +1,36 @@
+// Grants and revokes that are in the leader's log but not applied yet. A follower may already have acknowledged one of them,
+// so a renewal of that lease has to wait for apply. The renewal of any other lease does not depend on unapplied entries.
+import type { Entry } from "../raft/types.ts";
+import { decodeEnvelope, isGrantOrRevoke } from "../state/command-codec.ts";
+
+export class PendingLeaseChanges {
+  /** The index of the last such entry by lease ID, in ascending order of index. */
+  readonly #indexes = new Map<bigint, number>();
+
+  has(id: bigint): boolean {
+    return this.#indexes.has(id);
+  }
+
+  clear(): void {
+    this.#indexes.clear();
+  }
+
+  onAppended(entries: readonly Entry[]): void {
+    for (const { kind, data, index } of entries) {
+      if (kind !== "normal" || !isGrantOrRevoke(data)) continue;
+      const { command } = decodeEnvelope(data);
+      // An expiry is the lessor's own decision, which it honours before the entry is applied.
+      if (command.kind !== "lease-grant" && (command.kind !== "lease-revoke" || command.expiry !== undefined)) continue;
+      this.#indexes.delete(command.id);
+      this.#indexes.set(command.id, index);
+    }
+  }
+
+  onApplied(appliedIndex: number): void {
+    if (this.#indexes.size === 0) return;
+    for (const [id, index] of this.#indexes) {
+      if (index > appliedIndex) return;
+      this.#indexes.delete(id);
+    }
+  }
+}
