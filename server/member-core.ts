@@ -16,6 +16,7 @@ import { LogStore, type LogStoreOptions } from "./log/log-store.ts";
 import { SnapshotStore } from "./log/snapshot-store.ts";
 import { claimLogFolder, usualLogFolder } from "./log-folder.ts";
 import type { Gatekeeper } from "./peers/gatekeeper.ts";
+import { checkNotQuarantined, liftQuarantine, withQuarantine } from "./quarantine.ts";
 import { bootstrapSnapshot } from "./raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "./raft/types.ts";
 import { decodeConfState, encodeConfState } from "./replica/conf-state-codec.ts";
@@ -104,6 +105,7 @@ export interface MemberCore {
 export async function openMemberCore(options: MemberCoreOptions): Promise<MemberCore> {
   const { identity, disk, folder, clock, random, logger, metrics, onOpened } = options;
   const { logFolder = usualLogFolder(folder) } = options;
+  if (!options.forceNewCluster) checkNotQuarantined(disk, folder);
   const directories = await openDirectories(disk, folder, options.drawId);
   onOpened(() => directories.close());
   await claimLogFolder(disk, folder, logFolder, directories);
@@ -141,6 +143,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
 
   if (options.forceNewCluster) {
     await forceNewCluster({ ...options, log, machine, confState, directories, historyId: options.drawId() });
+    await liftQuarantine(disk, folder);
   } else await directories.setForced(false);
   const committed = log.hardState.commit;
   const caughtUp = createDeferred<void>();
@@ -174,6 +177,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     unfinished,
     transport,
     meetsOtherHistory: () => gatekeeper.meetsOtherHistory,
+    onFailed: withQuarantine({ disk, folder, memberId: identity.memberId }, options.onFailed),
     onStateReplaced: () => hub.onStateReplaced(),
     onEvents: (batch) => {
       options.onEvents(batch);

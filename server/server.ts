@@ -9,6 +9,7 @@ import { shareConnections } from "./connection-shares.ts";
 import { defragmentAtStart } from "./defragmentation.ts";
 import type { Ground } from "./ground.ts";
 import { emptiedError, type Identity, loadIdentity, StartError } from "./identity.ts";
+import { onBrokenInvariant } from "./lib/assert.ts";
 import { createCalmLogger } from "./lib/calm-logger.ts";
 import type { Clock } from "./lib/clock.ts";
 import { createDeferred } from "./lib/deferred.ts";
@@ -215,6 +216,7 @@ async function buildMember(
     onFailed,
     onOpened,
   });
+  parts.add(onBrokenInvariant((error) => core.replica.fail(error)));
   await ground.removeObsoleteStores?.(folder, logger.child("storage"));
   const { replica, backend, hub } = core;
   const { members } = replica.machine;

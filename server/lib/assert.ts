@@ -1,9 +1,22 @@
-// The one way to state an invariant. A broken invariant means that this process no longer knows what is true, so
-// nothing catches InvariantError except the process boundary, which stops.
+// The one way to state an invariant. A broken invariant means that this process no longer knows what is true, so it stops.
+// That does not depend on where the error is thrown to: a catch block that handles it cannot keep the member running.
+
+const listeners = new Set<(error: InvariantError) => void>();
+
+/** Calls `listener` synchronously whenever an {@link InvariantError} is created. Returns a function that unsubscribes. */
+export function onBrokenInvariant(listener: (error: InvariantError) => void): () => void {
+  listeners.add(listener);
+  return () => void listeners.delete(listener);
+}
 
 /** A broken invariant: a bug of ours or damaged memory, never bad input and never an operating error. */
 export class InvariantError extends Error {
   override readonly name = "InvariantError";
+
+  constructor(message: string) {
+    super(message);
+    for (const listener of listeners) listener(this);
+  }
 }
 
 /** Throws {@link InvariantError} unless `condition` holds. `message` says what was expected, with the numbers. */

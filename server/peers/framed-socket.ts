@@ -19,7 +19,10 @@ const frameBytesMax = 64 * 1024 * 1024;
 const backlogBytesMax = 64 * 1024 * 1024;
 
 export interface FramedSocketHandler {
-  /** `payload` is a view that is not written to again. */
+  /**
+   * `payload` is a view that is not written to again. A `PeerProtocolError` closes the connection. Any other error is a
+   * local failure, and becomes an uncaught exception.
+   */
   onFrame(kind: FrameKind, payload: Buffer): void;
   /** Called once. */
   onClosed(reason: Error | undefined): void;
@@ -43,8 +46,9 @@ export class FramedSocket {
     socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     socket.on("error", (error) => this.close(error));
     socket.on("close", () => this.close());
+    // The handler must not run before the constructor has returned.
+    if (received.length > 0) socket.unshift(received);
     socket.resume();
-    if (received.length > 0) this.#onData(received);
   }
 
   /** Sends a frame. False when so much waits already that it was dropped. */
@@ -70,7 +74,8 @@ export class FramedSocket {
     try {
       bytes = this.#takeFrames(bytes);
     } catch (error) {
-      this.close(error as Error);
+      if (!(error instanceof PeerProtocolError)) throw error;
+      this.close(error);
       return;
     }
     this.#parts = bytes.length === 0 ? [] : [bytes];

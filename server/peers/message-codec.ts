@@ -190,7 +190,11 @@ export function writeRequest(writer: ByteWriter, request: PeerRequest): void {
 
 export function readRequest(reader: ByteReader): PeerRequest {
   const kind = kindOf(requestKinds, reader.byte());
-  if (kind === "key-hash" || kind === "compaction-hash") return { kind, revision: reader.number() };
+  if (kind === "key-hash" || kind === "compaction-hash") {
+    const revision = reader.number();
+    if (!Number.isSafeInteger(revision)) throw new PeerProtocolError(`invalid revision ${revision}`);
+    return { kind, revision };
+  }
   // Leases have signed ids, members unsigned ones.
   const isLease = kind === "lease-renew" || kind === "lease-time-to-live";
   return { kind, id: isLease ? reader.signedId() : reader.id() };

@@ -209,9 +209,9 @@ export class PeerLink {
   #onResponse(payload: Buffer): void {
     const reader = new ByteReader(payload);
     const id = reader.uint32();
-    const request = this.#requests.get(id);
+    // If decoding fails, the request must still be there to be rejected with the connection.
+    this.#requests.get(id)?.resolve(readResponse(reader));
     this.#requests.delete(id);
-    request?.resolve(readResponse(reader));
   }
 
   #schedulePing(): void {

@@ -1,6 +1,7 @@
 // The door for messages and time: terms are compared here, once, for every message (Raft §5.1); votes are granted
 // here, as every role does it alike; all else goes to the file of the present role.
 
+import { checkAcknowledged } from "./lost-entries.ts";
 import { adoptConfState, maybeLeaveJoint } from "./membership.ts";
 import type { Message, PreVoteRequestMessage, VoteRequestMessage } from "./message.ts";
 import { isWellFormed } from "./message-check.ts";
@@ -36,6 +37,7 @@ export function step(raft: RaftState, message: Message): void {
     raft.ignoredMessages++;
     return;
   }
+  if (message.type === "heartbeat") checkAcknowledged(raft, message);
   if (!passTermGate(raft, message)) return;
   switch (message.type) {
     case "vote-request":

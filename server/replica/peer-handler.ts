@@ -20,6 +20,8 @@ export interface PeerHandlerOptions {
   readonly installer: SnapshotInstaller;
   readonly isClosed: () => boolean;
   readonly onRemoved: () => void;
+  /** Raft threw while handling a message. Its state may be half updated, so this is never a connection error. */
+  readonly onFailed: (error: unknown) => void;
 }
 
 export function createPeerHandler(options: PeerHandlerOptions): PeerHandler {
@@ -27,7 +29,11 @@ export function createPeerHandler(options: PeerHandlerOptions): PeerHandler {
   return {
     onMessage: (message) => {
       if (isClosed()) return;
-      node.step(message);
+      try {
+        node.step(message);
+      } catch (error) {
+        options.onFailed(error);
+      }
       options.readyLoop.schedule();
     },
     onRequest: async (request) => {
@@ -35,7 +41,13 @@ export function createPeerHandler(options: PeerHandlerOptions): PeerHandler {
       return "revision" in request ? options.checks.answer(request) : options.leaderCalls.answer(request);
     },
     openSnapshot: (message) => snapshotter.openIncoming(message),
-    onSnapshot: (message, file) => options.installer.onReceived(message, file),
+    onSnapshot: (message, file) => {
+      try {
+        options.installer.onReceived(message, file);
+      } catch (error) {
+        options.onFailed(error);
+      }
+    },
     onUnreachable: (id) => {
       if (!isClosed()) node.reportUnreachable(id);
     },

@@ -284,6 +284,7 @@ export class Replica {
       installer: this.#installer,
       isClosed: () => this.#isClosed,
       onRemoved: options.onRemoved,
+      onFailed: (error) => this.fail(error),
     });
   }
 
@@ -452,7 +453,8 @@ export class Replica {
   fail(error: unknown): void {
     if (this.#isClosed || this.#hasFailed) return;
     this.#hasFailed = true;
-    // From here on nothing is applied, flushed, read, renewed or revoked.
+    // From here on nothing is sent, applied, flushed, read, renewed or revoked.
+    this.#readyLoop.close();
     this.#applyLoop.close();
     this.upkeep.close();
     this.lessor.close();

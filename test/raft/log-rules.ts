@@ -323,8 +323,17 @@ export const logRules: readonly Rule[] = [
   rule("a member whose log is shorter than what it acknowledged stops", () => {
     const host = alone();
     host.node.step(append(2n, 2, id(1, 1), []));
-    assert.throws(() => host.node.step(message("heartbeat", 2n, 2, { commit: 5, round: 0 })), /lost what it had/);
+    assert.throws(() => host.node.step(message("heartbeat", 2n, 2, { commit: 5, round: 0 })), /acknowledged index 5/);
   }),
+
+  rule(
+    "a member that forgot the term in which it acknowledged entries stops instead of committing its own tail",
+    () => {
+      const host = alone();
+      host.node.step(append(2n, 2, id(1, 1), [entry(2, 2), entry(2, 3)]));
+      assert.throws(() => host.node.step(message("heartbeat", 3n, 3, { commit: 3, round: 0 })), /acknowledged index 3/);
+    },
+  ),
 
   rule("a heartbeat carries the commit index no further than the member is known to agree", () => {
     const host = alone();
