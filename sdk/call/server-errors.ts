@@ -37,6 +37,10 @@ const texts: readonly {
   { text: "database space exceeded", code: "NO_SPACE", isDefinite: true },
   { text: "request is too large", code: "INVALID_ARGUMENT", isDefinite: true },
   { text: "too many requests", code: "RESOURCE_EXHAUSTED", isDefinite: true, retryable: true },
+  // A member or a proxy discarded the response after the request had been executed.
+  { text: "too many responses wait", code: "RESOURCE_EXHAUSTED", isDefinite: false },
+  { text: "trying to send message larger than max", code: "RESOURCE_EXHAUSTED", isDefinite: false },
+  { text: "Received message larger than max", code: "RESOURCE_EXHAUSTED", isDefinite: false },
   { text: "invalid auth token", code: "UNAUTHENTICATED", isDefinite: true },
   { text: "revision of auth store is old", code: "UNAUTHENTICATED", isDefinite: true },
   { text: "user name is empty", code: "UNAUTHENTICATED", isDefinite: true },

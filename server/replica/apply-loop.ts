@@ -226,7 +226,9 @@ export class ApplyLoop {
     const { id, author, command } = proposals.envelopeOf(entry.data);
     // Who has not been told yet may need what would be compacted.
     if (command.kind === "compact" && !this.#isTold) return false;
-    const begun = machine.begin(entry.index, entry.term, command, author, this.#stepSize.rows);
+    // Followers and WAL replay have no client to respond to.
+    const maxResponseBytes = proposals.isWaiting(id) ? Number.POSITIVE_INFINITY : 0;
+    const begun = machine.begin(entry.index, entry.term, command, author, this.#stepSize.rows, maxResponseBytes);
     if (begun === "blocked") return false;
     const isUnderWay = begun === "stepping" || begun === "deleting";
     if (isUnderWay) proposals.begin(id);

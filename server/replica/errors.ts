@@ -21,6 +21,9 @@ import { StorageError } from "../storage/backend.ts";
  * - `learner-not-ready`: the learner is too far behind to be promoted.
  * - `bad-transferee`: leadership cannot go to that member, at least not now.
  *
+ * Applied:
+ * - `response-dropped`: the response did not fit in the memory budget.
+ *
  * Unknown, it may have been done or still be:
  * - `timed-out`: no outcome within the request timeout.
  * - `transfer-timed-out`: the other member has not taken leadership over yet.
@@ -44,6 +47,7 @@ export type ReplicaErrorCode =
   | "learner-not-ready"
   | "bad-transferee"
   | "transfer-timed-out"
+  | "response-dropped"
   | "timed-out"
   | "leader-changed"
   | "stopped-waiting";

@@ -2,6 +2,7 @@
 // before any write; what then runs cannot fail. A txn checks all its operations before it runs the first.
 import type { DeleteRangeOperation, PutOperation } from "./command.ts";
 import { StateError } from "./errors.ts";
+import type { KeyRange } from "./key-range.ts";
 import type { LeaseStore } from "./lease/lease-store.ts";
 import { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
@@ -61,16 +62,25 @@ export function* applyDeleteRange(
   pace: Pace,
 ): Steps<DeleteRangeResult> {
   const { mvcc } = state;
-  const versions = yield* mvcc.versionsIn(operation.range, mvcc.tableRevision, pace);
-  const previous = new KeyValueBlocks(previousField);
-  for (const version of versions) {
-    const bytesBefore = previous.sizeBytes;
-    if (operation.wantsPrevious) previous.add(mvcc.locateKeyValue(version));
-    deleteVersion(state, txn, version);
-    if (pace.spend(writeRows, previous.sizeBytes - bytesBefore)) yield;
+  const previous = new KeyValueBlocks(previousField, pace);
+  let deleted = 0;
+  for (let rest: KeyRange | undefined = operation.range; rest !== undefined; ) {
+    const versions: readonly KeyVersion[] = yield* mvcc.versionsIn(rest, mvcc.tableRevision, pace, deleteChunkKeys);
+    for (const version of versions) {
+      const bytesBefore = previous.sizeBytes;
+      if (operation.wantsPrevious && pace.mayRespond()) previous.add(mvcc.locateKeyValue(version));
+      deleteVersion(state, txn, version);
+      if (pace.spend(writeRows, previous.sizeBytes - bytesBefore)) yield;
+    }
+    deleted += versions.length;
+    const last = versions[deleteChunkKeys - 1];
+    rest = last && rest.kind === "interval" ? { ...rest, from: `${last.key}\0` } : undefined;
   }
-  return { kind: "delete-range", revision: mvcc.tableRevision, deleted: versions.length, previous };
+  return { kind: "delete-range", revision: mvcc.tableRevision, deleted, previous };
 }
+
+/** Keys that a deletion in a txn holds in memory at a time. */
+const deleteChunkKeys = 1024;
 
 /** `prev_kvs` of a DeleteRangeResponse. */
 export const previousField = 3;

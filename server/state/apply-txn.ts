@@ -12,7 +12,7 @@ import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { OperationResult, TxnResult } from "./outcome.ts";
 import type { Pace, Steps } from "./pace.ts";
-import { RangeRead } from "./range-read.ts";
+import { RangeRead, type RangeResult } from "./range-read.ts";
 
 /** A txn with its branch chosen, and those of the txns inside it. */
 export interface TxnPath {
@@ -33,8 +33,9 @@ export function* chooseTxnPath(state: TxnState, txn: TxnOperation, pace: Pace): 
   for (const compare of txn.compares) {
     const { range } = compare;
     succeeded =
-      range.kind === "key" ? holdsForKey(state, compare, range.key) : yield* holdsIn(state, compare, range, pace);
+      range.kind === "key" ? holdsForKey(state, compare, range.key, pace) : yield* holdsIn(state, compare, range, pace);
     if (!succeeded) break;
+    if (pace.spend(1)) yield;
   }
   const operations = succeeded ? txn.success : txn.failure;
   let nested: TxnPath[] | undefined;
@@ -81,40 +82,66 @@ export function* runTxnPath(state: TxnState, txn: WriteTxn | undefined, path: Tx
     if (operation.kind === "txn") {
       results.push(yield* runTxnPath(state, txn, path.nested[nestedIndex++] as TxnPath, pace));
     } else if (operation.kind === "range") {
-      const read = new RangeRead(state.mvcc, operation, { newestRevision: state.revision });
-      results.push({ kind: "range", ...(yield* read.answer(pace)) });
+      results.push({ kind: "range", ...(yield* readRange(state, operation, pace)) });
     } else if (txn === undefined || operation.kind === "empty") throw new StateError("key-not-found");
     else if (operation.kind === "put") {
-      results.push(applyPut(state, txn, operation));
-      if (pace.spend(writeRows, operation.value.length)) yield;
+      const isOmitted = operation.wantsPrevious && !pace.mayRespond();
+      const result = applyPut(state, txn, isOmitted ? { ...operation, wantsPrevious: false } : operation);
+      const previousBytes = result.previous?.length ?? 0;
+      results.push(result);
+      pace.retain(previousBytes);
+      pace.spend(writeRows, operation.value.length + previousBytes);
     } else results.push(yield* applyDeleteRange(state, txn, operation, pace));
+    if (pace.spend(1)) yield;
   }
   return { kind: "txn", revision: state.revision, succeeded: path.succeeded, results };
 }
 
+/** A range affects only the response, so it is skipped or abandoned once the response is dropped. */
+function* readRange(state: TxnState, operation: RangeOperation, pace: Pace): Steps<RangeResult> {
+  const steps = new RangeRead(state.mvcc, operation, { newestRevision: state.revision }).answer(pace);
+  try {
+    while (pace.mayRespond()) {
+      const step = steps.next();
+      if (step.done === true) return step.value;
+      yield;
+    }
+  } finally {
+    steps.return(undefined as never);
+  }
+  return { keyValues: [], isShared: false, count: 0, hasMore: false, revision: state.revision };
+}
+
 /** Whether a comparison holds for a key. One that is missing counts as zeros, but has no value to be compared with. */
-function holdsForKey(state: TxnState, compare: Compare, key: ByteString): boolean {
+function holdsForKey(state: TxnState, compare: Compare, key: ByteString, pace: Pace): boolean {
   const version = state.mvcc.versionAt(key, state.revision);
-  return (version !== undefined || compare.operand.target !== "value") && holdsFor(state, compare, version);
+  return (version !== undefined || compare.operand.target !== "value") && holdsFor(state, compare, version, pace);
 }
 
 /** Whether a comparison holds for every key of its range; without any key, for a key that does not exist. */
 function* holdsIn(state: TxnState, compare: Compare, range: KeyInterval, pace: Pace): Steps<boolean> {
   const scan = state.mvcc.scan(range, state.revision, { limit: 0, isCounted: false });
   for (let part = yield* scan.part(pace); part !== undefined; part = yield* scan.part(pace)) {
-    for (const version of part) if (!holdsFor(state, compare, version)) return false;
-    if (compare.operand.target === "value" && pace.spend(part.length)) yield;
+    for (const version of part) {
+      if (!holdsFor(state, compare, version, pace)) return false;
+      if (compare.operand.target === "value" && pace.spend(1)) yield;
+    }
   }
   if (scan.count > 0) return true;
-  return compare.operand.target !== "value" && holdsFor(state, compare, undefined);
+  return compare.operand.target !== "value" && holdsFor(state, compare, undefined, pace);
 }
 
-function holdsFor(state: KeyValueState, compare: Compare, version: KeyVersion | undefined): boolean {
-  return satisfies(compare.result, compareWith(state, compare.operand, version));
+function holdsFor(state: KeyValueState, compare: Compare, version: KeyVersion | undefined, pace: Pace): boolean {
+  return satisfies(compare.result, compareWith(state, compare.operand, version, pace));
 }
 
 /** Sign of the key's property minus the operand. */
-function compareWith(state: KeyValueState, operand: CompareOperand, version: KeyVersion | undefined): number {
+function compareWith(
+  state: KeyValueState,
+  operand: CompareOperand,
+  version: KeyVersion | undefined,
+  pace: Pace,
+): number {
   switch (operand.target) {
     case "version":
       return (version?.version ?? 0) - operand.number;
@@ -126,8 +153,12 @@ function compareWith(state: KeyValueState, operand: CompareOperand, version: Key
       const lease = version?.lease ?? 0n;
       return lease < operand.lease ? -1 : lease > operand.lease ? 1 : 0;
     }
-    case "value":
-      return version === undefined ? 0 : Buffer.compare(state.mvcc.valueOf(version), operand.value);
+    case "value": {
+      if (version === undefined) return 0;
+      const value = state.mvcc.valueOf(version);
+      pace.spend(0, value.length);
+      return Buffer.compare(value, operand.value);
+    }
     case "unknown":
       return 0;
   }

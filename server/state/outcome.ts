@@ -58,4 +58,6 @@ export interface ApplyOutcome {
   readonly result: CommandResult;
   /** What watchers must hear before the caller gets the answer. */
   readonly events: AppliedBatch | undefined;
+  /** The command was applied, but `result` lacks key-values and must not be sent. Local: members may differ in this. */
+  readonly isResponseDropped?: true;
 }

@@ -9,6 +9,37 @@ const rowBytes = 1024;
 
 export class Pace {
   #rowsLeft = 0;
+  #responseBytes = 0;
+  #maxResponseBytes = Number.POSITIVE_INFINITY;
+  #isResponseDropped = false;
+
+  /** Starts counting a command's response. With a limit of 0, no key-values are collected for it. */
+  beginResponse(maxBytes: number): void {
+    this.#responseBytes = 0;
+    this.#maxResponseBytes = maxBytes;
+    this.#isResponseDropped = false;
+  }
+
+  /** Memory that the response holds so far. */
+  get responseBytes(): number {
+    return this.#responseBytes;
+  }
+
+  /** Whether part of the response was omitted. */
+  get isResponseDropped(): boolean {
+    return this.#isResponseDropped;
+  }
+
+  /** Counts memory that is held until the response is sent. Negative for memory that was released. */
+  retain(bytes: number): void {
+    this.#responseBytes += bytes;
+  }
+
+  /** Whether more may be added to the response. The caller must omit its part otherwise, and the response is dropped. */
+  mayRespond(): boolean {
+    this.#isResponseDropped ||= this.#responseBytes >= this.#maxResponseBytes;
+    return !this.#isResponseDropped;
+  }
 
   /** Begins a step of about `rowsMax` rows. */
   begin(rowsMax: number): void {

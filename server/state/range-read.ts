@@ -6,7 +6,7 @@ import type { RangeOperation } from "./command.ts";
 import { StateReplacedError } from "./errors.ts";
 import { FirstRows } from "./first-rows.ts";
 import { encodeKeyValue } from "./mvcc/key-value.ts";
-import { KeyValueBlocks, type KeyValueList } from "./mvcc/key-value-blocks.ts";
+import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { hasRoomFor } from "./mvcc/range-cache.ts";
 import { type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
@@ -111,7 +111,12 @@ export class RangeRead {
   /** The answer, for whoever is cut into steps itself and sees to it that the revision stays readable. */
   *answer(pace: Pace): Steps<RangeResult> {
     const known = this.#answerAtOnce();
-    if (known !== undefined) return known;
+    if (known !== undefined) {
+      const bytes = sizeBytesOf(known.keyValues);
+      pace.retain(bytes);
+      pace.spend(1, bytes);
+      return known;
+    }
     const { range, isCountOnly } = this.#operation;
     if (range.kind === "key") throw new Error("a single key is read at once");
     const scan = this.#store.scan(range, this.#revision, {
@@ -122,7 +127,7 @@ export class RangeRead {
       yield* scan.walk(pace);
       return this.#answer([], scan.count);
     }
-    const keyValues = new KeyValueBlocks(keyValuesField);
+    const keyValues = new KeyValueBlocks(keyValuesField, pace);
     if (isInKeyOrder(this.#operation)) {
       for (let part = yield* scan.part(pace); part !== undefined; part = yield* scan.part(pace))
         yield* this.#copy(this.#filter(part), keyValues, pace);

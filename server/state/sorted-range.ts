@@ -27,6 +27,8 @@ const column = {
   sub: 4,
 } as const;
 const columns = 5;
+/** Columns and ranks, in arrays that grow by doubling, and the sort order. */
+const rowOverheadBytes = 96;
 /** Bytes of a value that make one of its two ranks. */
 const rankBytes = 6;
 
@@ -39,6 +41,8 @@ class Rows {
   ranks: Float64Array = new Float64Array(64 * 2);
   #numbers: Float64Array = new Float64Array(64 * columns);
   count = 0;
+  /** Approximate memory of the rows. */
+  sizeBytes = 0;
 
   add(rank: number, nextRank: number, keyValue: RowSpan, value: RowSpan | undefined, sub: number): void {
     const at = this.count * columns;
@@ -57,6 +61,7 @@ class Rows {
     this.#numbers[at + column.valueLength] = value === undefined ? 0 : value.length;
     this.#numbers[at + column.sub] = sub;
     this.count++;
+    this.sizeBytes += length + rowOverheadBytes;
   }
 
   get(row: number, field: keyof typeof column): number {
@@ -110,7 +115,9 @@ export class SortedRange {
   *add(versions: readonly KeyVersion[], pace: Pace): Steps<void> {
     const { limit } = this.#operation;
     for (const version of versions) {
+      const sizeBefore = this.#rows.sizeBytes;
       const bytes = this.#add(version);
+      pace.retain(this.#rows.sizeBytes - sizeBefore);
       if (limit > 0 && this.#rows.count >= limit * 2 + spareRows) yield* this.#leaveOut(pace);
       if (pace.spend(1, bytes)) yield;
     }
@@ -186,6 +193,7 @@ export class SortedRange {
       kept.add(rank, nextRank, rows.locate(row), value, rows.get(row, "sub"));
       if (pace.spend(1, rows.get(row, "length"))) yield;
     }
+    pace.retain(kept.sizeBytes - rows.sizeBytes);
     this.#rows = kept;
     this.#isCut = true;
   }
@@ -209,6 +217,7 @@ export class SortedRange {
       }
       if (pace.spend(1, length) && i + 1 < count) yield;
     }
+    pace.retain(-rows.sizeBytes);
   }
 }
 

@@ -349,6 +349,8 @@ export class StateMachine {
    * @param command Undefined for an entry that carries none: a leader's first, or a change of membership.
    * @param author Who asked for it.
    * @param stepRows As for {@link StateMachine.step}.
+   * @param maxResponseBytes Key-values beyond this are omitted from the outcome; 0 if no client waits for it. The state
+   *   and the events do not depend on it.
    */
   begin(
     index: number,
@@ -356,6 +358,7 @@ export class StateMachine {
     command: Command | undefined,
     author?: Author,
     stepRows = this.options.stepRows,
+    maxResponseBytes = Number.POSITIVE_INFINITY,
   ): ApplyOutcome | Unfinished {
     assert(this.#running === undefined, () => `entry ${index} while another one is half applied`);
     assert(index === this.#appliedIndex + 1, () => `entry ${index} after ${this.#appliedIndex}`);
@@ -369,8 +372,10 @@ export class StateMachine {
     const begun =
       command === undefined ? done({ kind: "ignored", reason: "no command" }) : this.#run(command, author, term, index);
     if (begun instanceof WideDeletion) {
+      this.#deletionPace.beginResponse(maxResponseBytes);
       this.#deletion = { deletion: begun, steps: begun.steps(this.#deletionPace), isAwaited: false };
     } else if (!("result" in begun)) {
+      this.pace.beginResponse(maxResponseBytes);
       this.#running = { index, term, steps: begun };
       return this.step(stepRows) ?? "stepping";
     }
@@ -417,7 +422,8 @@ export class StateMachine {
     pace.begin(stepRows);
     try {
       const { done: isOver, value } = steps.next();
-      return isOver === true ? value : undefined;
+      if (isOver !== true) return undefined;
+      return pace.isResponseDropped ? { ...value, isResponseDropped: true } : value;
     } catch (error) {
       return refusalOf(error);
     }

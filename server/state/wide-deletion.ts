@@ -44,12 +44,12 @@ export class WideDeletion {
     const txn = mvcc.beginDeletion(({ key }) => includes(key), range);
     return new WideDeletion(state, undefined, txn, includes, function* (pace) {
       let deleted = 0;
-      const previous = new KeyValueBlocks(previousField);
+      const previous = new KeyValueBlocks(previousField, pace);
       for (let rest: KeyRange | undefined = range; rest !== undefined; ) {
         const versions: readonly KeyVersion[] = mvcc.storedIn(rest, chunkKeys);
         for (const version of versions) {
           const bytesBefore = previous.sizeBytes;
-          if (wantsPrevious) previous.add(mvcc.locateKeyValue(version));
+          if (wantsPrevious && pace.mayRespond()) previous.add(mvcc.locateKeyValue(version));
           deleteVersion(state, txn, version);
           deleted++;
           if (pace.spend(writeRows, previous.sizeBytes - bytesBefore)) yield;

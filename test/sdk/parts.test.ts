@@ -178,6 +178,15 @@ test("what became of a write follows from how far it came and what the server sa
       "notApplied",
       "COMPACTED",
     ],
+    ["answered", grpcStatus.resourceExhausted, "too many responses wait for this client", "unknown", "INDETERMINATE"],
+    [
+      "answered",
+      grpcStatus.resourceExhausted,
+      "grpc: trying to send message larger than max",
+      "unknown",
+      "INDETERMINATE",
+    ],
+    ["answered", grpcStatus.resourceExhausted, "too many request bytes wait", "notApplied", "RESOURCE_EXHAUSTED"],
     ["answered", grpcStatus.unimplemented, "unknown method", "notApplied", "UNIMPLEMENTED"],
   ];
   for (const [progress, status, message, outcome, code] of cases) {

@@ -62,7 +62,9 @@ export class Passwords {
     passwordHash: string | undefined,
     caller: PasswordCaller,
   ): Promise<boolean> {
-    const request = { kind: "compare", password, passwordHash: passwordHash || this.#nobodys } as const;
+    // One extra code unit keeps a surrogate pair at the boundary intact.
+    const compared = password.slice(0, passwordBytesMax + 1);
+    const request = { kind: "compare", password: compared, passwordHash: passwordHash || this.#nobodys } as const;
     return (await this.#ask(request, user, caller)) === true && Boolean(passwordHash);
   }
 

@@ -33,6 +33,8 @@ export interface AuthServiceOptions {
 
 /** Names are keys of a table. */
 const nameBytesMax = 1000;
+/** New passwords have at most 72 bytes, but a user restored from an older etcd may have a longer one. */
+const maxLoginPasswordLength = 4096;
 
 const path = (method: string): string => `/${AuthDefinition.fullName}/${method}`;
 
@@ -72,11 +74,19 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       await replica.readBarrier();
       return { header: header.fields(), enabled: auth.isEnabled, authRevision: BigInt(auth.revision) };
     }),
-    authenticate: guard.unary(path("Authenticate"), async ({ name, password }, context) => {
-      await replica.readBarrier();
-      const token = await authenticate(name, password, context);
-      return { header: header.fields(), token };
-    }),
+    authenticate: guard.unary(
+      path("Authenticate"),
+      async ({ name, password }, context) => {
+        await replica.readBarrier();
+        const token = await authenticate(name, password, context);
+        return { header: header.fields(), token };
+      },
+      ({ name, password }) => {
+        // Rejected before the call waits for anything, so that anonymous clients cannot make the member hold large requests.
+        if (name.length <= nameBytesMax && password.length <= maxLoginPasswordLength) return;
+        throw auth.isEnabled ? new AccessError("authentication-failed") : new StateError("auth-not-enabled");
+      },
+    ),
 
     userAdd: guard.unary(path("UserAdd"), async ({ name, password, options: wanted }, context, caller) => {
       const user = checkedName(name);

@@ -1,6 +1,5 @@
 // What is wrong with a request as such, whatever the state. Checked before anything is proposed, in etcd's order,
 // since the first fault found is the one that is told.
-import type { ByteString } from "../../lib/byte-string.ts";
 import type {
   Compare,
   DeleteRangeOperation,
@@ -9,7 +8,8 @@ import type {
   RangeOperation,
   TxnOperation,
 } from "../../state/command.ts";
-import { type KeyRange, rangeIncludes } from "../../state/key-range.ts";
+import type { KeyRange } from "../../state/key-range.ts";
+import { hasDuplicateKey } from "./duplicate-keys.ts";
 
 export type RequestErrorCode =
   | "empty-key"
@@ -17,6 +17,7 @@ export type RequestErrorCode =
   | "value-provided"
   | "lease-provided"
   | "too-many-operations"
+  | "too-many-fields"
   | "duplicate-key"
   | "invalid-sort-option"
   | "unknown-method"
@@ -64,23 +65,17 @@ export function checkDeleteRangeRequest(operation: DeleteRangeOperation): void {
  *   the one around it leaves.
  * @throws RequestError
  */
-export function checkTxnRequest(txn: TxnOperation, operationsMax: number): void {
-  checkTxnLists(txn, operationsMax);
-  if (mayConflict(txn.success)) writesOf(txn.success);
-  if (mayConflict(txn.failure)) writesOf(txn.failure);
-}
-
-/** One operation has nothing to be at odds with, unless it is a txn itself. */
-function mayConflict(operations: readonly Operation[]): boolean {
-  return operations.length > 1 || operations[0]?.kind === "txn";
-}
-
-function checkTxnLists(txn: TxnOperation, operationsMax: number): void {
+export function checkTxnLists(txn: TxnOperation, operationsMax: number): void {
   const longest = Math.max(txn.compares.length, txn.success.length, txn.failure.length);
   if (longest > operationsMax) throw new RequestError("too-many-operations");
   for (const compare of txn.compares) checkCompare(compare);
   for (const operation of txn.success) checkOperation(operation, operationsMax - longest);
   for (const operation of txn.failure) checkOperation(operation, operationsMax - longest);
+}
+
+/** @throws RequestError `duplicate-key` if the txn could put a key twice, or put a key that it deletes. */
+export function checkTxnWrites(txn: TxnOperation): void {
+  if (hasDuplicateKey(txn)) throw new RequestError("duplicate-key");
 }
 
 function checkCompare(compare: Compare): void {
@@ -104,39 +99,4 @@ function checkOperation(operation: Operation, operationsLeft: number): void {
     case "empty":
       throw new RequestError("key-not-found");
   }
-}
-
-/** What a list of operations may write, nested txns included. */
-interface Writes {
-  readonly puts: ReadonlySet<ByteString>;
-  readonly deletes: readonly KeyRange[];
-}
-
-/**
- * Refuses a list that could put one key twice, or put a key that it deletes. The two branches of one txn exclude each
- * other, so they may put the same key. Of nested txns, one may delete what an earlier one puts but not put what an
- * earlier one deletes. All of this is etcd's rule, exceptions included.
- */
-function writesOf(operations: readonly Operation[]): Writes {
-  const puts = new Set<ByteString>();
-  // A delete without an upper end escapes the check, as it does in etcd, whose clients may rely on it.
-  const deletes = operations
-    .filter((operation) => operation.kind === "delete-range")
-    .map(({ range }) => range)
-    .filter((range) => range.kind === "key" || range.to !== undefined);
-  const addPut = (key: ByteString, isExcluded: boolean): void => {
-    if (!isExcluded && puts.has(key)) throw new RequestError("duplicate-key");
-    if (deletes.some((range) => rangeIncludes(range, key))) throw new RequestError("duplicate-key");
-    puts.add(key);
-  };
-  for (const operation of operations) {
-    if (operation.kind !== "txn") continue;
-    const success = writesOf(operation.success);
-    const failure = writesOf(operation.failure);
-    for (const key of success.puts) addPut(key, false);
-    for (const key of failure.puts) addPut(key, success.puts.has(key));
-    deletes.push(...success.deletes, ...failure.deletes);
-  }
-  for (const operation of operations) if (operation.kind === "put") addPut(operation.key, false);
-  return { puts, deletes };
 }

@@ -7,7 +7,7 @@ import { CorruptRecordError, StateError, type StateErrorCode } from "../../state
 import { AccessError, type AccessErrorCode } from "../access/access-error.ts";
 import { RequestError, type RequestErrorCode } from "./checks.ts";
 
-type WireStatus = readonly [code: Status, details: string];
+export type WireStatus = readonly [code: Status, details: string];
 
 const requestStatuses: { readonly [C in RequestErrorCode]: WireStatus } = {
   "empty-key": [Status.INVALID_ARGUMENT, "etcdserver: key is not provided"],
@@ -15,6 +15,7 @@ const requestStatuses: { readonly [C in RequestErrorCode]: WireStatus } = {
   "value-provided": [Status.INVALID_ARGUMENT, "etcdserver: value is provided"],
   "lease-provided": [Status.INVALID_ARGUMENT, "etcdserver: lease is provided"],
   "too-many-operations": [Status.INVALID_ARGUMENT, "etcdserver: too many operations in txn request"],
+  "too-many-fields": [Status.INVALID_ARGUMENT, "etcdserver: request is too large: too many fields"],
   "duplicate-key": [Status.INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request"],
   "invalid-sort-option": [Status.INVALID_ARGUMENT, "etcdserver: invalid sort option"],
   "unknown-method": [Status.UNKNOWN, "etcdserver: unknown method"],
@@ -22,6 +23,8 @@ const requestStatuses: { readonly [C in RequestErrorCode]: WireStatus } = {
   "downgrade-target-invalid": [Status.INVALID_ARGUMENT, "etcdserver: invalid downgrade target version"],
   "downgrade-in-progress": [Status.FAILED_PRECONDITION, "etcdserver: cluster has a downgrade job in progress"],
 };
+
+export const wireStatusOfRequest = (code: RequestErrorCode): WireStatus => requestStatuses[code];
 
 const stateStatuses: { readonly [C in StateErrorCode]: WireStatus } = {
   "key-not-found": requestStatuses["key-not-found"],
@@ -87,6 +90,11 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   "no-space": stateStatuses["no-space"],
   "defragment-failed": [Status.INTERNAL, "etcdserver: failed to defragment"],
   "no-room": [Status.RESOURCE_EXHAUSTED, "etcdserver: the disk has no room for that"],
+  // Not RESOURCE_EXHAUSTED, which tells clients that a write was not applied.
+  "response-dropped": [
+    Status.UNKNOWN,
+    "etcdserver: the request was applied, but its response exceeds the member's memory budget; request fewer keys",
+  ],
   stopped: [Status.UNAVAILABLE, "etcdserver: server stopped"],
   "stopped-waiting": [Status.UNAVAILABLE, "etcdserver: server stopped"],
   "timed-out": [Status.UNAVAILABLE, "etcdserver: request timed out"],

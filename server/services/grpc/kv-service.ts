@@ -21,7 +21,13 @@ import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
 import type { Caller } from "../access/caller.ts";
 import { type Answer, PutAnswer } from "./answers.ts";
-import { checkDeleteRangeRequest, checkPutRequest, checkRangeRequest, checkTxnRequest } from "./checks.ts";
+import {
+  checkDeleteRangeRequest,
+  checkPutRequest,
+  checkRangeRequest,
+  checkTxnLists,
+  checkTxnWrites,
+} from "./checks.ts";
 import { encodeRangeStreamResponse, toDeleteRangeAnswer, toRangeAnswer, toTxnAnswer } from "./convert.ts";
 import { kvWireDefinition, type WireRequest } from "./definitions.ts";
 import type { Header } from "./header.ts";
@@ -40,6 +46,8 @@ export interface KvServiceOptions {
 
 /** Keys in the first chunk of a RangeStream, as in etcd; further chunks grow or shrink towards the wanted size. */
 const firstChunkKeys = 10;
+/** etcd reports duplicate keys before it authenticates. Larger txns are authenticated first, since the check sorts keys. */
+const maxPreAuthTxnBytes = 16 * 1024;
 
 export function createKvService(options: KvServiceOptions): ServiceImplementation<typeof kvWireDefinition> {
   const { replica, header, guard, reads } = options;
@@ -200,6 +208,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       kvWireDefinition.txn.path,
       ({ operation, bytes }, reply, context, caller) => {
         if (!isReadOnly(operation)) {
+          if (bytes.length > maxPreAuthTxnBytes) checkTxnWrites(operation);
           replica.submit(operation, bytes, new ReplyWaiter(reply, toWriteTxnAnswer), caller.author);
           return;
         }
@@ -208,9 +217,10 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
           (error: unknown) => reply.fail(error),
         );
       },
-      ({ operation }) => {
+      ({ operation, bytes }) => {
         replica.checkQuota(operation);
-        checkTxnRequest(operation, options.txnOperationsMax);
+        checkTxnLists(operation, options.txnOperationsMax);
+        if (bytes.length <= maxPreAuthTxnBytes) checkTxnWrites(operation);
       },
     ),
     compact: guard.unary(kvWireDefinition.compact.path, async ({ operation, bytes }, _context, { author }) => {
@@ -232,9 +242,10 @@ class ReplyWaiter<Answer> implements OutcomeWaiter {
     this.#toAnswer = toAnswer;
   }
 
-  onOutcome({ result }: ApplyOutcome): void {
+  onOutcome({ result, isResponseDropped }: ApplyOutcome): void {
     let answer: Answer;
     try {
+      if (isResponseDropped) throw new ReplicaError("response-dropped");
       answer = this.#toAnswer(result);
     } catch (error) {
       this.#reply.fail(error);

@@ -24,6 +24,7 @@ import {
   watchWireDefinition,
 } from "./definitions.ts";
 import { createElectionService } from "./election-service.ts";
+import { withFieldLimits } from "./field-limits.ts";
 import { Header } from "./header.ts";
 import { createHealthService, type ServingState } from "./health-service.ts";
 import { createKvService } from "./kv-service.ts";
@@ -137,5 +138,6 @@ export function createServices(options: ServicesOptions): OfferedService[] {
   });
   const lock = offer(LockDefinition, createLockService({ guard, store, queues }));
   const election = offer(ElectionDefinition, createElectionService({ guard, store, queues }));
-  return [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
+  const all = [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
+  return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, txnOperationsMax) }));
 }

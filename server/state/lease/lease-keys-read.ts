@@ -30,7 +30,7 @@ export function* readLeaseKeys(source: LeaseKeysSource, id: bigint, pace: Pace):
   }
   const isSame = mvcc.isWhole && mvcc.tableRevision === revision;
   if (detached.keys.size > 0) keys = yield* sortInSteps([...new Set([...keys, ...detached.keys])], compareKeys, pace);
-  const answer = new KeyValueBlocks(keysField);
+  const answer = new KeyValueBlocks(keysField, pace);
   for (const key of keys) {
     if (isSame || mvcc.versionAt(key, revision)?.lease === id) answer.addKey(key);
     if (pace.spend(1)) yield;

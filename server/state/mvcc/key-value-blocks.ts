@@ -4,6 +4,7 @@
 import { type ByteString, writeByteString } from "../../lib/byte-string.ts";
 import { putVarint, varintLength } from "../../lib/wire-put.ts";
 import type { RowSpan } from "../../storage/backend.ts";
+import type { Pace } from "../pace.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";
 
 /** Small answers take little; each block is larger than the one before, up to the most. */
@@ -18,6 +19,7 @@ export type KeyValueList = readonly Uint8Array[] | KeyValueBlocks;
 
 export class KeyValueBlocks implements Iterable<Uint8Array> {
   readonly #tag: number;
+  readonly #meter: Pick<Pace, "retain"> | undefined;
   readonly #pieces: Uint8Array[] = [];
   #block = noBytes;
   /** What was written to the block and is no piece yet. */
@@ -26,8 +28,12 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   #length = 0;
   #sizeBytes = 0;
 
-  /** @param field Number of the field that the key-values are in the answer's message, below 16. */
-  constructor(field: number) {
+  /**
+   * @param field Number of the field that the key-values are in the answer's message, below 16.
+   * @param meter Counts the memory that is allocated.
+   */
+  constructor(field: number, meter?: Pick<Pace, "retain">) {
+    this.#meter = meter;
     this.#tag = field * 8 + 2;
   }
 
@@ -101,6 +107,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
     const { first, growth, max } = blockBytes;
     const next = this.#block.length === 0 ? first : Math.min(this.#block.length * growth, max);
     this.#block = Buffer.allocUnsafe(fieldBytes > Math.min(next, ownBlockBytesMin) ? fieldBytes : next);
+    this.#meter?.retain(this.#block.length);
     this.#start = 0;
     this.#end = 0;
   }

@@ -249,13 +249,13 @@ export class MvccStore {
     return scan.take();
   }
 
-  /** All versions that a range has at a revision that {@link resolveRevision} gave. */
-  *versionsIn(range: KeyRange, revision: number, pace: Pace): Steps<readonly KeyVersion[]> {
+  /** The first `limit` versions (0: all) that a range has at a revision that {@link resolveRevision} gave. */
+  *versionsIn(range: KeyRange, revision: number, pace: Pace, limit = 0): Steps<readonly KeyVersion[]> {
     if (range.kind === "key") {
       const version = this.versionAt(range.key, revision);
       return version === undefined ? [] : [version];
     }
-    const scan = this.scan(range, revision, { limit: 0, isCounted: false });
+    const scan = this.scan(range, revision, { limit, isCounted: false });
     yield* scan.walk(pace);
     return scan.take();
   }

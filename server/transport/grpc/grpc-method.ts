@@ -73,6 +73,35 @@ export function methodsOf(definition: CompatServiceDefinition, implementation: o
   });
 }
 
+/** Inspects the request in `bytes[start..end)`. Throws a ServerError to reject it with that status. */
+export type RequestCheck = (bytes: Uint8Array, start: number, end: number) => void;
+
+/** A copy of `definition` in which each method runs `checkFor(path)` on a request before decoding it. */
+export function withRequestCheck(
+  definition: CompatServiceDefinition,
+  checkFor: (path: string) => RequestCheck,
+): CompatServiceDefinition {
+  const checked =
+    (check: RequestCheck, decode: Any) =>
+    (bytes: Uint8Array, start = 0, end = bytes.length): unknown => {
+      check(bytes, start, end);
+      return decode(bytes, start, end);
+    };
+  const mapMethods = (methods: Any, change: (method: Any) => object): Any =>
+    Object.fromEntries(Object.entries<Any>(methods).map(([key, method]) => [key, { ...method, ...change(method) }]));
+  if ("fullName" in definition && "methods" in definition) {
+    const methods = mapMethods(definition.methods, ({ name, requestType }) => {
+      const decode = checked(checkFor(`/${definition.fullName}/${name}`), (bytes: Buffer) => requestType.decode(bytes));
+      return { requestType: { ...requestType, decode } };
+    });
+    return { ...definition, methods };
+  }
+  return mapMethods(definition, ({ path, requestDeserialize, requestDecode }) => ({
+    requestDeserialize: checked(checkFor(path), (bytes: Buffer) => requestDeserialize(bytes)),
+    requestDecode: requestDecode && checked(checkFor(path), requestDecode),
+  }));
+}
+
 function describe(path: string, method: Any) {
   const slash = path.lastIndexOf("/");
   const kinds: readonly GrpcCallKind[] = ["unary", "server_stream", "client_stream", "bidi_stream"];

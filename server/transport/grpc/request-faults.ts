@@ -1,4 +1,5 @@
 // Requests that cannot be served, as statuses. The texts are grpc-go's, which etcd's clients and their users know.
+import { ServerError } from "nice-grpc-common";
 import { type GrpcStatus, statusCode } from "./grpc-status.ts";
 import type { AssemblyFault } from "./message-assembler.ts";
 
@@ -34,6 +35,7 @@ export function assemblyFaultStatus(fault: AssemblyFault, messageBytesMax: numbe
 }
 
 export function undecodableRequest(error: unknown): GrpcStatus {
+  if (error instanceof ServerError) return { code: error.code, details: error.details };
   const text = error instanceof Error ? error.message : String(error);
   return { code: statusCode.internal, details: `grpc: error unmarshalling request: ${text}` };
 }
