@@ -29,19 +29,12 @@ const scanBytes = 1024 * 1024;
 const nobody = { proposer: 0, sequence: 0 };
 
 /**
- * Makes a new cluster of what this member has, unless the last start has done so: whoever leaves the flag there must not
- * lose the members that came since. Only before the log is used.
+ * Makes a new cluster of this member's data. As in etcd, every start with the flag does so, and removes any members that were
+ * added since the last one. Call it only before the log is used.
  * @throws StartError when there is nothing to make one of.
  */
 export async function forceNewCluster(options: ForceOptions): Promise<void> {
   const { identity, log, machine, directories, logger } = options;
-  if (directories.isForced) {
-    logger.log(
-      "warn",
-      "--force-new-cluster was carried out at an earlier start; start without it, then it counts again",
-    );
-    return;
-  }
   if (!directories.isIntroduced) {
     throw new StartError("--force-new-cluster needs the data of a member, and this --data-dir has none");
   }
@@ -65,10 +58,9 @@ export async function forceNewCluster(options: ForceOptions): Promise<void> {
   const begin = { kind: "history-begin", historyId: options.historyId, isForced: true } as const;
   const data = encodeInternalCommand(nobody, byMembers, begin);
   await log.appendCommitted([...entries, { index: first + entries.length, term, kind: "normal", data }]);
-  // A crash before this repeats it, while nobody else can have joined.
-  await directories.setForced(true);
   logger.log("warn", "made a new cluster of this member alone; the others must not come back with their data", {
     removed: others.map((id) => id.toString(16)),
+    advice: "Remove --force-new-cluster before adding members: every start with it removes all other members.",
   });
 }
 

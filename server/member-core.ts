@@ -16,7 +16,7 @@ import { LogStore, type LogStoreOptions } from "./log/log-store.ts";
 import { SnapshotStore } from "./log/snapshot-store.ts";
 import { claimLogFolder, usualLogFolder } from "./log-folder.ts";
 import type { Gatekeeper } from "./peers/gatekeeper.ts";
-import { checkNotQuarantined, liftQuarantine, withQuarantine } from "./quarantine.ts";
+import { checkNotQuarantined, liftQuarantine, SupersededError, withQuarantine } from "./quarantine.ts";
 import { bootstrapSnapshot } from "./raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "./raft/types.ts";
 import { decodeConfState, encodeConfState } from "./replica/conf-state-codec.ts";
@@ -144,13 +144,15 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   if (options.forceNewCluster) {
     await forceNewCluster({ ...options, log, machine, confState, directories, historyId: options.drawId() });
     await liftQuarantine(disk, folder);
-  } else await directories.setForced(false);
+  }
   const committed = log.hardState.commit;
   const caughtUp = createDeferred<void>();
   const gatekeeper = createGatekeeper(identity, confState, {
     directories,
     publishedDirectoryOf: (id) => machine.members.directoryOf(id),
     historyId: () => machine.historyId,
+    wasRemoved: (id) => machine.members.wasRemoved(id),
+    onSuperseded: (witness) => replica.fail(new SupersededError(witness)),
     ready: caughtUp.promise,
     clock,
     logger: logger.child("peers/gatekeeper"),

@@ -13,13 +13,30 @@ interface QuarantineFile {
   readonly message: string;
 }
 
+/** Member `witness` was restarted with `--force-new-cluster`, which ended the history that this member belongs to. */
+export class SupersededError extends Error {
+  override readonly name = "SupersededError";
+
+  constructor(witness: bigint) {
+    super(`this member's cluster was superseded by --force-new-cluster on member ${witness.toString(16)}`);
+  }
+}
+
 /** The message for a failure that must outlast the process; `undefined` for any other failure. */
 function quarantineMessageOf(error: unknown, memberId: bigint): string | undefined {
+  const rejoin =
+    '"quorate member add", then start this member with an empty --data-dir and --initial-cluster-state existing';
+  if (error instanceof SupersededError) {
+    return (
+      `${error.message}. To join the new cluster, run ${rejoin}. To keep this member's data instead, stop the new ` +
+      "cluster and start this member with --force-new-cluster."
+    );
+  }
   if (!(error instanceof LostEntriesError)) return undefined;
   return (
     `this member lost log entries that it had acknowledged, so its data directory is an older copy (${error.message}). ` +
-    `Run "quorate member remove ${memberId.toString(16)}" and "quorate member add", then start it with an empty ` +
-    "--data-dir and --initial-cluster-state existing. If no other member's data is left, use --force-new-cluster."
+    `Run "quorate member remove ${memberId.toString(16)}" and ${rejoin}. If no other member's data is left, use ` +
+    "--force-new-cluster."
   );
 }
 

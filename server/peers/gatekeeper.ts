@@ -25,8 +25,9 @@ export interface Greeting {
 /**
  * - `emptied`: the member had another data directory before, and what it acknowledged is gone.
  * - `other-history`: its state and this one went different ways.
+ * - `superseded`: the same, and this history has removed the member, as `--force-new-cluster` does. The member must stop.
  */
-export type Refusal = "emptied" | "other-history";
+export type Refusal = "emptied" | "other-history" | "superseded";
 
 /** How long a member of another history is reckoned with. It calls about every second while it runs. */
 const otherHistoryMs = 10_000;
@@ -40,6 +41,10 @@ export interface GatekeeperOptions {
   readonly publishedDirectoryOf: (memberId: bigint) => bigint;
   /** The history that this member's state belongs to; 0n for none yet. */
   readonly historyId: () => bigint;
+  /** Whether this member's history has removed that member. */
+  readonly wasRemoved: (memberId: bigint) => boolean;
+  /** `witness` has left this member's history by `--force-new-cluster`. May be called more than once. */
+  readonly onSuperseded: (witness: bigint) => void;
   /** Resolves when the state has caught up with what was known to be committed: only then it knows its history. */
   readonly ready: Promise<void>;
   readonly clock: Clock;
@@ -124,7 +129,7 @@ export class Gatekeeper {
   judge({ memberId, directoryId, historyId }: Greeting): "welcome" | "unknown" | Refusal {
     const { directories, publishedDirectoryOf } = this.#options;
     const own = this.#options.historyId();
-    if (historyId !== own && historyId !== 0n && own !== 0n) return "other-history";
+    if (historyId !== own && historyId !== 0n && own !== 0n) return this.#refusalFor(memberId, directoryId);
     if (directoryId === 0n) return "welcome";
     // What the cluster has agreed on counts more than what this member saw: a directory that was given up before it
     // took part may have been seen here.
@@ -132,6 +137,12 @@ export class Gatekeeper {
     const known = published === 0n ? directories.of(memberId) : published;
     if (known === undefined) return "unknown";
     return known === directoryId ? "welcome" : "emptied";
+  }
+
+  /** A restored snapshot reuses member IDs with new directories. Such a member is not the one that was removed. */
+  #refusalFor(memberId: bigint, directoryId: bigint): Refusal {
+    const isSameDirectory = (this.#options.directories.of(memberId) ?? directoryId) === directoryId;
+    return isSameDirectory && this.#options.wasRemoved(memberId) ? "superseded" : "other-history";
   }
 
   /** Lets a member in, once its directory is written down, or says why not. */
@@ -142,7 +153,11 @@ export class Gatekeeper {
     // Another directory of the same member may have come first meanwhile.
     const verdict = this.judge(greeting);
     if (verdict === "other-history") this.#noteOtherHistory(greeting.memberId);
-    return verdict === "emptied" || verdict === "other-history" ? verdict : undefined;
+    if (verdict === "superseded") {
+      const member = greeting.memberId.toString(16);
+      this.#options.logger.log("warn", "rejected a member of the history before --force-new-cluster", { member });
+    }
+    return verdict === "welcome" || verdict === "unknown" ? undefined : verdict;
   }
 
   /** Another member has let this one in, and so written down its directory. */
@@ -153,6 +168,9 @@ export class Gatekeeper {
 
   /** Another member has refused this one. */
   onRefusedBy(memberId: bigint, refusal: Refusal): void {
+    // A removed member has no say. In particular, two members that were both forced never stop each other.
+    if (this.#options.wasRemoved(memberId)) return;
+    if (refusal === "superseded") this.#options.onSuperseded(memberId);
     if (refusal === "other-history") this.#noteOtherHistory(memberId);
     // One that took part was seen by a majority: who remembers something else has seen a directory that never did.
     if (refusal === "emptied" && !this.#options.directories.isIntroduced) {

@@ -32,6 +32,7 @@ export interface Hello {
  * - `cluster-mismatch`, `wrong-member`: the address belongs to another cluster, or to another member of this one.
  * - `removed`: the caller was removed from the cluster for good.
  * - `other-history`: what the caller has and what the listener has went different ways.
+ * - `superseded`: the listener has left the caller's history by `--force-new-cluster`.
  * - `emptied`: the caller had another data directory before.
  * - `busy`: another snapshot is being received.
  */

@@ -143,6 +143,8 @@ export class PeerLink {
   async #dial(purpose: HelloPurpose, url: string): Promise<Dialled> {
     const { clusterId, ownId: from, peerId: to, gatekeeper, ownPeerUrls } = this.#options;
     await gatekeeper.ready;
+    // WAL replay may have removed the peer meanwhile.
+    if (this.#state.kind === "closed") throw new PeerProtocolError("the link is closed");
     const { directoryId, historyId } = gatekeeper.greeting;
     const hello = { purpose, clusterId, from, to, directoryId, historyId, peerUrls: ownPeerUrls() };
     const dialled = await dial(url, hello, this.#options);
@@ -177,7 +179,7 @@ export class PeerLink {
       socket.destroy();
       const reason = answer.kind === "refused" ? answer.reason : "an answer to another question";
       if (reason === "removed") this.#options.onRemoved();
-      if (reason === "emptied" || reason === "other-history")
+      if (reason === "emptied" || reason === "other-history" || reason === "superseded")
         this.#options.gatekeeper.onRefusedBy(this.#options.peerId, reason);
       this.#onFailed(url, `refused: ${reason}`);
       return;

@@ -145,7 +145,7 @@ export class PeerListener {
     await gatekeeper.ready;
     const refusal = await gatekeeper.admit({ ...hello, memberId: hello.from });
     // Before anything else: that one history has removed a member means nothing to another one.
-    if (refusal === "other-history") return { kind: "refused", reason: refusal };
+    if (refusal === "other-history" || refusal === "superseded") return { kind: "refused", reason: refusal };
     // A caller that is not known yet is let in: this member may be the one that is behind.
     if (handler.isDismissed(hello.from)) return { kind: "refused", reason: "removed" };
     if (refusal !== undefined) return { kind: "refused", reason: refusal };

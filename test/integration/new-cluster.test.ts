@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
+import { expectExit } from "./cluster/expect-exit.ts";
 
 const timeoutMs = 60_000;
 const force = ["--force-new-cluster"];
@@ -61,48 +62,32 @@ test("two of three machines are gone: the third goes on with its data, and no ot
     [a.id],
   );
 
-  // One whose machine was not as dead as it seemed.
-  b.process.start();
-  b.process.expectEnd();
-  await logged(b, "another history of this cluster");
-  assert(!b.process.isReady);
-  // Two of them are a quorum of the old history. Each goes its way, and both say so.
-  c.process.start();
-  await serves(b);
-  assert.equal(Buffer.from((await get(b, "money")).kvs[0]?.value ?? []).toString(), "100");
-  const { errors } = await ask<{ readonly errors: readonly string[] }>(b, "Maintenance/Status", {});
-  assert.match(errors.join(), /another history/);
-  // Alone again it has nothing to offer but this.
-  await c.process.kill();
-  for (const endMs = performance.now() + timeoutMs; ; await pause(100)) {
-    const key = Buffer.from("money");
-    const answer = await b.wire.call("KV/Range", { key, serializable: true }, { deadlineMs: 10_000 });
-    if ("status" in answer && answer.status.message.includes("another history")) break;
-    assert(performance.now() < endMs, "it answers from a history that ended");
-  }
-  await b.process.kill();
+  // The two old members are a quorum of the old history. They stop as soon as they reach the new one.
+  const superseded = /superseded by --force-new-cluster/;
+  await Promise.all([b, c].map((member) => expectExit(member, superseded)));
+  const { errors } = await ask<{ readonly errors: readonly string[] }>(a, "Maintenance/Status", {});
+  assert.deepEqual(errors, []);
   assert.equal(Buffer.from((await get(a, "money")).kvs[0]?.value ?? []).toString(), "200");
+
+  // They remember it when the new cluster is unreachable.
+  await a.process.kill();
+  await Promise.all([b, c].map((member) => expectExit(member, superseded)));
+  assert.deepEqual(cluster.unexpectedEnds, []);
 });
 
-test("a member was added that never existed: the one that does goes on, and grows though the flag stays", async () => {
+test("--force-new-cluster recovers from adding a member that does not exist, also twice in a row", async () => {
   await using cluster = await Cluster.start({ size: 1, hasNetwork: false });
   const [a] = cluster.members as [ClusterMember];
   await put(a, "money", "100");
-  await ask(a, "Cluster/MemberAdd", { peerURLs: ["http://10.255.255.1:1"] });
-  const key = Buffer.from("money");
-  const lost = await a.wire.call("KV/Put", { key, value: key }, { deadlineMs: 1000 });
-  assert("status" in lost, "a typo costs no quorum?");
-  await a.process.kill();
-
-  a.process.start(force);
-  await serves(a);
-  assert.equal((await cluster.listMembers())?.length, 1);
+  for (const port of [1, 2]) {
+    await ask(a, "Cluster/MemberAdd", { peerURLs: [`http://127.0.0.1:${port}`] });
+    await a.process.kill();
+    a.process.start(force);
+    await serves(a);
+    assert.equal((await cluster.listMembers())?.length, 1);
+  }
   const second = await addTo(cluster, a);
   await serves(second);
-  await a.process.kill();
-  a.process.start(force);
-  await serves(a);
-  assert.equal((await cluster.listMembers())?.length, 2);
   assert.equal((await get(second, "money")).kvs.length, 1);
   assert.deepEqual(cluster.unexpectedEnds, []);
 });

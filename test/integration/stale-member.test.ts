@@ -4,18 +4,11 @@ import { cpSync } from "node:fs";
 import { test } from "node:test";
 import { until } from "../support/until.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
+import { expectExit } from "./cluster/expect-exit.ts";
 
 async function put({ wire }: ClusterMember, key: string): Promise<void> {
   const request = { key: Buffer.from(key), value: Buffer.from("v") };
   await until(`put ${key}`, async () => "response" in (await wire.call("KV/Put", request)));
-}
-
-/** Starts the member and expects it to exit with `reason` in the log of this run. */
-async function expectExit({ process }: ClusterMember, reason: RegExp): Promise<void> {
-  process.start();
-  process.expectEnd();
-  await until("the member exits", () => process.state === "down");
-  await until("the reason is logged", () => reason.test(process.logTail.split("--- life").at(-1) ?? ""));
 }
 
 test("a member restored from an older copy stops, and refuses to start until it is replaced or forced", async () => {

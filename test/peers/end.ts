@@ -31,6 +31,8 @@ export async function openEnd(
     otherVoters: [],
     publishedDirectoryOf: () => 0n,
     historyId: () => 0n,
+    wasRemoved: () => false,
+    onSuperseded: () => undefined,
     ready: Promise.resolve(),
     clock: systemClock,
     logger: silentLogger,

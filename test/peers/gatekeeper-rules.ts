@@ -21,6 +21,9 @@ const rule = (name: string, check: () => Promise<void>): void => void rules.push
 class Group {
   readonly published = new Map<bigint, bigint>();
   readonly histories = new Map<bigint, bigint>();
+  /** The members that each member's history has removed. */
+  readonly removedBy = new Map<bigint, readonly bigint[]>();
+  readonly superseded: bigint[] = [];
   readonly #ids: readonly bigint[];
   readonly #disks = new Map<bigint, MemoryDisk>();
   #drawn = 100n;
@@ -43,6 +46,8 @@ class Group {
       otherVoters: this.#ids.filter((id) => id !== memberId),
       publishedDirectoryOf: (id) => this.published.get(id) ?? 0n,
       historyId: () => this.histories.get(memberId) ?? 0n,
+      wasRemoved: (id) => this.removedBy.get(memberId)?.includes(id) ?? false,
+      onSuperseded: () => this.superseded.push(memberId),
       ready: Promise.resolve(),
       clock: systemClock,
       logger: silentLogger,
@@ -135,6 +140,39 @@ rule("members of two histories refuse each other; one that has none yet joins ei
   assert.equal(first.meetsOtherHistory, false);
   assert.equal(await first.admit(second.greeting), "other-history");
   assert.equal(first.meetsOtherHistory, true);
+});
+
+rule("after --force-new-cluster only the old history stops, whichever side dials", async () => {
+  const group = new Group(3);
+  group.histories.set(1n, 6n).set(2n, 5n);
+  group.removedBy.set(1n, [2n, 3n]);
+  const [forced, old] = [await group.start(1n), await group.start(2n)];
+  await greet(forced, old);
+  assert.deepEqual(group.superseded, []);
+  await greet(old, forced);
+  assert.deepEqual(group.superseded, [2n]);
+  assert.equal(forced.meetsOtherHistory, false);
+});
+
+rule("two members that were both forced do not stop each other", async () => {
+  const group = new Group(3);
+  group.histories.set(1n, 6n).set(2n, 7n);
+  group.removedBy.set(1n, [2n, 3n]).set(2n, [1n, 3n]);
+  const [first, second] = [await group.start(1n), await group.start(2n)];
+  await greet(first, second);
+  await greet(second, first);
+  assert.deepEqual(group.superseded, []);
+});
+
+rule("an old member does not stop a restored cluster that reuses the ID of a member it has removed", async () => {
+  const group = new Group(3);
+  const old = await group.start(1n);
+  await greet(await group.start(2n), old);
+  group.empty(2n);
+  group.histories.set(1n, 5n).set(2n, 6n);
+  group.removedBy.set(1n, [2n]);
+  await greet(await group.start(2n), old);
+  assert.deepEqual(group.superseded, []);
 });
 
 export { rules };

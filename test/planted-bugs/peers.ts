@@ -27,7 +27,14 @@ export const peersBugs: readonly PlantedBug[] = [
     name: "peers/second-history-joins",
     sentence: "Members whose states went different ways deal with each other.",
     file: "server/peers/gatekeeper.ts",
-    line: 'if (historyId !== own && historyId !== 0n && own !== 0n) return "other-history";',
+    line: "if (historyId !== own && historyId !== 0n && own !== 0n) return this.#refusalFor(memberId, directoryId);",
+    broken: "",
+  },
+  {
+    name: "peers/removed-member-stops-new-cluster",
+    sentence: "A member of the old history can stop the cluster that removed it.",
+    file: "server/peers/gatekeeper.ts",
+    line: "if (this.#options.wasRemoved(memberId)) return;",
     broken: "",
   },
 ];

@@ -90,7 +90,7 @@ export class SimTransport implements Transport {
     });
     const greeted = asked.then(async (answer) => {
       if (answer === "removed") handler().onRemoved();
-      else if (answer === "emptied" || answer === "other-history") gatekeeper.onRefusedBy(id, answer);
+      else if (typeof answer === "string") gatekeeper.onRefusedBy(id, answer);
       else if ((await gatekeeper.admit(answer)) === undefined) gatekeeper.onAdmittedBy(id);
     });
     const done = (): void => {
