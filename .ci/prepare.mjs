@@ -76,5 +76,13 @@ async function build(force) {
   writeFileSync(stampFile, digest);
 }
 
+/** Not part of the build's digest: a commit alone needs no recompilation. Read by server/version.ts. */
+function recordCommit() {
+  if (!existsSync(join(root, ".git"))) return;
+  const { status, stdout } = spawnSync("git", ["describe", "--always", "--dirty", "--exclude=*"], { cwd: root });
+  if (status === 0) writeFileSync(join(root, "dist", "server", "git-sha.txt"), stdout);
+}
+
 install();
 await build(process.argv.includes("--force-build"));
+recordCommit();

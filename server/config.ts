@@ -35,6 +35,8 @@ export interface MemberConfig {
   /** Refuse changes of membership that could cost the quorum. */
   readonly strictReconfigCheck: boolean;
   readonly learnersMax: number;
+  /** Holds the cluster feature version at or below this, to keep a rollback possible. Default: the highest of this build. */
+  readonly maxFeatureVersion?: number;
   /** Ask whether an election can be won before starting one. */
   readonly preVote: boolean;
   /** Entries kept in the log for members that fall behind. */

@@ -6,6 +6,12 @@ import { readCheckedJson, writeCheckedJson } from "./lib/checked-json.ts";
 import type { Disk } from "./lib/disk.ts";
 import type { Member } from "./state/cluster/member-codec.ts";
 import { clusterIdOf, memberIdOf } from "./state/cluster/member-id.ts";
+import {
+  acceptedFeatureVersions,
+  checkFeatureVersion,
+  initialFeatureVersion,
+  supportedFeatureVersions,
+} from "./state/feature-version.ts";
 
 export interface Identity {
   readonly memberId: bigint;
@@ -14,6 +20,11 @@ export interface Identity {
   readonly initialMembers: readonly Member[];
   /** Where to find others before the table of members says so. */
   readonly initialPeers: readonly InitialPeer[];
+}
+
+interface StoredIdentity extends Identity {
+  /** See {@link IdentityFile.featureVersion}. */
+  readonly featureVersion: number;
 }
 
 export interface InitialPeer {
@@ -34,14 +45,16 @@ const fileName = "identity.json";
 export const unfinishedName = "member.restoring";
 
 /**
- * The format of the data directory. Every build reads it before opening the store and refuses a format it does not know.
+ * The storage schema version: the layout of the data directory. Every build reads it before opening the store and refuses one it does not know.
  * - 1: the store is written by lmdb 3.x.
  * - 2: the store is written by lmdb 2.x, in generations (storage/generations.ts).
  */
-const currentFormat = 2;
+export const currentFormat = 2;
 
 interface IdentityFile {
   readonly format: number;
+  /** The WAL and the store may hold entries and rows of this cluster feature version. Absent in older directories. */
+  readonly featureVersion?: number;
   readonly memberId: string;
   readonly clusterId: string;
   readonly initialMembers: readonly IdentityFilePeer[];
@@ -59,13 +72,14 @@ interface IdentityFilePeer {
 export interface RunningCluster {
   readonly clusterId: bigint;
   readonly members: readonly Member[];
+  readonly featureVersion: number;
 }
 
 /**
  * Reads who this member is, or decides it and writes it down durably.
  * @param askCluster Asks the members at these URLs, in this order, who they are, and gives the first answer; for a member
  *   that joins a running cluster.
- * @throws StartError
+ * @throws StartError FeatureVersionError Nothing was written then.
  */
 export async function loadIdentity(
   disk: Disk,
@@ -73,9 +87,15 @@ export async function loadIdentity(
   config: MemberConfig,
   askCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
 ): Promise<Identity> {
-  if (disk.list(folder).includes(fileName)) return readIdentity(disk, join(folder, fileName));
+  const accepted = acceptedFeatureVersions(config);
+  if (disk.list(folder).includes(fileName)) {
+    const identity = readIdentity(disk, join(folder, fileName));
+    checkFeatureVersion(`open the data directory ${config.dataDir}`, identity.featureVersion, accepted);
+    return identity;
+  }
   const identity =
     config.initialClusterState === "existing" ? await joinCluster(config, askCluster) : createIdentity(config);
+  checkFeatureVersion("join the cluster", identity.featureVersion, accepted);
   await writeIdentity(disk, folder, identity);
   return identity;
 }
@@ -88,7 +108,7 @@ export const otherPeerUrls = ({ name, initialCluster }: Pick<MemberConfig, "name
 async function joinCluster(
   config: MemberConfig,
   askCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
-): Promise<Identity> {
+): Promise<StoredIdentity> {
   const others = otherPeerUrls(config);
   const ownUrls = [...config.initialAdvertisePeerUrls].sort().join();
   const ownIn = ({ members }: RunningCluster) =>
@@ -112,7 +132,8 @@ async function joinCluster(
         `add it first: quorate member add ${config.name} --peer-urls=${ownUrls}`,
     );
   }
-  return { memberId: own.id, clusterId: cluster.clusterId, initialMembers: [], initialPeers: cluster.members };
+  const { clusterId, members, featureVersion } = cluster;
+  return { memberId: own.id, clusterId, initialMembers: [], initialPeers: members, featureVersion };
 }
 
 /** What decides who the first members of a cluster are. */
@@ -135,7 +156,7 @@ export async function writeOriginalIdentity(
   await writeIdentity(disk, folder, createIdentity(member, origin));
 }
 
-function createIdentity(config: FirstMember, origin?: Uint8Array): Identity {
+function createIdentity(config: FirstMember, origin?: Uint8Array): StoredIdentity {
   const initialPeers = config.initialCluster.map(({ name, peerUrls }) => {
     return { id: memberIdOf(peerUrls, config.initialClusterToken), name, peerUrls, isLearner: false };
   });
@@ -145,7 +166,13 @@ function createIdentity(config: FirstMember, origin?: Uint8Array): Identity {
   }
   const ids = initialPeers.map(({ id }) => id);
   const clusterId = clusterIdOf(ids, origin);
-  return { memberId: own.id, clusterId, initialMembers: initialPeers.map(toInitialMember), initialPeers };
+  return {
+    memberId: own.id,
+    clusterId,
+    initialMembers: initialPeers.map(toInitialMember),
+    initialPeers,
+    featureVersion: supportedFeatureVersions.min,
+  };
 }
 
 /** What to do with a member whose data directory is not the one that the others know. */
@@ -162,7 +189,7 @@ export function emptiedError({ memberId }: Identity, config: MemberConfig, cause
   );
 }
 
-function readIdentity(disk: Disk, path: string): Identity {
+function readIdentity(disk: Disk, path: string): StoredIdentity {
   try {
     const parsed = readCheckedJson(disk, path) as IdentityFile;
     if (parsed.format !== 1 && parsed.format !== currentFormat) {
@@ -176,6 +203,7 @@ function readIdentity(disk: Disk, path: string): Identity {
       clusterId: BigInt(`0x${parsed.clusterId}`),
       initialMembers: parsed.initialMembers.map((peer) => toInitialMember(fromFilePeer(peer))),
       initialPeers: parsed.initialPeers.map(fromFilePeer),
+      featureVersion: parsed.featureVersion ?? initialFeatureVersion,
     };
   } catch (cause) {
     if (cause instanceof StartError) throw cause;
@@ -198,9 +226,18 @@ export async function upgradeDataDirFormat(disk: Disk, folder: string): Promise<
   else await writeCheckedJson(disk, folder, path, { ...content, format: currentFormat });
 }
 
-function writeIdentity(disk: Disk, folder: string, identity: Identity): Promise<void> {
+/** Durably raises the feature version of the data directory, so that builds without support for it refuse to start. */
+export async function recordFeatureVersion(disk: Disk, folder: string, featureVersion: number): Promise<void> {
+  const path = join(folder, fileName);
+  const content = readCheckedJson(disk, path) as IdentityFile;
+  if (featureVersion <= (content.featureVersion ?? initialFeatureVersion)) return;
+  await writeCheckedJson(disk, folder, path, { ...content, featureVersion });
+}
+
+function writeIdentity(disk: Disk, folder: string, identity: StoredIdentity): Promise<void> {
   const content: IdentityFile = {
     format: currentFormat,
+    featureVersion: identity.featureVersion,
     memberId: identity.memberId.toString(16),
     clusterId: identity.clusterId.toString(16),
     initialMembers: identity.initialMembers.map(({ id, peerUrls }) => ({ id: id.toString(16), peerUrls })),

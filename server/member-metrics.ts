@@ -1,12 +1,14 @@
 // What a member tells of itself in its metrics, beside what its parts count.
 import type { MemberConfig } from "./config.ts";
-import type { Identity } from "./identity.ts";
+import { currentFormat, type Identity } from "./identity.ts";
 import type { Gauge } from "./lib/metrics.ts";
 import { descriptorsInUse, descriptorsMax } from "./lib/system-descriptors.ts";
 import type { Replica } from "./replica/replica.ts";
 import { clusterVersionOf } from "./services/grpc/downgrade.ts";
 import type { PrometheusMetrics } from "./services/metrics.ts";
+import { acceptedFeatureVersions, supportedFeatureVersions } from "./state/feature-version.ts";
 import type { Backend } from "./storage/backend.ts";
+import { gitSha, productVersion } from "./version.ts";
 import type { WatchHub } from "./watch/watch-hub.ts";
 
 /** Metrics that are looked up when somebody asks. */
@@ -19,6 +21,10 @@ export function describeMember(
   hub: WatchHub,
 ): void {
   metrics.gauge("etcd_server_version", { server_version: config.apiVersion }).set(1);
+  metrics.gauge("quorate_build_info", { version: productVersion, revision: gitSha() }).set(1);
+  metrics.gauge("quorate_storage_schema_version").set(currentFormat);
+  metrics.gauge("quorate_supported_feature_version").set(supportedFeatureVersions.max);
+  metrics.gauge("quorate_max_feature_version").set(acceptedFeatureVersions(config).max);
   metrics.gauge("etcd_server_id", { server_id: identity.memberId.toString(16) }).set(1);
   metrics.gauge("etcd_server_quota_backend_bytes").set(config.quotaBytes);
   const { machine } = replica;
@@ -34,6 +40,7 @@ export function describeMember(
       metrics.gauge("etcd_cluster_version", { cluster_version: shownVersion }).set(0);
     metrics.gauge("etcd_cluster_version", { cluster_version: version }).set(1);
     shownVersion = version;
+    metrics.gauge("quorate_cluster_feature_version").set(machine.featureVersion);
     for (const gauge of shownAlarms) gauge.set(0);
     shownAlarms = alarms.list().map(({ memberId, type }) => {
       const labels = { server_id: memberId.toString(16), alarm_type: type === "corrupt" ? "CORRUPT" : "NOSPACE" };

@@ -7,8 +7,9 @@ import { createClientSite } from "./client-site.ts";
 import type { MemberConfig, TlsConfig } from "./config.ts";
 import { shareConnections } from "./connection-shares.ts";
 import { defragmentAtStart } from "./defragmentation.ts";
+import { FeatureVersionMonitor } from "./feature-version-monitor.ts";
 import type { Ground } from "./ground.ts";
-import { emptiedError, type Identity, loadIdentity, StartError } from "./identity.ts";
+import { emptiedError, type Identity, loadIdentity, recordFeatureVersion, StartError } from "./identity.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
 import { createCalmLogger } from "./lib/calm-logger.ts";
 import type { Clock } from "./lib/clock.ts";
@@ -26,6 +27,7 @@ import { EmptiedError } from "./peers/gatekeeper.ts";
 import { PeerListener, type PeerListenerOptions } from "./peers/peer-listener.ts";
 import { peerClientTls } from "./peers/peer-tls.ts";
 import { PeerTransport } from "./peers/peer-transport.ts";
+import { PeerVersions } from "./peers/peer-versions.ts";
 import { publish } from "./publish.ts";
 import type { RoleState } from "./raft/types.ts";
 import { AutoCompactor } from "./replica/auto-compactor.ts";
@@ -42,6 +44,7 @@ import { PrometheusMetrics } from "./services/metrics.ts";
 import { Departures } from "./services/ownership/departures.ts";
 import { WaitingCalls } from "./services/ownership/waiting-calls.ts";
 import { byMembers } from "./state/auth/auth-command.ts";
+import { acceptedFeatureVersions } from "./state/feature-version.ts";
 import { FrontDoor } from "./transport/front-door.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
 import { reportSlowCalls } from "./transport/grpc/slow-calls.ts";
@@ -95,7 +98,7 @@ const removedText = "this member was removed from its cluster for good, and cann
 
 /**
  * Starts a member and resolves once it serves.
- * @throws StartError FolderLockedError LogError StorageError Nothing is left running then.
+ * @throws StartError FeatureVersionError FolderLockedError LogError StorageError Nothing is left running then.
  */
 export async function startMember(config: MemberConfig, options: StartOptions): Promise<Member> {
   // Only now: on another ground there is no use for LMDB.
@@ -178,6 +181,12 @@ async function buildMember(
   let transport: PeerTransport | undefined;
   const ownPeerUrls = (): readonly string[] =>
     core.replica.machine.members.get(identity.memberId)?.peerUrls ?? config.initialAdvertisePeerUrls;
+  const supported = acceptedFeatureVersions(config);
+  const versions: PeerVersions = new PeerVersions({
+    supported,
+    current: () => core.replica.machine.featureVersion,
+    onFailed,
+  });
   const core: MemberCore = await openMemberCore({
     ...config,
     ...ground,
@@ -201,6 +210,7 @@ async function buildMember(
         ...callTls,
         ownPeerUrls,
         gatekeeper,
+        versions,
         onUnreachable: (id) => peerHandler().onUnreachable(id),
         onConnected: (id) => peerHandler().onConnected(id),
         onRemoved: () => peerHandler().onRemoved(),
@@ -232,6 +242,7 @@ async function buildMember(
   const listener = await openPeerListener(config, identity, core, {
     connectionsMax: connections.peers,
     onCaller: (caller) => transport?.meet(caller),
+    versions,
     clock,
     logger,
     metrics,
@@ -244,6 +255,17 @@ async function buildMember(
   await ready.promise;
   await untilCurrent(replica, clock);
   if (config.comparesBeforeServing) await compareBeforeServing(replica);
+  const versionMonitor = new FeatureVersionMonitor({
+    replica,
+    maxVersion: supported.max,
+    maxVersionOf: (id) => transport?.maxFeatureVersionOf(id),
+    record: (version) => recordFeatureVersion(disk, folder, version),
+    clock,
+    logger: logger.child("feature-version"),
+    onFailed,
+  });
+  parts.add(() => versionMonitor.close());
+  await versionMonitor.start();
 
   if (config.autoCompaction !== undefined) {
     const compactor = new AutoCompactor({
@@ -410,7 +432,7 @@ async function openPeerListener(
   {
     logger,
     ...doors
-  }: Pick<PeerListenerOptions, "clock" | "logger" | "metrics" | "tls" | "onCaller" | "connectionsMax">,
+  }: Pick<PeerListenerOptions, "clock" | "logger" | "metrics" | "tls" | "onCaller" | "connectionsMax" | "versions">,
 ): Promise<PeerListener> {
   const { members } = replica.machine;
   const listener = new PeerListener({

@@ -502,6 +502,9 @@ export const messageShapes: { readonly [message: string]: readonly FieldShape[] 
     {"name":"history_id","jsonName":"historyId","number":1,"type":"fixed64"},
     {"name":"is_forced","jsonName":"isForced","number":2,"type":"bool"},
   ],
+  "quoratepb.FeatureVersionCommand": [
+    {"name":"version","jsonName":"version","number":1,"type":"uint32"},
+  ],
   "quoratepb.AlarmCommand": [
     {"name":"is_raised","jsonName":"isRaised","number":1,"type":"bool"},
     {"name":"member_id","jsonName":"memberId","number":2,"type":"uint64"},

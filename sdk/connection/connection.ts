@@ -51,7 +51,7 @@ export interface StreamCall {
   cancel(): void;
 }
 
-export const userAgent = "quorate-sdk/0.1.0";
+export const userAgent = "quorate-sdk/0.2.0";
 const probePath = "/grpc.health.v1.Health/Check";
 const windowBytes = 4 * 1024 * 1024;
 const none = new Uint8Array(0);

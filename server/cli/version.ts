@@ -1,18 +1,17 @@
-// What `--version` and `version` print.
-import { readFileSync } from "node:fs";
+// The output of `--version`.
 import { arch, platform } from "node:process";
+import { currentFormat } from "../identity.ts";
+import { supportedFeatureVersions } from "../state/feature-version.ts";
+import { gitSha, productVersion } from "../version.ts";
 
-/** The version in package.json, which lies three folders above the compiled program's. */
-export function packageVersion(): string {
-  const text = readFileSync(new URL("../../../package.json", import.meta.url), "utf8");
-  return (JSON.parse(text) as { readonly version: string }).version;
-}
-
-/** Four lines, as etcd has them. */
+/** One `Name: value` per line, as in etcd. */
 export function versionText(apiVersion: string): string {
   return [
-    `Quorate Version: ${packageVersion()}`,
+    `Quorate Version: ${productVersion}`,
     `etcd Version: ${apiVersion}`,
+    `Git SHA: ${gitSha()}`,
+    `Feature Versions: ${supportedFeatureVersions.min} to ${supportedFeatureVersions.max}`,
+    `Storage Schema Version: ${currentFormat}`,
     `Node.js Version: ${process.version}`,
     `OS/Arch: ${platform}/${arch}`,
     "",

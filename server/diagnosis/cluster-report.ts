@@ -75,6 +75,7 @@ export interface MemberReport {
   readonly failure: Failure | undefined;
   /** Every address that was tried: those that it advertises, and endpoints of the client that lead to it. */
   readonly addresses: readonly AddressReport[];
+  /** The product version. For a Quorate member whose metrics cannot be read, the etcd API version instead. */
   readonly version: string | undefined;
   readonly status: StatusReport | undefined;
   /** `undefined` where the page of metrics could not be had. */
@@ -259,7 +260,7 @@ async function visit(url: string, visitor: Visitor): Promise<Visit> {
     memberId: status?.header.memberId,
     status,
     failure,
-    version: status?.version ?? page.version,
+    version: metrics?.productVersion ?? status?.version ?? page.version,
     metrics,
     clock: page.clock,
   };

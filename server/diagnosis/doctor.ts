@@ -2,7 +2,7 @@
 import { type Client, readTls } from "../../sdk/index.ts";
 import { type ClusterReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
 import { checkAddresses } from "./doctor/addresses.ts";
-import { checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/agreement.ts";
+import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/agreement.ts";
 import { checkAnswers, checkQuorum } from "./doctor/answering.ts";
 import { checkCertificates, endOfCertificate, readCertificate } from "./doctor/certificates.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
@@ -18,6 +18,7 @@ const checks: readonly ((patient: Patient) => readonly Finding[])[] = [
   checkProgress,
   checkLearners,
   checkVersions,
+  checkFeatureVersion,
   checkAlarms,
   checkSpace,
   checkDisks,

@@ -15,6 +15,10 @@ export interface MemberMetrics {
   readonly startedAtMs: number | undefined;
   /** Whether it is a member of ours rather than etcd. */
   readonly isQuorate: boolean;
+  /** Product version and commit, such as `0.2.0+1a2b3c4`. `undefined` for etcd. */
+  readonly productVersion: string | undefined;
+  /** `undefined` for etcd and Quorate 0.1. */
+  readonly featureVersions: FeatureVersions | undefined;
   /** gRPC calls that have ended, whatever their outcome. */
   readonly requestsHandled: number | undefined;
   /** Calls with one answer; etcd tells only with `--metrics=extensive`. */
@@ -32,6 +36,15 @@ export interface MemberMetrics {
   readonly quotaBytes: number | undefined;
   readonly receivedBytes: number | undefined;
   readonly sentBytes: number | undefined;
+}
+
+export interface FeatureVersions {
+  /** The cluster feature version that the member has applied. */
+  readonly current: number;
+  /** The highest that its build supports. */
+  readonly supported: number;
+  /** The highest that it accepts, after `--max-feature-version`. */
+  readonly max: number;
 }
 
 interface Sample {
@@ -52,10 +65,17 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     return undefined;
   };
   const startedAtSeconds = first("process_start_time_seconds");
+  const isQuorate = [...samples.keys()].some((name) => name.startsWith("quorate_"));
+  const [current, supported, max] = ["cluster", "supported", "max"].map((name) =>
+    first(`quorate_${name}_feature_version`),
+  );
   return {
     readAtMs,
     startedAtMs: startedAtSeconds === undefined ? undefined : startedAtSeconds * 1000,
-    isQuorate: [...samples.keys()].some((name) => name.startsWith("quorate_")),
+    isQuorate,
+    productVersion: isQuorate ? productVersionOf(samples) : undefined,
+    featureVersions:
+      current === undefined || supported === undefined || max === undefined ? undefined : { current, supported, max },
     requestsHandled: first("grpc_server_handled_total"),
     latency: histogramOf(samples, "grpc_server_handling_seconds", 'grpc_type="unary"'),
     diskSync: histogramOf(samples, "etcd_disk_wal_fsync_duration_seconds", ""),
@@ -71,6 +91,17 @@ export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics
     sentBytes: first("etcd_network_client_grpc_sent_bytes_total"),
   };
 }
+
+function productVersionOf(samples: Samples): string | undefined {
+  const labels = samples.get("quorate_build_info")?.[0]?.labels;
+  // The metric is newer than 0.1.0. A proxy has neither it nor a member ID.
+  if (labels === undefined) return samples.has("etcd_server_id") ? "0.1.0" : undefined;
+  const [version, revision] = ["version", "revision"].map((name) => labelOf(labels, name));
+  return revision === "unknown" ? version : `${version}+${revision}`;
+}
+
+const labelOf = (labels: string, name: string): string | undefined =>
+  new RegExp(`(?:^|,)${name}="([^"]+)"`).exec(labels)?.[1];
 
 function samplesOf(page: string): Samples {
   const samples = new Map<string, Sample[]>();
@@ -94,7 +125,7 @@ function histogramOf(samples: Samples, name: string, label: string): Histogram |
   if (counts.length === 0) return undefined;
   const buckets = new Map<number, number>();
   for (const { labels, value } of seriesOf("bucket")) {
-    const seconds = Number(/(?:^|,)le="([^"]+)"/.exec(labels)?.[1]);
+    const seconds = Number(labelOf(labels, "le"));
     if (Number.isFinite(seconds)) buckets.set(seconds, (buckets.get(seconds) ?? 0) + value);
   }
   return {

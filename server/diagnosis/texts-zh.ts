@@ -101,6 +101,9 @@ export const textsZh = {
   "learner.ready": "{member} 是学习者，并且已经追上进度。提升之后它才计入法定人数。",
   "learner.behind": "{member} 是学习者，落后领导者 {lag} 条日志。",
   "version.mixed": "成员运行的版本不同：{versions}。请完成升级。",
+  "version.features": "集群的功能版本为 {version}。",
+  "version.held":
+    "集群的功能版本因 {members} 保持在 {version}，因此仍可回滚。要完成升级，请在每个成员上运行新版本，且不使用 --max-feature-version。",
   "version.same": "所有成员都运行版本 {version}。",
 
   // --- the doctor: machines ---

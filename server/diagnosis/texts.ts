@@ -109,6 +109,9 @@ export const texts = {
   "learner.ready": "{member} is a learner and has caught up. It counts for the quorum once it is promoted.",
   "learner.behind": "{member} is a learner, {lag} entries behind the leader.",
   "version.mixed": "Members run different versions: {versions}. Finish the upgrade.",
+  "version.features": "The cluster is at feature version {version}.",
+  "version.held":
+    "The cluster is held at feature version {version} by {members}, so a rollback is still possible. To finish the upgrade, run the new release on every member without --max-feature-version.",
   "version.same": "All run version {version}.",
 
   // --- the doctor: machines ---

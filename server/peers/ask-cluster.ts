@@ -4,6 +4,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 import { dial } from "./dial.ts";
+import { unversioned } from "./peer-versions.ts";
 
 const roundsMax = 10;
 const pauseMs = 500;
@@ -13,7 +14,9 @@ const timeoutMs = 2000;
 export async function askCluster(
   peerUrls: readonly string[],
   options: { readonly clock: Clock; readonly logger: Logger; readonly tls?: () => ConnectionOptions },
-): Promise<{ readonly clusterId: bigint; readonly members: readonly Member[] } | undefined> {
+): Promise<
+  { readonly clusterId: bigint; readonly members: readonly Member[]; readonly featureVersion: number } | undefined
+> {
   const { clock, logger } = options;
   for (let round = 0; round < roundsMax && peerUrls.length > 0; round++) {
     for (const url of peerUrls) {
@@ -26,10 +29,12 @@ export async function askCluster(
           directoryId: 0n,
           historyId: 0n,
           peerUrls: [],
+          versions: unversioned,
         } as const;
         const { socket, answer } = await dial(url, hello, { ...options, timeoutMs });
         socket.destroy();
-        if (answer.kind === "members") return { clusterId: answer.clusterId, members: answer.members };
+        if (answer.kind === "members")
+          return { clusterId: answer.clusterId, members: answer.members, featureVersion: answer.versions.current };
       } catch (error) {
         logger.log("warn", "a member did not say who belongs to the cluster", { url, error: String(error) });
       }

@@ -3,6 +3,7 @@
 import type { Member } from "../state/cluster/member-codec.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 import type { Refusal } from "./gatekeeper.ts";
+import { unversioned, type VersionReport } from "./peer-versions.ts";
 
 export const helloBytesMax = 16 * 1024;
 export const protocolVersion = 1;
@@ -26,6 +27,7 @@ export interface Hello {
   readonly historyId: bigint;
   /** Where the caller itself is found: the one it calls may not know it yet, and must answer. None when unknown. */
   readonly peerUrls: readonly string[];
+  readonly versions: VersionReport;
 }
 
 /**
@@ -40,14 +42,26 @@ export type HelloRefusal = Refusal | "cluster-mismatch" | "wrong-member" | "remo
 
 export type HelloAnswer =
   /** With the data directory and the history of the one that answers. */
-  | { readonly kind: "welcome"; readonly directoryId: bigint; readonly historyId: bigint }
-  | { readonly kind: "members"; readonly clusterId: bigint; readonly members: readonly Member[] }
+  | {
+      readonly kind: "welcome";
+      readonly directoryId: bigint;
+      readonly historyId: bigint;
+      readonly versions: VersionReport;
+    }
+  | {
+      readonly kind: "members";
+      readonly clusterId: bigint;
+      readonly members: readonly Member[];
+      readonly versions: VersionReport;
+    }
+  /** A conflict of feature versions. Builds that predate feature versions log `reason` as it is. */
+  | { readonly kind: "refused"; readonly reason: string; readonly versions: VersionReport }
   | { readonly kind: "refused"; readonly reason: HelloRefusal };
 
 const protocolName = "quorate-peer";
 
 export function encodeHello(hello: Hello): string {
-  const { purpose, peerUrls } = hello;
+  const { purpose, peerUrls, versions } = hello;
   const ids = {
     clusterId: hex(hello.clusterId),
     from: hex(hello.from),
@@ -55,7 +69,7 @@ export function encodeHello(hello: Hello): string {
     directoryId: hex(hello.directoryId),
     historyId: hex(hello.historyId),
   };
-  return `${JSON.stringify({ protocol: protocolName, version: protocolVersion, purpose, ...ids, peerUrls })}\n`;
+  return `${JSON.stringify({ protocol: protocolName, version: protocolVersion, purpose, ...ids, peerUrls, versions })}\n`;
 }
 
 /**
@@ -78,17 +92,18 @@ export function decodeHello(line: string): Hello | undefined {
     directoryId: unhex(parsed["directoryId"] ?? "0"),
     historyId: unhex(parsed["historyId"] ?? "0"),
     peerUrls: textsOf(parsed["peerUrls"]),
+    versions: versionsOf(parsed["versions"]),
   };
 }
 
 export function encodeHelloAnswer(answer: HelloAnswer): string {
   if (answer.kind === "refused") return `${JSON.stringify(answer)}\n`;
   if (answer.kind === "welcome") {
-    const { kind, directoryId, historyId } = answer;
-    return `${JSON.stringify({ kind, directoryId: hex(directoryId), historyId: hex(historyId) })}\n`;
+    const { kind, directoryId, historyId, versions } = answer;
+    return `${JSON.stringify({ kind, directoryId: hex(directoryId), historyId: hex(historyId), versions })}\n`;
   }
   const members = answer.members.map(({ directoryId: _, ...member }) => ({ ...member, id: hex(member.id) }));
-  return `${JSON.stringify({ kind: "members", clusterId: hex(answer.clusterId), members })}\n`;
+  return `${JSON.stringify({ ...answer, clusterId: hex(answer.clusterId), members })}\n`;
 }
 
 /** The answer to somebody who is turned away before anything was asked. `reason` is for people. */
@@ -97,11 +112,12 @@ export const encodeRefusal = (reason: string): string => `${JSON.stringify({ kin
 /** @throws PeerProtocolError */
 export function decodeHelloAnswer(line: string): HelloAnswer {
   const parsed = parseObject(line);
+  const versions = versionsOf(parsed["versions"]);
   if (parsed["kind"] === "welcome") {
     const [directoryId, historyId] = [parsed["directoryId"] ?? "0", parsed["historyId"] ?? "0"].map(unhex);
-    return { kind: "welcome", directoryId: directoryId as bigint, historyId: historyId as bigint };
+    return { kind: "welcome", directoryId: directoryId as bigint, historyId: historyId as bigint, versions };
   }
-  if (parsed["kind"] === "refused") return { kind: "refused", reason: String(parsed["reason"]) as HelloRefusal };
+  if (parsed["kind"] === "refused") return { kind: "refused", reason: String(parsed["reason"]), versions };
   if (parsed["kind"] !== "members" || !Array.isArray(parsed["members"])) {
     throw new PeerProtocolError("an answer of unknown kind");
   }
@@ -116,7 +132,7 @@ export function decodeHelloAnswer(line: string): HelloAnswer {
       directoryId: 0n,
     };
   });
-  return { kind: "members", clusterId: unhex(parsed["clusterId"]), members };
+  return { kind: "members", clusterId: unhex(parsed["clusterId"]), members, versions };
 }
 
 function parseObject(line: string): { readonly [name: string]: unknown } {
@@ -136,6 +152,15 @@ function hex(id: bigint): string {
 function unhex(value: unknown): bigint {
   if (typeof value !== "string" || !/^[0-9a-f]{1,16}$/.test(value)) throw new PeerProtocolError(`id ${String(value)}`);
   return BigInt(`0x${value}`);
+}
+
+function versionsOf(value: unknown): VersionReport {
+  if (value === undefined) return unversioned;
+  const { min, max, current } = Object(value) as VersionReport;
+  if (![min, max, current].every((version) => Number.isSafeInteger(version) && version > 0)) {
+    throw new PeerProtocolError("malformed feature versions");
+  }
+  return { min, max, current };
 }
 
 function textsOf(value: unknown): readonly string[] {

@@ -14,6 +14,7 @@ import { FramedSocket } from "./framed-socket.ts";
 import type { Gatekeeper } from "./gatekeeper.ts";
 import type { HelloPurpose } from "./hello.ts";
 import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
+import type { PeerVersions } from "./peer-versions.ts";
 
 export interface PeerLinkOptions extends DialOptions {
   readonly clusterId: bigint;
@@ -23,6 +24,7 @@ export interface PeerLinkOptions extends DialOptions {
   /** Where this member is found. */
   readonly ownPeerUrls: () => readonly string[];
   readonly gatekeeper: Gatekeeper;
+  readonly versions: PeerVersions;
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
@@ -46,7 +48,7 @@ const reportsMax = 16;
 
 type LinkState =
   | { readonly kind: "connecting" }
-  | { readonly kind: "connected"; readonly socket: FramedSocket; readonly sinceMs: number }
+  | { readonly kind: "connected"; readonly socket: FramedSocket; readonly sinceMs: number; readonly maxVersion: number }
   | { readonly kind: "closed" };
 
 export class PeerLink {
@@ -82,6 +84,11 @@ export class PeerLink {
   /** How long the connection has stood without a break; undefined when there is none. */
   get connectedMs(): number | undefined {
     return this.#state.kind === "connected" ? this.#options.clock.nowMs() - this.#state.sinceMs : undefined;
+  }
+
+  /** The highest feature version that the connected peer supports; undefined without a connection. */
+  get maxFeatureVersion(): number | undefined {
+    return this.#state.kind === "connected" ? this.#state.maxVersion : undefined;
   }
 
   /** Sends messages, or drops them when there is no way. */
@@ -141,16 +148,29 @@ export class PeerLink {
 
   /** @throws PeerProtocolError also when the member there has another data directory than it had. */
   async #dial(purpose: HelloPurpose, url: string): Promise<Dialled> {
-    const { clusterId, ownId: from, peerId: to, gatekeeper, ownPeerUrls } = this.#options;
+    const { clusterId, ownId: from, peerId: to, gatekeeper, versions, ownPeerUrls } = this.#options;
     await gatekeeper.ready;
     // WAL replay may have removed the peer meanwhile.
     if (this.#state.kind === "closed") throw new PeerProtocolError("the link is closed");
     const { directoryId, historyId } = gatekeeper.greeting;
-    const hello = { purpose, clusterId, from, to, directoryId, historyId, peerUrls: ownPeerUrls() };
+    const hello = {
+      purpose,
+      clusterId,
+      from,
+      to,
+      directoryId,
+      historyId,
+      peerUrls: ownPeerUrls(),
+      versions: versions.own,
+    };
     const dialled = await dial(url, hello, this.#options);
     const { answer, socket } = dialled;
+    if (answer.kind === "refused" && "versions" in answer) versions.onRejectedBy(answer.versions);
     if (answer.kind !== "welcome") return dialled;
     try {
+      // A build that predates feature versions welcomes every caller.
+      const conflict = versions.conflictWith(answer.versions);
+      if (conflict !== undefined) throw new PeerProtocolError(conflict);
       const refusal = await gatekeeper.admit({ ...answer, memberId: to });
       if (refusal !== undefined) throw new PeerProtocolError(`it must not count here: ${refusal}`);
       // An older version has written nothing down.
@@ -198,7 +218,7 @@ export class PeerLink {
       },
       onClosed: (reason) => this.#onClosed(framed, url, reason),
     });
-    this.#state = { kind: "connected", socket: framed, sinceMs: clock.nowMs() };
+    this.#state = { kind: "connected", socket: framed, sinceMs: clock.nowMs(), maxVersion: answer.versions.max };
     this.#schedulePing();
     this.#options.onConnected();
   }

@@ -19,6 +19,7 @@ import { decodeHello, encodeHelloAnswer, encodeRefusal, type Hello, type HelloAn
 import { endWith } from "./last-word.ts";
 import { readLine } from "./line-reader.ts";
 import { readMessage, readRequest, writeResponse } from "./message-codec.ts";
+import type { PeerVersions } from "./peer-versions.ts";
 import { receiveSnapshot } from "./snapshot-stream.ts";
 
 export interface PeerListenerOptions {
@@ -30,6 +31,7 @@ export interface PeerListenerOptions {
   readonly handler: PeerHandler;
   readonly members: () => readonly Member[];
   readonly gatekeeper: Gatekeeper;
+  readonly versions: PeerVersions;
   /** Connections that may be open; members need two each. */
   readonly connectionsMax: number;
   /** Listen on ports that other processes listen on too. Default: no. */
@@ -118,12 +120,16 @@ export class PeerListener {
   }
 
   async #answerGreeting(socket: Socket): Promise<void> {
-    const { clock, clusterId, members } = this.#options;
+    const { clock, clusterId, members, versions } = this.#options;
     socket.on("error", () => undefined);
     const { text, rest } = await readLine(socket, clock, helloBytesMax, greetingMs);
     const hello = decodeHello(text);
     if (hello?.purpose === "members") {
-      endWith(socket, encodeHelloAnswer({ kind: "members", clusterId, members: members() }), clock);
+      endWith(
+        socket,
+        encodeHelloAnswer({ kind: "members", clusterId, members: members(), versions: versions.own }),
+        clock,
+      );
       return;
     }
     const answer = await this.#answerTo(hello);
@@ -138,7 +144,7 @@ export class PeerListener {
   }
 
   async #answerTo(hello: Hello | undefined): Promise<HelloAnswer> {
-    const { clusterId, ownId, handler, gatekeeper } = this.#options;
+    const { clusterId, ownId, handler, gatekeeper, versions } = this.#options;
     if (hello === undefined) return { kind: "refused", reason: "unknown-version" };
     if (hello.clusterId !== clusterId) return { kind: "refused", reason: "cluster-mismatch" };
     if (hello.to !== ownId) return { kind: "refused", reason: "wrong-member" };
@@ -149,8 +155,10 @@ export class PeerListener {
     // A caller that is not known yet is let in: this member may be the one that is behind.
     if (handler.isDismissed(hello.from)) return { kind: "refused", reason: "removed" };
     if (refusal !== undefined) return { kind: "refused", reason: refusal };
+    const conflict = versions.conflictWith(hello.versions);
+    if (conflict !== undefined) return { kind: "refused", reason: conflict, versions: versions.own };
     const { directoryId, historyId } = gatekeeper.greeting;
-    return { kind: "welcome", directoryId, historyId };
+    return { kind: "welcome", directoryId, historyId, versions: versions.own };
   }
 
   #serveStream(socket: Socket, rest: Buffer, { from }: Hello): void {

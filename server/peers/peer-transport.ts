@@ -10,6 +10,7 @@ import { ReplicaError } from "../replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../replica/transport.ts";
 import type { Gatekeeper } from "./gatekeeper.ts";
 import { PeerLink } from "./peer-link.ts";
+import type { PeerVersions } from "./peer-versions.ts";
 import { sendSnapshot } from "./snapshot-stream.ts";
 
 export interface PeerTransportOptions {
@@ -24,6 +25,7 @@ export interface PeerTransportOptions {
   /** Where this member is found, as the others are to be told. */
   readonly ownPeerUrls: () => readonly string[];
   readonly gatekeeper: Gatekeeper;
+  readonly versions: PeerVersions;
   readonly onUnreachable: (id: bigint) => void;
   readonly onConnected: (id: bigint) => void;
   readonly onRemoved: () => void;
@@ -121,6 +123,11 @@ export class PeerTransport implements Transport {
 
   connectedMs(id: bigint): number | undefined {
     return this.#links.get(id)?.connectedMs;
+  }
+
+  /** See {@link PeerLink.maxFeatureVersion}. */
+  maxFeatureVersionOf(id: bigint): number | undefined {
+    return this.#links.get(id)?.maxFeatureVersion;
   }
 
   async close(): Promise<void> {

@@ -3,6 +3,7 @@ import type { Logger } from "../lib/logger.ts";
 import type { LogStore } from "../log/log-store.ts";
 import type { AlarmTable } from "../state/cluster/alarm-table.ts";
 import type { Alarm, Command } from "../state/command.ts";
+import { requiredFeatureVersions } from "../state/feature-version.ts";
 import { addsToStore } from "../state/guards.ts";
 import { ReplicaError } from "./errors.ts";
 
@@ -10,6 +11,8 @@ export interface AdmissionOptions {
   readonly memberId: bigint;
   readonly log: Pick<LogStore, "roomBytes">;
   readonly alarms: AlarmTable;
+  /** The cluster feature version that this member has applied. */
+  readonly featureVersion: () => number;
   readonly logger: Logger;
   readonly requestBytesMax: number;
   /** Bytes that the store may use; 0 or less for no limit. */
@@ -38,10 +41,13 @@ export class Admission {
 
   /**
    * @param sizeBytes Of the command as it will be logged.
-   * @throws ReplicaError `too-large`, `too-many-requests`, `no-space`
+   * @throws ReplicaError `feature-unavailable`, `too-large`, `too-many-requests`, `no-space`
    */
   check(command: Command, sizeBytes: number): void {
     const { requestBytesMax, backlog, log, isDiskFull } = this.#options;
+    // The entry that raised the version is committed, so it precedes this command in the log.
+    if (requiredFeatureVersions[command.kind] > this.#options.featureVersion())
+      throw new ReplicaError("feature-unavailable");
     if (sizeBytes > requestBytesMax) throw new ReplicaError("too-large");
     if (backlog() > backlogMax) throw new ReplicaError("too-many-requests");
     const room = log.roomBytes - sizeBytes;

@@ -12,6 +12,7 @@ import { StorageError } from "../storage/backend.ts";
  * - `no-room`: the disk has no room for what an operator asked for; the message says how much it takes.
  * - `defragment-failed`: defragmentation was rolled back; the message gives the cause.
  * - `other-history`: there is no leader, and a member runs that has another history of this cluster.
+ * - `feature-unavailable`: the command requires a cluster feature version that has not been reached.
  * - `stopped`: the member is stopping, or cannot go on.
  * - `not-leader`: only the leader can do it, and this member does not lead.
  * - `not-for-learners`: a learner does not answer this.
@@ -38,6 +39,7 @@ export type ReplicaErrorCode =
   | "no-space"
   | "no-room"
   | "defragment-failed"
+  | "feature-unavailable"
   | "stopped"
   | "not-leader"
   | "not-for-learners"

@@ -184,6 +184,7 @@ export class Replica {
       memberId: options.memberId,
       log,
       alarms: machine.alarms,
+      featureVersion: () => machine.featureVersion,
       logger: logger.child("replica/admission"),
       requestBytesMax: options.requestBytesMax,
       quotaBytes: options.quotaBytes,

@@ -93,6 +93,18 @@ export const descriptions: { readonly [name: string]: Description } = {
   etcd_grpc_proxy_cache_keys_total: { kind: "gauge", help: "Serializable reads under way that others may join." },
   etcd_grpc_proxy_events_coalescing_total: { kind: "counter", help: "Events that came once for several watches." },
   etcd_grpc_proxy_watchers_coalescing_total: { kind: "gauge", help: "Watches that another client's watch serves." },
+  quorate_build_info: {
+    kind: "gauge",
+    help: "Product version and git commit of this member.",
+    labels: ["version", "revision"],
+  },
+  quorate_cluster_feature_version: { kind: "gauge", help: "Cluster feature version that this member has applied." },
+  quorate_supported_feature_version: {
+    kind: "gauge",
+    help: "Highest cluster feature version that this build supports.",
+  },
+  quorate_max_feature_version: { kind: "gauge", help: "Highest cluster feature version after --max-feature-version." },
+  quorate_storage_schema_version: { kind: "gauge", help: "Storage schema version of the data directory." },
   quorate_snapshot_send_failures_total: { kind: "counter", help: "Snapshots that did not reach a member." },
   etcd_cluster_version: {
     kind: "gauge",

@@ -5,9 +5,11 @@
 //   envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, author length 2, author, body       they did
 //
 // `proposer` and `sequence` name the proposal, so that the member whose client waits recognises its own command when
-// it comes to be applied. This format is on disk: kinds keep their numbers, new ones are added.
+// it comes to be applied. This format is on disk: kinds keep their numbers, and a new kind requires a new
+// feature version (feature-version.ts).
 import {
   AlarmCommand,
+  FeatureVersionCommand,
   HistoryBeginCommand,
   LeaseCheckpointCommand,
   LeaseGrantCommand,
@@ -68,6 +70,7 @@ const kindNumbers = {
   "role-revoke-permission": 25,
   login: 26,
   downgrade: 40,
+  "feature-version": 41,
 } as const satisfies { readonly [K in Command["kind"]]: number };
 
 const authKinds: ReadonlyMap<number, AuthCommand["kind"]> = new Map(
@@ -140,6 +143,8 @@ function encodeInternalBody(command: Exclude<Command, { kind: WireCommandKind }>
     }
     case "downgrade":
       return Buffer.from(command.target);
+    case "feature-version":
+      return FeatureVersionCommand.encode(command).finish();
     default:
       return encodeAuthCommand(command);
   }
@@ -232,6 +237,8 @@ function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
     }
     case kindNumbers.downgrade:
       return { kind: "downgrade", target: asBuffer(body).toString() };
+    case kindNumbers["feature-version"]:
+      return { kind: "feature-version", ...FeatureVersionCommand.decode(body) };
     default: {
       const kind = authKinds.get(kindNumber);
       if (kind !== undefined) return decodeAuthCommand(kind, body);

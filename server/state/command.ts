@@ -130,6 +130,8 @@ export type Command =
   | { readonly kind: "member-publish"; readonly member: MemberAttributes }
   /** Names the history that the state belongs to; one that has a name keeps it, unless `isForced`. */
   | { readonly kind: "history-begin"; readonly historyId: bigint; readonly isForced: boolean }
+  /** Raises the cluster feature version; has no effect if it is already at least `version`. */
+  | { readonly kind: "feature-version"; readonly version: number }
   | MembershipCommand
   | AuthCommand
   | { readonly kind: "alarm"; readonly alarm: Alarm; readonly isRaised: boolean }

@@ -6,6 +6,7 @@ import { crc32 } from "../lib/crc32.ts";
 import type { Backend, TableReader } from "../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "./checked-row.ts";
 import { CorruptRecordError } from "./errors.ts";
+import { initialFeatureVersion } from "./feature-version.ts";
 import { initialMvccPosition, type MvccPosition } from "./mvcc/position.ts";
 
 export interface AppliedPosition {
@@ -130,4 +131,18 @@ export function readDowngradeTarget(backend: Backend): string {
 
 export function writeDowngradeTarget(backend: Backend, target: string): void {
   backend.set("meta", downgradeKey, encodeCheckedRow(downgradeKey, Buffer.from(target)));
+}
+
+const featureVersionKey = "featureVersion";
+
+/** The cluster feature version. A state at the initial version has no row. */
+export function readFeatureVersion(backend: Backend): number {
+  const bytes = backend.get("meta", featureVersionKey);
+  return bytes === undefined
+    ? initialFeatureVersion
+    : Number(String(decodeCheckedRow("meta", featureVersionKey, bytes)));
+}
+
+export function writeFeatureVersion(backend: Backend, version: number): void {
+  backend.set("meta", featureVersionKey, encodeCheckedRow(featureVersionKey, Buffer.from(String(version))));
 }

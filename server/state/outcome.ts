@@ -49,6 +49,7 @@ export type CommandResult =
   /** The alarm is raised now, or was cleared; `isKnown` is false when there was none to clear. */
   | { readonly kind: "alarm"; readonly isKnown: boolean }
   | { readonly kind: "downgrade" }
+  | { readonly kind: "feature-version" }
   /** The command was out of date when it came to be applied, and did nothing. */
   | { readonly kind: "ignored"; readonly reason: string }
   /** The command was refused, and did nothing. */

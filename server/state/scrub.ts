@@ -8,7 +8,14 @@ import { decodeCheckedRow } from "./checked-row.ts";
 import { CorruptRecordError } from "./errors.ts";
 import { checkKeyRow } from "./key-row.ts";
 import { decodeLeaseRow } from "./lease/lease-store.ts";
-import { readAuthPosition, readConfiguration, readDowngradeTarget, readHistoryId, readPosition } from "./meta.ts";
+import {
+  readAuthPosition,
+  readConfiguration,
+  readDowngradeTarget,
+  readFeatureVersion,
+  readHistoryId,
+  readPosition,
+} from "./meta.ts";
 import { unescapeKey } from "./mvcc/key-escape.ts";
 import { checkPrefixRow } from "./mvcc/key-space.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
@@ -75,6 +82,7 @@ function checksOf(store: MvccStore): { readonly [T in TableName]: RowCheck } {
       readHistoryId(backend);
       readAuthPosition(backend);
       readDowngradeTarget(backend);
+      readFeatureVersion(backend);
     },
     current: each(({ key, value }) => checkVersion(decodeVersionRow(key, value))),
     longCurrent: each(({ key, value }) => checkVersion(decodeVersionRow(longKey(key, key.slice(6)), value))),

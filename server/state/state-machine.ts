@@ -1,53 +1,43 @@
 // The replicated state machine: applies one log entry after the other. The same entries in the same order give the
 // same state and the same outcomes on every member; nothing here asks who leads, who waits, how the member is
 // configured or what time it is.
-import { assert, InvariantError } from "../lib/assert.ts";
+import { assert } from "../lib/assert.ts";
 import type { Backend } from "../storage/backend.ts";
-import { applyPut, checkPut, deleteVersion } from "./apply-kv.ts";
-import { applyMembership } from "./apply-membership.ts";
+import { type Applier, appliers, type Begun, done, failureOf } from "./appliers.ts";
 import { checkTxnPath, chooseTxnPath, runTxnPath } from "./apply-txn.ts";
-import { applyAuth } from "./auth/apply-auth.ts";
-import type { AuthCommand, Author } from "./auth/auth-command.ts";
+import type { Author } from "./auth/auth-command.ts";
 import { AuthStore } from "./auth/auth-store.ts";
 import { checkAuthor, dependsOnLeaseKeys } from "./auth/rights.ts";
 import { AlarmTable } from "./cluster/alarm-table.ts";
 import type { Member } from "./cluster/member-codec.ts";
 import { MemberTable } from "./cluster/member-table.ts";
-import type { Command, MembershipCommand, RangeOperation, TxnOperation } from "./command.ts";
-import { CorruptRecordError, StateError } from "./errors.ts";
+import type { Command, RangeOperation, TxnOperation } from "./command.ts";
+import { StateError } from "./errors.ts";
+import { checkApplicable } from "./feature-version.ts";
 import { checkAlarms } from "./guards.ts";
 import { readLeaseKeys } from "./lease/lease-keys-read.ts";
-import { LeaseStore, leaseTtlSecondsMax } from "./lease/lease-store.ts";
+import { LeaseStore } from "./lease/lease-store.ts";
 import {
   readConfiguration,
   readDowngradeTarget,
+  readFeatureVersion,
   readHistoryId,
   readPosition,
   writeConfiguration,
   writeDowngradeTarget,
+  writeFeatureVersion,
   writeHistoryId,
   writePosition,
 } from "./meta.ts";
 import type { AppliedBatch } from "./mvcc/events.ts";
 import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import { MvccStore } from "./mvcc/mvcc-store.ts";
-import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult, TxnResult } from "./outcome.ts";
 import { Pace, type Steps } from "./pace.ts";
 import { RangeRead, type RangeReadOptions } from "./range-read.ts";
 import { SteppedRead } from "./stepped-read.ts";
 import { WideDeletion } from "./wide-deletion.ts";
-
-/** A command that was begun: over, or still to be carried out. */
-type Begun = ApplyOutcome | Steps<ApplyOutcome> | WideDeletion;
-
-type Applier<K extends Command["kind"]> = (
-  machine: StateMachine,
-  command: Extract<Command, { kind: K }>,
-  entryTerm: number,
-  entryIndex: number,
-) => Begun;
 
 /**
  * How a command stands that is not over:
@@ -71,149 +61,6 @@ export interface StateMachineOptions {
 }
 
 const defaults: StateMachineOptions = { wideKeysMin: 256, stepRows: 500, turnSteps: 16, eventsKeptMax: 1000 };
-
-/** Previous values that are read for an answer in one go. */
-const previousBytesMax = 1024 * 1024;
-
-/** One function a command. The compiler refuses a command without one. */
-const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
-  put(machine, command) {
-    checkPut(machine, command);
-    return machine.write((txn) => applyPut(machine, txn, command));
-  },
-  "delete-range"(machine, command) {
-    const versions = machine.mvcc.storedIn(command.range, machine.options.wideKeysMin + 1);
-    const previous = command.wantsPrevious ? previousOf(machine, versions) : [];
-    if (versions.length > machine.options.wideKeysMin || previous === undefined)
-      return WideDeletion.ofRange(machine, command);
-    return machine.write((txn) => {
-      for (const version of versions) deleteVersion(machine, txn, version);
-      return { kind: "delete-range", revision: machine.revision, deleted: versions.length, previous };
-    });
-  },
-  txn(machine, command) {
-    return applyTxn(machine, command, machine.pace);
-  },
-  compact(machine, command) {
-    machine.mvcc.compact(command.revision);
-    return done({ kind: "compact", revision: machine.mvcc.currentRevision });
-  },
-  "lease-grant"(machine, { id, ttlSeconds }) {
-    if (ttlSeconds > leaseTtlSecondsMax) throw new StateError("lease-ttl-too-large");
-    if (machine.leases.has(id)) throw new StateError("lease-exists");
-    machine.leases.grant(id, ttlSeconds);
-    return done({ kind: "lease-grant", id, ttlSeconds, revision: machine.mvcc.currentRevision });
-  },
-  "lease-revoke"(machine, { id, expiry }, entryTerm) {
-    // A leader that lost its place may have seen the lease expire while it was renewed through the next one.
-    if (expiry !== undefined && expiry.term !== entryTerm) {
-      return done({ kind: "ignored", reason: `lease expired in term ${expiry.term}, logged in term ${entryTerm}` });
-    }
-    if (!machine.leases.has(id)) throw new StateError("lease-not-found");
-    const keys = machine.leases.fewKeysOf(id, machine.options.wideKeysMin);
-    if (keys === undefined) return WideDeletion.ofLease(machine, id);
-    const outcome = machine.write((txn) => {
-      for (const key of keys) {
-        const version = machine.mvcc.current(key);
-        // A damaged row here would delete somebody else's key.
-        if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
-        deleteVersion(machine, txn, version);
-      }
-      return { kind: "lease-revoke", id, revision: machine.revision };
-    });
-    machine.leases.remove(id);
-    return outcome;
-  },
-  "lease-checkpoint"(machine, { checkpoints }) {
-    for (const { id, remainingTtlSeconds } of checkpoints) machine.leases.checkpoint(id, remainingTtlSeconds);
-    return done({ kind: "lease-checkpoint" });
-  },
-  "member-publish"(machine, { member }) {
-    const known = machine.members.get(member.id);
-    if (known === undefined) return done({ kind: "ignored", reason: "the member was removed before it published" });
-    // The first word counts: a member never gets another directory.
-    const directoryId = known.directoryId === 0n ? member.directoryId : known.directoryId;
-    machine.members.set({ ...known, name: member.name, clientUrls: member.clientUrls, directoryId });
-    return done({ kind: "member-publish" });
-  },
-  "history-begin"(machine, { historyId, isForced }) {
-    if (machine.historyId === 0n || isForced) machine.historyId = historyId;
-    return done({ kind: "history-begin" });
-  },
-  "member-add": applyMembershipChange,
-  "member-remove": applyMembershipChange,
-  "member-update": applyMembershipChange,
-  "member-promote": applyMembershipChange,
-  "auth-enable": applyAccountChange,
-  "auth-disable": applyAccountChange,
-  "user-add": applyAccountChange,
-  "user-delete": applyAccountChange,
-  "user-change-password": applyAccountChange,
-  "user-grant-role": applyAccountChange,
-  "user-revoke-role": applyAccountChange,
-  "role-add": applyAccountChange,
-  "role-delete": applyAccountChange,
-  "role-grant-permission": applyAccountChange,
-  "role-revoke-permission": applyAccountChange,
-  login(machine, login, _entryTerm, index) {
-    applyAuth(machine.auth, login);
-    return done({ kind: "login", login, index, revision: machine.mvcc.currentRevision });
-  },
-  alarm(machine, { alarm, isRaised }) {
-    if (!isRaised) return done({ kind: "alarm", isKnown: machine.alarms.clear(alarm) });
-    machine.alarms.raise(alarm);
-    return done({ kind: "alarm", isKnown: true });
-  },
-  downgrade(machine, { target }) {
-    machine.downgradeTarget = target;
-    return done({ kind: "downgrade" });
-  },
-};
-
-function applyMembershipChange(machine: StateMachine, command: MembershipCommand): ApplyOutcome {
-  applyMembership(machine.members, command);
-  return done({ kind: "membership" });
-}
-
-function applyAccountChange(machine: StateMachine, command: AuthCommand): ApplyOutcome {
-  applyAuth(machine.auth, command);
-  return done({ kind: "auth", revision: machine.mvcc.currentRevision });
-}
-
-/** The versions in wire form; undefined where that is more than is read in one go. */
-function previousOf(machine: StateMachine, versions: readonly KeyVersion[]): readonly Uint8Array[] | undefined {
-  const previous: Uint8Array[] = [];
-  let bytes = 0;
-  for (const version of versions) {
-    const keyValue = machine.mvcc.keyValueOf(version);
-    previous.push(keyValue);
-    bytes += keyValue.length;
-    if (bytes > previousBytesMax && previous.length < versions.length) return undefined;
-  }
-  return previous;
-}
-
-function* applyTxn(machine: StateMachine, command: TxnOperation, pace: Pace): Steps<ApplyOutcome> {
-  const path = yield* chooseTxnPath(machine, command, pace);
-  checkTxnPath(machine, path);
-  const txn = machine.mvcc.beginWrite();
-  let result: CommandResult;
-  try {
-    result = yield* runTxnPath(machine, txn, path, pace);
-  } catch (error) {
-    throw failureOf(error);
-  }
-  return { result, events: txn.end() };
-}
-
-/** What went wrong past the checks. A refusal there would leave half a command behind, so it is a broken invariant. */
-function failureOf(error: unknown): unknown {
-  return error instanceof StateError ? new InvariantError(`a command that was checked was refused: ${error}`) : error;
-}
-
-function done(result: CommandResult): ApplyOutcome {
-  return { result, events: undefined };
-}
 
 /**
  * A refusal comes before the first write. Anything else means that the state cannot be trusted any more.
@@ -246,14 +93,16 @@ export class StateMachine {
   rangesRead = 0;
   #appliedIndex: number;
   #appliedTerm: number;
+  #featureVersion: number;
   #running: { readonly index: number; readonly term: number; readonly steps: Steps<ApplyOutcome> } | undefined;
   #deletion: UnfinishedDeletion | undefined;
 
   /**
    * Takes up the state where the last flush left it.
-   * @throws CorruptRecordError
+   * @throws CorruptRecordError FeatureVersionError
    */
   constructor(backend: Backend, options: StateMachineOptions = defaults) {
+    this.#featureVersion = checkApplicable(readFeatureVersion(backend));
     const position = readPosition(backend);
     this.#backend = backend;
     this.options = options;
@@ -269,6 +118,7 @@ export class StateMachine {
   /** Takes up a state that a snapshot has put in the place of this one. */
   reload(): void {
     assert(this.isWhole, "a snapshot came in the middle of a command");
+    this.#featureVersion = checkApplicable(readFeatureVersion(this.#backend));
     const position = readPosition(this.#backend);
     this.#appliedIndex = position.appliedIndex;
     this.#appliedTerm = position.appliedTerm;
@@ -286,6 +136,18 @@ export class StateMachine {
 
   set historyId(historyId: bigint) {
     writeHistoryId(this.#backend, historyId);
+  }
+
+  /** The cluster feature version as of the applied index. */
+  get featureVersion(): number {
+    return this.#featureVersion;
+  }
+
+  /** @throws FeatureVersionError if this build cannot apply the entries that may follow. The member must stop. */
+  raiseFeatureVersion(version: number): void {
+    if (version <= this.#featureVersion) return;
+    this.#featureVersion = checkApplicable(version);
+    writeFeatureVersion(this.#backend, version);
   }
 
   /** See the command `downgrade`. */

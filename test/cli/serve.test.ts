@@ -311,7 +311,7 @@ test("wrong flags end with status 2 and every problem, help and version with sta
   assert.equal(version.status, 0);
   assert.match(
     version.stdout.toString(),
-    /^Quorate Version: \d+\.\d+\.\d+\S*\netcd Version: 3\.4\.5\nNode\.js Version: v\d+\S+\nOS\/Arch: \w+\/\w+\n$/,
+    /^Quorate Version: \d+\.\d+\.\d+\S*\netcd Version: 3\.4\.5\nGit SHA: \S+\nFeature Versions: 1 to \d+\nStorage Schema Version: \d+\nNode\.js Version: v\d+\S+\nOS\/Arch: \w+\/\w+\n$/,
   );
 });
 

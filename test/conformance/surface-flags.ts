@@ -54,6 +54,10 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ["enable-grpc-gateway enable-v2 cors", inFile("services/switches")("a member without gateway and /v2")],
   ["strict-reconfig-check", inFile("replica/cluster")("strict reconfiguration")],
   ["pre-vote", inFile("raft/mutations", "campaign-test")("the rules hold where nothing is planted")],
+  [
+    "max-feature-version",
+    inFile("upgrade/feature-versions", "campaign-test")("rolling upgrade, rollback within the window"),
+  ],
   ["max-learners", inFile("services/learner")("a learner serves its status")],
   ["discovery-srv discovery-srv-name", inFile("cli/discovery")("SRV records name the members")],
   ["discovery-endpoints discovery-token", inFile("cli/discovery")("members meet in the keys of a cluster that runs")],

@@ -1,4 +1,5 @@
 // One end of the way between two members, over real sockets.
+import assert from "node:assert/strict";
 import { silentLogger } from "../../server/lib/logger.ts";
 import { type Metrics, noMetrics } from "../../server/lib/metrics.ts";
 import { createRandom } from "../../server/lib/random.ts";
@@ -7,8 +8,10 @@ import { Gatekeeper } from "../../server/peers/gatekeeper.ts";
 import { KnownDirectories } from "../../server/peers/known-directories.ts";
 import { PeerListener } from "../../server/peers/peer-listener.ts";
 import { PeerTransport } from "../../server/peers/peer-transport.ts";
+import { PeerVersions } from "../../server/peers/peer-versions.ts";
 import type { Message } from "../../server/raft/message.ts";
 import type { PeerHandler } from "../../server/replica/transport.ts";
+import { supportedFeatureVersions } from "../../server/state/feature-version.ts";
 import { MemoryDisk } from "../../server/testing/memory-disk.ts";
 
 const clusterId = 7n;
@@ -37,6 +40,11 @@ export async function openEnd(
     clock: systemClock,
     logger: silentLogger,
   });
+  const versions = new PeerVersions({
+    supported: supportedFeatureVersions,
+    current: () => 1,
+    onFailed: assert.ifError,
+  });
   const transport: PeerTransport = new PeerTransport({
     clusterId,
     ownId,
@@ -46,6 +54,7 @@ export async function openEnd(
     random: createRandom(Number(ownId)),
     ownPeerUrls: () => peerUrls,
     gatekeeper,
+    versions,
     onUnreachable: () => undefined,
     onConnected: () => onConnected(transport),
     onRemoved: () => undefined,
@@ -62,6 +71,7 @@ export async function openEnd(
     metrics,
     handler,
     gatekeeper,
+    versions,
     connectionsMax: 10,
     members: () => [],
     onCaller: (caller) => transport.meet(caller),

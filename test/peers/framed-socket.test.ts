@@ -9,6 +9,7 @@ import { ByteWriter } from "../../server/peers/byte-buffer.ts";
 import { FramedSocket, type FrameKind, frameKinds } from "../../server/peers/framed-socket.ts";
 import { encodeHello } from "../../server/peers/hello.ts";
 import { writeRequest } from "../../server/peers/message-codec.ts";
+import { unversioned } from "../../server/peers/peer-versions.ts";
 import { until } from "../support/until.ts";
 import { openEnd } from "./end.ts";
 
@@ -27,7 +28,12 @@ function frameOf(kind: FrameKind, writePayload: (writer: ByteWriter) => void = (
 function dialWith(url: string, frames: Buffer): Socket {
   const ids = { clusterId: 7n, from: 2n, to: 1n, directoryId: 2n, historyId: 0n };
   const socket = connect(Number(new URL(url).port), "127.0.0.1");
-  socket.write(Buffer.concat([Buffer.from(encodeHello({ purpose: "stream", ...ids, peerUrls: [] })), frames]));
+  socket.write(
+    Buffer.concat([
+      Buffer.from(encodeHello({ purpose: "stream", ...ids, peerUrls: [], versions: unversioned })),
+      frames,
+    ]),
+  );
   return socket;
 }
 

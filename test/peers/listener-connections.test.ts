@@ -9,6 +9,7 @@ import { systemClock } from "../../server/lib/system-clock.ts";
 import type { Gatekeeper } from "../../server/peers/gatekeeper.ts";
 import { encodeHello, type HelloPurpose } from "../../server/peers/hello.ts";
 import { PeerListener } from "../../server/peers/peer-listener.ts";
+import { PeerVersions, unversioned } from "../../server/peers/peer-versions.ts";
 import type { PeerHandler } from "../../server/replica/transport.ts";
 
 const connectionsMax = 10;
@@ -21,6 +22,7 @@ async function openListener(): Promise<{ readonly listener: PeerListener; readon
     logger: silentLogger,
     metrics: noMetrics,
     handler: {} as PeerHandler,
+    versions: new PeerVersions({ supported: unversioned, current: () => 1, onFailed: assert.ifError }),
     // Nobody gets as far as that.
     gatekeeper: {} as Gatekeeper,
     connectionsMax,
@@ -34,7 +36,18 @@ async function openListener(): Promise<{ readonly listener: PeerListener; readon
 /** Says hello for a cluster that is not this one, goes on talking, reads the answer and leaves. */
 async function ask(port: number, purpose: HelloPurpose): Promise<string> {
   const socket = connect(port, "127.0.0.1").on("error", () => undefined);
-  socket.write(encodeHello({ purpose, clusterId: 8n, from: 2n, to: 1n, directoryId: 2n, historyId: 0n, peerUrls: [] }));
+  socket.write(
+    encodeHello({
+      purpose,
+      clusterId: 8n,
+      from: 2n,
+      to: 1n,
+      directoryId: 2n,
+      historyId: 0n,
+      peerUrls: [],
+      versions: unversioned,
+    }),
+  );
   let answer = "";
   socket.setEncoding("utf8").on("data", (text: string) => {
     answer += text;

@@ -17,7 +17,7 @@ import { dirname, join, relative } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { repositoryRoot } from "../support/paths.ts";
 import { plantedBug } from "./all.ts";
-import { editsOf, type PlantedBug } from "./bug.ts";
+import { type Edit, editsOf } from "./bug.ts";
 
 const ownBuild = new URL("../../", import.meta.url);
 const ownFolder = fileURLToPath(ownBuild);
@@ -28,22 +28,23 @@ const ownFolder = fileURLToPath(ownBuild);
  * @throws Error for a name that is not known, or a line that is not in its file exactly once.
  */
 export function plantBugs(names: readonly string[]): URL {
-  return names.length === 0 ? ownBuild : (makeBuilds([names.map(plantedBug)])[0] as URL);
+  return names.length === 0 ? ownBuild : (buildWithEdits([names.map(plantedBug).flatMap(editsOf)])[0] as URL);
 }
 
 /** Plants each of these bugs in a build of its own, which is much quicker than one call for each. */
 export function plantEach(names: readonly string[]): ReadonlyMap<string, URL> {
-  const builds = makeBuilds(names.map((name) => [plantedBug(name)]));
+  const builds = buildWithEdits(names.map((name) => editsOf(plantedBug(name))));
   return new Map(names.map((name, at) => [name, builds[at] as URL]));
 }
 
-function makeBuilds(plans: readonly (readonly PlantedBug[])[]): URL[] {
+/** Makes one copy of the build for each list of edits, and returns the top of each. */
+export function buildWithEdits(plans: readonly (readonly Edit[])[]): URL[] {
   if (plans.length === 0) return [];
   const scratch = mkdtempSync(join(ownScratch(), "plans-"));
-  // A copy looks like a checkout: the program reads its version from the file above dist/.
+  // A copy looks like a checkout, with package.json above dist/.
   const folders = plans.map((_, at) => join(scratch, String(at), "dist"));
-  for (const [at, bugs] of plans.entries()) {
-    for (const [file, text] of brokenSources(bugs)) {
+  for (const [at, edits] of plans.entries()) {
+    for (const [file, text] of brokenSources(edits)) {
       const path = join(folders[at] as string, file);
       mkdirSync(dirname(path), { recursive: true });
       writeFileSync(path, text);
@@ -71,9 +72,9 @@ function ownScratch(): string {
 }
 
 /** The files that bugs change, as they are with them. */
-function brokenSources(bugs: readonly PlantedBug[]): ReadonlyMap<string, string> {
+function brokenSources(edits: readonly Edit[]): ReadonlyMap<string, string> {
   const sources = new Map<string, string>();
-  for (const { file, line, broken } of bugs.flatMap(editsOf)) {
+  for (const { file, line, broken } of edits) {
     const parts = (sources.get(file) ?? readFileSync(join(repositoryRoot, file), "utf8")).split(line);
     if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} times, not once: ${line}`);
     sources.set(file, parts.join(broken));

@@ -47,7 +47,7 @@ export const stateBugs: readonly PlantedBug[] = [
   {
     name: "state/lease-leaves-a-key",
     sentence: "A lease that ends leaves one of its keys.",
-    file: "server/state/state-machine.ts",
+    file: "server/state/appliers.ts",
     line: "for (const key of keys) {",
     broken: "for (const key of keys.slice(0, 1)) {",
     and: [

@@ -34,6 +34,7 @@ function scene() {
     },
     alarms: machine.alarms,
     logger: silentLogger,
+    featureVersion: () => 1,
     requestBytesMax: 1000,
     quotaBytes: 5000,
     storeBytes: () => now.storeBytes,

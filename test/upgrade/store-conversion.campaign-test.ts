@@ -3,15 +3,13 @@ import assert from "node:assert/strict";
 import { cpSync, linkSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { ClientError, Status } from "nice-grpc";
+import { supportedFeatureVersions } from "../../server/state/feature-version.ts";
 import { sweepFaults } from "../crash/fs-faults/sweep.ts";
 import { AcknowledgedWrites, shortWalRetention as args, withWire } from "../crash/fs-faults/writes.ts";
 import { contentOf, scratchFolder } from "../crash/local-member.ts";
-import { allKeys, openWire } from "../crash/wire.ts";
-import { until } from "../sdk/harness.ts";
 import { createMember, type MemberSpec, planMembers } from "../support/members.ts";
 import { buildCommit, lastFormat1Commit } from "./old-build.ts";
+import { featureVersionAt, RollingCluster } from "./rolling-cluster.ts";
 
 const program = buildCommit(lastFormat1Commit);
 const storeDirOf = (spec: MemberSpec): string => join(spec.dataDir, "member", "store");
@@ -142,55 +140,11 @@ test("conversion survives file-system faults", (t) =>
     };
   }));
 
-test("a rolling upgrade under writes loses no acknowledged write", async (t) => {
-  const specs = await planMembers(scratchFolder(t), 3);
-  const members = specs.map((spec) => createMember(spec, { program }));
-  const wires = specs.map(({ clientUrl }) => openWire(clientUrl));
-  const acknowledged: string[] = [];
-  let isDone = false;
-  let longestPauseMs = 0;
-  const write = async (): Promise<void> => {
-    for (let i = 0, lastMs = performance.now(); !isDone; i++) {
-      try {
-        await wires[i % wires.length]!.kv.put({ key: Buffer.from(`key/${i}`), value: Buffer.alloc(500, `key/${i}`) });
-        acknowledged.push(`key/${i}`);
-        longestPauseMs = Math.max(longestPauseMs, performance.now() - lastMs);
-        lastMs = performance.now();
-      } catch (error) {
-        // grpc-js reports a connection that closes during a call as CANCELLED.
-        if (!(error instanceof ClientError && [Status.UNAVAILABLE, Status.CANCELLED].includes(error.code))) throw error;
-        await sleep(5);
-      }
+test("a rolling upgrade under writes loses no acknowledged write, and raises the feature version at its end", (t) =>
+  RollingCluster.run(t, { program }, async (cluster) => {
+    for (const [i, spec] of cluster.specs.entries()) {
+      assert.match((await cluster.replace(i, {})).log, /converted the store/);
+      if (i < 2) assert.equal(await featureVersionAt(spec), 1);
     }
-  };
-  const moreWrites = (goal = acknowledged.length + 100) => until("writes succeed", () => acknowledged.length >= goal);
-  const upgrade = async (): Promise<void> => {
-    for (const [i, spec] of specs.entries()) {
-      await moreWrites();
-      await members[i]!.stop();
-      members[i] = createMember(spec);
-      await members[i].start();
-      assert.match(members[i].log, /converted the store/);
-    }
-    await moreWrites();
-    isDone = true;
-  };
-  try {
-    await Promise.all(members.map((member) => member.start()));
-    await Promise.all([write(), upgrade()]);
-    for (const { endpoint } of members) {
-      const { kvs } = await withWire(endpoint, ({ kv }) => kv.range(allKeys));
-      const intact = kvs.filter(({ key, value }) => Buffer.alloc(500, key).equals(value));
-      const found = new Set(intact.map(({ key }) => Buffer.from(key).toString()));
-      assert.deepEqual(
-        acknowledged.filter((key) => !found.has(key)),
-        [],
-      );
-    }
-    t.diagnostic(`${acknowledged.length} writes; longest pause ${Math.round(longestPauseMs)} ms`);
-  } finally {
-    isDone = true;
-    for (const wire of wires) wire.close();
-    await Promise.all(members.map((member) => member.kill()));
-  }
-});
+    await cluster.untilFeatureVersion(supportedFeatureVersions.max);
+  }));

@@ -66,6 +66,11 @@ export interface HistoryBeginCommand {
   isForced: boolean;
 }
 
+/** Raises the cluster feature version. Every build must be able to decode it, whatever the version. */
+export interface FeatureVersionCommand {
+  version: number;
+}
+
 /** Raises or clears an alarm of one member. */
 export interface AlarmCommand {
   isRaised: boolean;
@@ -619,6 +624,61 @@ export const HistoryBeginCommand: MessageFns<HistoryBeginCommand> = {
     const message = createBaseHistoryBeginCommand();
     message.historyId = (object.historyId !== undefined && object.historyId !== null) ? BigInt(object.historyId) : 0n;
     message.isForced = object.isForced ?? false;
+    return message;
+  },
+};
+
+function createBaseFeatureVersionCommand(): FeatureVersionCommand {
+  return { version: 0 };
+}
+
+export const FeatureVersionCommand: MessageFns<FeatureVersionCommand> = {
+  encode(message: FeatureVersionCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.version !== 0) {
+      writer.uint32(8).uint32(message.version);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FeatureVersionCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFeatureVersionCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.version = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FeatureVersionCommand>): FeatureVersionCommand {
+    return FeatureVersionCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FeatureVersionCommand>): FeatureVersionCommand {
+    const message = createBaseFeatureVersionCommand();
+    message.version = object.version ?? 0;
     return message;
   },
 };

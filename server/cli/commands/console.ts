@@ -2,13 +2,13 @@
 import { fileURLToPath } from "node:url";
 import { ConsoleServer } from "../../console/console-server.ts";
 import { systemClock } from "../../lib/system-clock.ts";
+import { productVersion } from "../../version.ts";
 import { badArguments } from "../client/command-error.ts";
 import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
-import { packageVersion } from "../version.ts";
 
 /** The build puts the pages there, beside the compiled server. */
 const assetsFolder = fileURLToPath(new URL("../../console/assets", import.meta.url));
@@ -40,7 +40,7 @@ export async function run(context: CommandContext): Promise<void> {
       hostNames: new Set(flags.list("host-name").map((name) => name.toLowerCase())),
       mayWrite: flags.boolean("console-write"),
       assetsFolder,
-      version: packageVersion(),
+      version: productVersion,
       clock: systemClock,
       logger,
       loginIdleMsMax: flags.durationMs("login-idle"),

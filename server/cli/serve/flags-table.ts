@@ -95,6 +95,12 @@ export const flagGroups: readonly FlagGroup[] = [
       used("strict-reconfig-check", "boolean", "true", "Refuse changes that could lose the quorum."),
       used("pre-vote", "boolean", "true", "Ask whether an election can be won before starting one."),
       used("max-learners", "integer", "1", "Members without a vote that there may be."),
+      used(
+        "max-feature-version",
+        "integer",
+        "0",
+        "Highest cluster feature version to accept, to keep a rollback possible; 0 means no limit.",
+      ),
       used("discovery-srv", "text", "", "DNS domain whose SRV records name the members."),
       used("discovery-srv-name", "text", "", "Suffix of the DNS service name."),
       noEffect("discovery-fallback", "text", "exit", "What to do when discovery fails.", noFallback, {

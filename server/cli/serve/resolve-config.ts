@@ -3,6 +3,7 @@
 import { isIP } from "node:net";
 import { apiVersionDefault, type MemberConfig, quotaBytesDefault } from "../../config.ts";
 import { upkeepTimes } from "../../replica/upkeep-times.ts";
+import { supportedFeatureVersions } from "../../state/feature-version.ts";
 import { parseListenUrl } from "../../transport/listen-url.ts";
 import type { Discovery } from "../discovery/settings.ts";
 import { type Companion, checkCompanions, resolveCompanions } from "./companions.ts";
@@ -111,6 +112,14 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
     expect(false, "election-timeout", `at least five times --heartbeat-interval, which is ${least}`, `${least}`);
   }
   expect(electionTimeoutMs <= electionTimeoutMsMax, "election-timeout", `at most ${electionTimeoutMsMax}`, "1000");
+  const maxFeatureVersion = table.integer("max-feature-version");
+  const { min: minFeatureVersion } = supportedFeatureVersions;
+  expect(
+    maxFeatureVersion === 0 || maxFeatureVersion >= minFeatureVersion,
+    "max-feature-version",
+    `0 or at least ${minFeatureVersion}`,
+    "0",
+  );
   expect(table.integer("max-txn-ops") > 0, "max-txn-ops", "at least 1", "128");
   expect(table.integer("max-request-bytes") > 0, "max-request-bytes", "at least 1", "1572864");
   expect(
@@ -152,6 +161,7 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
     authTokenTtlMs: table.integer("auth-token-ttl") * 1000,
     bcryptCost: table.integer("bcrypt-cost"),
     learnersMax: table.integer("max-learners"),
+    ...(maxFeatureVersion === 0 ? {} : { maxFeatureVersion }),
     preVote: table.boolean("pre-vote"),
     snapshotCatchUpEntries: table.integer("snapshot-catchup-entries"),
     hasGateway: table.boolean("enable-grpc-gateway"),

@@ -48,9 +48,23 @@ export function checkLearners({ report }: Patient): readonly Finding[] {
 }
 
 export function checkVersions({ report }: Patient): readonly Finding[] {
-  const versions = [...new Set(report.members.flatMap(({ version }) => (version === undefined ? [] : [version])))];
+  // A product version and an API version cannot be compared.
+  const identified = report.members.filter(({ metrics }) => metrics?.productVersion !== undefined);
+  const members = identified.length > 0 ? identified : report.members;
+  const versions = [...new Set(members.flatMap(({ version }) => (version === undefined ? [] : [version])))];
   const [version] = versions;
   if (version === undefined) return [];
   if (versions.length === 1) return [finding("good", "version.same", { version })];
   return [finding("warning", "version.mixed", { versions: versions.sort().join(", ") })];
+}
+
+/** Reports the cluster feature version, and the members that keep it from rising. */
+export function checkFeatureVersion({ report }: Patient): readonly Finding[] {
+  const known = report.members.flatMap(({ metrics }) => metrics?.featureVersions ?? []);
+  if (known.length === 0) return [];
+  const version = Math.max(...known.map(({ current }) => current));
+  if (known.every(({ supported }) => supported <= version)) return [finding("good", "version.features", { version })];
+  const holding = report.members.filter(({ metrics }) => (metrics?.featureVersions?.max ?? version) <= version);
+  if (holding.length === 0) return [];
+  return [finding("note", "version.held", { version, members: holding.map(nameOf).join(", ") })];
 }

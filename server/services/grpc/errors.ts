@@ -95,6 +95,10 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
     Status.UNKNOWN,
     "etcdserver: the request was applied, but its response exceeds the member's memory budget; request fewer keys",
   ],
+  "feature-unavailable": [
+    Status.FAILED_PRECONDITION,
+    "etcdserver: the request requires a higher cluster feature version; upgrade all members and remove --max-feature-version",
+  ],
   stopped: [Status.UNAVAILABLE, "etcdserver: server stopped"],
   "stopped-waiting": [Status.UNAVAILABLE, "etcdserver: server stopped"],
   "timed-out": [Status.UNAVAILABLE, "etcdserver: request timed out"],

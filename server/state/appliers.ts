@@ -1,0 +1,172 @@
+// The effect of each command on the state.
+import { InvariantError } from "../lib/assert.ts";
+import { applyPut, checkPut, deleteVersion } from "./apply-kv.ts";
+import { applyMembership } from "./apply-membership.ts";
+import { checkTxnPath, chooseTxnPath, runTxnPath } from "./apply-txn.ts";
+import { applyAuth } from "./auth/apply-auth.ts";
+import type { AuthCommand } from "./auth/auth-command.ts";
+import type { Command, MembershipCommand, TxnOperation } from "./command.ts";
+import { CorruptRecordError, StateError } from "./errors.ts";
+import { leaseTtlSecondsMax } from "./lease/lease-store.ts";
+import type { KeyVersion } from "./mvcc/record.ts";
+import type { ApplyOutcome, CommandResult } from "./outcome.ts";
+import type { Pace, Steps } from "./pace.ts";
+import type { StateMachine } from "./state-machine.ts";
+import { WideDeletion } from "./wide-deletion.ts";
+
+/** A command that was begun: over, or still to be carried out. */
+export type Begun = ApplyOutcome | Steps<ApplyOutcome> | WideDeletion;
+
+export type Applier<K extends Command["kind"]> = (
+  machine: StateMachine,
+  command: Extract<Command, { kind: K }>,
+  entryTerm: number,
+  entryIndex: number,
+) => Begun;
+
+/** Previous values that are read for an answer in one go. */
+const previousBytesMax = 1024 * 1024;
+
+/** One function a command. The compiler refuses a command without one. */
+export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
+  put(machine, command) {
+    checkPut(machine, command);
+    return machine.write((txn) => applyPut(machine, txn, command));
+  },
+  "delete-range"(machine, command) {
+    const versions = machine.mvcc.storedIn(command.range, machine.options.wideKeysMin + 1);
+    const previous = command.wantsPrevious ? previousOf(machine, versions) : [];
+    if (versions.length > machine.options.wideKeysMin || previous === undefined)
+      return WideDeletion.ofRange(machine, command);
+    return machine.write((txn) => {
+      for (const version of versions) deleteVersion(machine, txn, version);
+      return { kind: "delete-range", revision: machine.revision, deleted: versions.length, previous };
+    });
+  },
+  txn(machine, command) {
+    return applyTxn(machine, command, machine.pace);
+  },
+  compact(machine, command) {
+    machine.mvcc.compact(command.revision);
+    return done({ kind: "compact", revision: machine.mvcc.currentRevision });
+  },
+  "lease-grant"(machine, { id, ttlSeconds }) {
+    if (ttlSeconds > leaseTtlSecondsMax) throw new StateError("lease-ttl-too-large");
+    if (machine.leases.has(id)) throw new StateError("lease-exists");
+    machine.leases.grant(id, ttlSeconds);
+    return done({ kind: "lease-grant", id, ttlSeconds, revision: machine.mvcc.currentRevision });
+  },
+  "lease-revoke"(machine, { id, expiry }, entryTerm) {
+    // A leader that lost its place may have seen the lease expire while it was renewed through the next one.
+    if (expiry !== undefined && expiry.term !== entryTerm) {
+      return done({ kind: "ignored", reason: `lease expired in term ${expiry.term}, logged in term ${entryTerm}` });
+    }
+    if (!machine.leases.has(id)) throw new StateError("lease-not-found");
+    const keys = machine.leases.fewKeysOf(id, machine.options.wideKeysMin);
+    if (keys === undefined) return WideDeletion.ofLease(machine, id);
+    const outcome = machine.write((txn) => {
+      for (const key of keys) {
+        const version = machine.mvcc.current(key);
+        // A damaged row here would delete somebody else's key.
+        if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
+        deleteVersion(machine, txn, version);
+      }
+      return { kind: "lease-revoke", id, revision: machine.revision };
+    });
+    machine.leases.remove(id);
+    return outcome;
+  },
+  "lease-checkpoint"(machine, { checkpoints }) {
+    for (const { id, remainingTtlSeconds } of checkpoints) machine.leases.checkpoint(id, remainingTtlSeconds);
+    return done({ kind: "lease-checkpoint" });
+  },
+  "member-publish"(machine, { member }) {
+    const known = machine.members.get(member.id);
+    if (known === undefined) return done({ kind: "ignored", reason: "the member was removed before it published" });
+    // The first word counts: a member never gets another directory.
+    const directoryId = known.directoryId === 0n ? member.directoryId : known.directoryId;
+    machine.members.set({ ...known, name: member.name, clientUrls: member.clientUrls, directoryId });
+    return done({ kind: "member-publish" });
+  },
+  "history-begin"(machine, { historyId, isForced }) {
+    if (machine.historyId === 0n || isForced) machine.historyId = historyId;
+    return done({ kind: "history-begin" });
+  },
+  "member-add": applyMembershipChange,
+  "member-remove": applyMembershipChange,
+  "member-update": applyMembershipChange,
+  "member-promote": applyMembershipChange,
+  "auth-enable": applyAccountChange,
+  "auth-disable": applyAccountChange,
+  "user-add": applyAccountChange,
+  "user-delete": applyAccountChange,
+  "user-change-password": applyAccountChange,
+  "user-grant-role": applyAccountChange,
+  "user-revoke-role": applyAccountChange,
+  "role-add": applyAccountChange,
+  "role-delete": applyAccountChange,
+  "role-grant-permission": applyAccountChange,
+  "role-revoke-permission": applyAccountChange,
+  login(machine, login, _entryTerm, index) {
+    applyAuth(machine.auth, login);
+    return done({ kind: "login", login, index, revision: machine.mvcc.currentRevision });
+  },
+  alarm(machine, { alarm, isRaised }) {
+    if (!isRaised) return done({ kind: "alarm", isKnown: machine.alarms.clear(alarm) });
+    machine.alarms.raise(alarm);
+    return done({ kind: "alarm", isKnown: true });
+  },
+  downgrade(machine, { target }) {
+    machine.downgradeTarget = target;
+    return done({ kind: "downgrade" });
+  },
+  "feature-version"(machine, { version }) {
+    machine.raiseFeatureVersion(version);
+    return done({ kind: "feature-version" });
+  },
+};
+
+function applyMembershipChange(machine: StateMachine, command: MembershipCommand): ApplyOutcome {
+  applyMembership(machine.members, command);
+  return done({ kind: "membership" });
+}
+
+function applyAccountChange(machine: StateMachine, command: AuthCommand): ApplyOutcome {
+  applyAuth(machine.auth, command);
+  return done({ kind: "auth", revision: machine.mvcc.currentRevision });
+}
+
+/** The versions in wire form; undefined where that is more than is read in one go. */
+function previousOf(machine: StateMachine, versions: readonly KeyVersion[]): readonly Uint8Array[] | undefined {
+  const previous: Uint8Array[] = [];
+  let bytes = 0;
+  for (const version of versions) {
+    const keyValue = machine.mvcc.keyValueOf(version);
+    previous.push(keyValue);
+    bytes += keyValue.length;
+    if (bytes > previousBytesMax && previous.length < versions.length) return undefined;
+  }
+  return previous;
+}
+
+function* applyTxn(machine: StateMachine, command: TxnOperation, pace: Pace): Steps<ApplyOutcome> {
+  const path = yield* chooseTxnPath(machine, command, pace);
+  checkTxnPath(machine, path);
+  const txn = machine.mvcc.beginWrite();
+  let result: CommandResult;
+  try {
+    result = yield* runTxnPath(machine, txn, path, pace);
+  } catch (error) {
+    throw failureOf(error);
+  }
+  return { result, events: txn.end() };
+}
+
+/** What went wrong past the checks. A refusal there would leave half a command behind, so it is a broken invariant. */
+export function failureOf(error: unknown): unknown {
+  return error instanceof StateError ? new InvariantError(`a command that was checked was refused: ${error}`) : error;
+}
+
+export function done(result: CommandResult): ApplyOutcome {
+  return { result, events: undefined };
+}
