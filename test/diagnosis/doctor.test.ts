@@ -47,6 +47,8 @@ function member(index: number, change: Change = {}): MemberReport {
   };
 }
 
+const release = (version: string): Change => ({ version, metrics: { productVersion: version } });
+
 interface PatientChange extends Partial<Omit<Patient, "report">> {
   readonly members?: readonly MemberReport[];
   readonly report?: Partial<ClusterReport>;
@@ -152,6 +154,25 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
     ["learner.behind"],
   ],
   ["two versions", { members: [member(1), member(2), member(3, { version: "3.5.9" })] }, ["version.mixed"]],
+  [
+    "a member that holds the feature version",
+    {
+      members: [1, 2, 3].map((index) =>
+        member(index, { metrics: { featureVersions: { current: 2, supported: 3, max: index === 1 ? 2 : 3 } } }),
+      ),
+    },
+    ["version.held"],
+  ],
+  [
+    "two releases, and a member whose product version is unknown",
+    { members: [member(1, release("0.2.0")), member(2, release("0.3.0")), member(3)] },
+    ["version.mixed"],
+  ],
+  [
+    "one release, and a member whose product version is unknown",
+    { members: [member(1, release("0.2.0")), member(2), member(3)] },
+    [],
+  ],
   [
     "a clock that is off",
     { members: [member(1), member(2), member(3, { clock: { aheadMinMs: 4000, aheadMaxMs: 5010 } })] },
