@@ -5,6 +5,7 @@ import type { Random } from "./lib/random.ts";
 import { BasicAccounts } from "./services/basic-accounts.ts";
 import { createGateway } from "./services/gateway/gateway.ts";
 import { gatewayRoots } from "./services/gateway/gateway-paths.ts";
+import { errorJson } from "./services/gateway/gateway-status.ts";
 import { createKeyEvents } from "./services/gateway/key-events.ts";
 import type { OfferedService } from "./services/grpc/offered-service.ts";
 import { grpcOverheadBytes } from "./services/grpc/register.ts";
@@ -14,7 +15,8 @@ import { HttpCallers } from "./services/http-callers.ts";
 import { LocalCalls } from "./services/local-calls.ts";
 import { createV2 } from "./services/v2/v2.ts";
 import type { CallObserver } from "./transport/grpc/call-observer.ts";
-import type { HttpHandler } from "./transport/http/http-handler.ts";
+import { statusCode } from "./transport/grpc/grpc-status.ts";
+import type { HttpHandler, HttpResponse } from "./transport/http/http-handler.ts";
 
 export interface ClientSiteOptions {
   readonly config: MemberConfig;
@@ -29,7 +31,15 @@ export interface ClientSiteOptions {
   readonly pages: HttpHandler;
   /** Whatever else answers below `/<name>/`. */
   readonly rooms: Rooms;
+  /** While true, the APIs that access keys respond with 503: the state, including permissions, may be out of date. */
+  readonly isStarting: () => boolean;
 }
+
+const unavailable: HttpResponse = {
+  status: 503,
+  headers: { "content-type": "application/json" },
+  body: errorJson({ code: statusCode.unavailable, details: "etcdserver: no leader" }),
+};
 
 export function createClientSite({
   config,
@@ -37,6 +47,7 @@ export function createClientSite({
   observer,
   pages,
   rooms: others,
+  isStarting,
   ...options
 }: ClientSiteOptions): HttpHandler {
   const { clock } = options;
@@ -44,12 +55,15 @@ export function createClientSite({
   const messageBytesMax = config.requestBytesMax + grpcOverheadBytes;
   const callers = new HttpCallers();
   const accounts = new BasicAccounts(calls, clock);
-  const rooms: { [name: string]: Rooms[string] } = { ...others };
+  const rooms: { [name: string]: Rooms[string] } = {};
   if (config.hasGateway) {
     const gateway = createGateway({ calls, callers, messageBytesMax, clock });
     for (const root of gatewayRoots) rooms[root] = gateway;
     rooms["events"] = createKeyEvents({ calls, callers, accounts, clock });
   }
   if (config.hasV2) rooms["v2"] = createV2({ ...options, calls, callers, accounts });
-  return guardHttp(config.httpAccess, createSite(rooms, pages));
+  for (const [name, handler] of Object.entries(rooms)) {
+    rooms[name] = (request) => (isStarting() ? unavailable : handler(request));
+  }
+  return guardHttp(config.httpAccess, createSite({ ...others, ...rooms }, pages));
 }

@@ -177,6 +177,7 @@ async function buildMember(
   parts.add(() => store.close());
 
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
+  for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
   const ready = createDeferred<void>();
   let transport: PeerTransport | undefined;
   const ownPeerUrls = (): readonly string[] =>
@@ -249,36 +250,7 @@ async function buildMember(
     ...openTls(peerTls),
   });
   parts.add(() => listener.close());
-  await core.start().catch((error: unknown) => {
-    throw error instanceof EmptiedError ? emptiedError(identity, config, error) : error;
-  });
-  await ready.promise;
-  await untilCurrent(replica, clock);
-  if (config.comparesBeforeServing) await compareBeforeServing(replica);
-  const versionMonitor = new FeatureVersionMonitor({
-    replica,
-    maxVersion: supported.max,
-    maxVersionOf: (id) => transport?.maxFeatureVersionOf(id),
-    record: (version) => recordFeatureVersion(disk, folder, version),
-    clock,
-    logger: logger.child("feature-version"),
-    onFailed,
-  });
-  parts.add(() => versionMonitor.close());
-  await versionMonitor.start();
 
-  if (config.autoCompaction !== undefined) {
-    const compactor = new AutoCompactor({
-      settings: config.autoCompaction,
-      clock,
-      logger: logger.child("replica/auto-compactor"),
-      isLeader: () => replica.roleState.role === "leader",
-      currentRevision: () => replica.machine.mvcc.currentRevision,
-      compactRevision: () => replica.machine.mvcc.compactRevision,
-      compact: (command, request) => replica.propose(command, request, byMembers),
-    });
-    parts.add(() => compactor.close());
-  }
   const snapshots = new Snapshots({
     openDump: (tables) => replica.snapshotter.openDump(tables),
     folder: folders.spoolFolder,
@@ -305,7 +277,9 @@ async function buildMember(
     random,
     logger: logger.child("services/grpc"),
   });
-  const pages = createHttpRoutes({ replica, metrics, apiVersion: config.apiVersion });
+  let isStarting = true;
+  const pageOptions = { replica, metrics, isStarting: () => isStarting };
+  const pages = createHttpRoutes({ ...pageOptions, apiVersion: config.apiVersion });
   const profiles = config.servesProfiles ? new Profiles(clock) : undefined;
   if (profiles !== undefined) parts.add(() => profiles.close());
   const debug = createDebugPages({ variables: () => debugVariables(replica), profiles, logLevel });
@@ -324,6 +298,7 @@ async function buildMember(
     appliedIndex: () => replica.machine.appliedIndex,
     pages,
     rooms: { debug },
+    isStarting: () => isStarting,
   });
   const hasHttpUrls = config.listenClientHttpUrls.length > 0;
   const createGrpc = (connectionsMax: number): GrpcServer =>
@@ -350,10 +325,18 @@ async function buildMember(
   const listenUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
   const clientTls = openTls(certificatesOf(config.clientTls, folder, "client", listenUrls, clock));
   const { reusesPorts } = config;
-  const clientDoor = new FrontDoor({ grpc, http: site, logger, clock: callClock, reusesPorts, ...clientTls });
+  const clientDoor = new FrontDoor({
+    grpc,
+    http: site,
+    logger,
+    clock: callClock,
+    reusesPorts,
+    isStarting,
+    ...clientTls,
+  });
   const metricsDoor = new FrontDoor({
     grpc: createGrpc(connections.metrics),
-    http: createHttpRoutes({ replica, metrics, apiVersion: undefined }),
+    http: createHttpRoutes({ ...pageOptions, apiVersion: undefined }),
     logger,
     clock: callClock,
     reusesPorts,
@@ -373,6 +356,40 @@ async function buildMember(
   for (const url of config.listenClientHttpUrls) httpUrls.push((await clientDoor.listen(url, "http")).url);
   const metricsUrls: string[] = [];
   for (const url of config.listenMetricsUrls) metricsUrls.push((await metricsDoor.listen(url, "http")).url);
+
+  // The ports are open first, so that probes and monitoring can tell a member without a quorum from a dead one.
+  await core.start().catch((error: unknown) => {
+    throw error instanceof EmptiedError ? emptiedError(identity, config, error) : error;
+  });
+  await ready.promise;
+  await untilCurrent(replica, clock);
+  if (config.comparesBeforeServing) await compareBeforeServing(replica);
+  const versionMonitor = new FeatureVersionMonitor({
+    replica,
+    maxVersion: supported.max,
+    maxVersionOf: (id) => transport?.maxFeatureVersionOf(id),
+    record: (version) => recordFeatureVersion(disk, folder, version),
+    clock,
+    logger: logger.child("feature-version"),
+    onFailed,
+  });
+  parts.add(() => versionMonitor.close());
+  await versionMonitor.start();
+  isStarting = false;
+  clientDoor.onStarted();
+
+  if (config.autoCompaction !== undefined) {
+    const compactor = new AutoCompactor({
+      settings: config.autoCompaction,
+      clock,
+      logger: logger.child("replica/auto-compactor"),
+      isLeader: () => replica.roleState.role === "leader",
+      currentRevision: () => replica.machine.mvcc.currentRevision,
+      compactRevision: () => replica.machine.mvcc.compactRevision,
+      compact: (command, request) => replica.propose(command, request, byMembers),
+    });
+    parts.add(() => compactor.close());
+  }
 
   const advertised = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : clientUrls;
   const { memberId: id } = identity;

@@ -28,6 +28,11 @@ export interface FrontDoorOptions {
   readonly tls?: TlsContext;
   /** Listen on ports that other processes listen on too. Default: no. */
   readonly reusesPorts?: boolean;
+  /**
+   * Serve only HTTP/1.1 until {@link FrontDoor.onStarted}. HTTP/2 connections are closed before their handshake completes, so
+   * gRPC clients use another endpoint instead of sending requests that would fail. Default: no.
+   */
+  readonly isStarting?: boolean;
   readonly logger?: Logger;
   readonly clock?: Clock;
   readonly onError?: (error: unknown, path: string) => void;
@@ -78,10 +83,13 @@ export class FrontDoor {
   readonly #sockets = new Set<Socket>();
   /** Those of them of which it is not known yet what they speak. */
   readonly #undecided = new Set<Socket>();
+  /** Logs the listeners that were opened while starting; undefined once gRPC is served. */
+  #announcements: (() => void)[] | undefined;
   #isClosed = false;
 
   constructor(options: FrontDoorOptions) {
     this.#options = options;
+    if (options.isStarting === true) this.#announcements = [];
     this.#clock = options.clock ?? systemClock;
     this.#logger = (options.logger ?? silentLogger).child("transport/front-door");
     const { limits } = options.grpc;
@@ -120,8 +128,20 @@ export class FrontDoor {
     const bound = server.address();
     const port = typeof bound === "object" && bound !== null ? bound.port : undefined;
     const taken = port === undefined ? url : url.replace(/:\d+\/?$/, `:${port}`);
-    this.#logger.log("info", address.isTls ? secureText : plainText, { traffic: trafficNames[serves], address: taken });
+    const announce = (): void =>
+      this.#logger.log("info", address.isTls ? secureText : plainText, {
+        traffic: trafficNames[serves],
+        address: taken,
+      });
+    if (this.#announcements === undefined) announce();
+    else this.#announcements.push(announce);
     return { url: taken, port };
+  }
+
+  /** Ends {@link FrontDoorOptions.isStarting}. */
+  onStarted(): void {
+    for (const announce of this.#announcements ?? []) announce();
+    this.#announcements = undefined;
   }
 
   /**
@@ -241,7 +261,8 @@ export class FrontDoor {
   }
 
   #serve(protocol: Protocol, socket: Socket, info: ConnectionInfo, serves: Serves, received: Buffer | undefined): void {
-    if (protocol === "h2" && serves !== "http") {
+    if (protocol === "h2" && this.#announcements !== undefined) socket.destroy();
+    else if (protocol === "h2" && serves !== "http") {
       this.#options.grpc.accept(socket, info, received);
       socket.resume();
     } else if (protocol === "http/1.1" && serves !== "grpc" && this.#http !== undefined) {

@@ -86,7 +86,7 @@ spec:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
             - { name: metrics, containerPort: 2381 }
-          # A member answers here once a majority of the cluster is there; for that it has ten minutes.
+          # A member responds once it has opened its data, even without a quorum. It has ten minutes for that.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 5

@@ -12,6 +12,8 @@ import type { PrometheusMetrics } from "../metrics.ts";
 export interface HttpRoutesOptions {
   readonly replica: Replica;
   readonly metrics: PrometheusMetrics;
+  /** True until the member serves clients. */
+  readonly isStarting: () => boolean;
   /** Undefined where /version is not shown: etcd's metrics listeners have none. */
   readonly apiVersion: string | undefined;
 }
@@ -25,7 +27,7 @@ export function createHttpRoutes(options: HttpRoutesOptions): HttpHandler {
   const { replica, metrics } = options;
   const success = metrics.counter("etcd_server_health_success");
   const failures = metrics.counter("etcd_server_health_failures");
-  const checks = createChecks(replica);
+  const checks = createChecks(options);
   const roots = ["health", "metrics", "livez", "readyz", ...(options.apiVersion === undefined ? [] : ["version"])];
   const livez = { serializable_read: checks.serializable_read };
   const readyz = checks;
@@ -70,7 +72,7 @@ export function createHttpRoutes(options: HttpRoutesOptions): HttpHandler {
   };
 }
 
-function createChecks(replica: Replica): {
+function createChecks({ replica, isStarting }: HttpRoutesOptions): {
   readonly [K in "data_corruption" | "serializable_read" | "linearizable_read" | "non_learner"]: Check;
 } {
   const read = (): void => {
@@ -82,6 +84,7 @@ function createChecks(replica: Replica): {
     serializable_read: () => problemOf(async () => read()),
     linearizable_read: () =>
       problemOf(async () => {
+        if (isStarting()) throw new Error("the member is starting and has not caught up with a quorum yet");
         await replica.readBarrier();
         read();
       }),

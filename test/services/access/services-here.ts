@@ -131,6 +131,7 @@ export class ServicesHere {
       logger,
     });
     const site = createClientSite({
+      isStarting: () => false,
       config,
       services,
       observer: {},
