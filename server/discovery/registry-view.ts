@@ -1,6 +1,6 @@
 // What is known of all services, for everybody who asks. It stays while the store is away, and knows its age.
 import { type Catalogue, type CatalogueChange, type Endpoint, Registry } from "../../recipes/index.ts";
-import type { Client } from "../../sdk/index.ts";
+import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { type Instance, toInstance } from "./instance.ts";
@@ -39,6 +39,11 @@ const goneServicesMax = 10_000;
 /** How soon to ask again after a refusal: somebody has to grant a permission first. */
 const retryMs = 10_000;
 
+/** Logged when access is denied. A member passes its environment on to the discovery process that it starts. */
+const accessAdvice =
+  "Use an account that may read the registry: set --user, or QUORATECTL_USER=name:password in the environment of the " +
+  "member that starts discovery.";
+
 /** How soon the same trouble is logged again. */
 const troubleAgainMs = 60_000;
 
@@ -57,6 +62,7 @@ export class RegistryView {
   #lastIndex = 0;
   #timer: Timer | undefined;
   #refusal: Error | undefined;
+  #deniedMs = Number.NEGATIVE_INFINITY;
   /** What was logged last. */
   #trouble: { readonly message: string; readonly atMs: number } | undefined;
   /**
@@ -73,7 +79,10 @@ export class RegistryView {
     this.ready.catch(() => undefined);
   }
 
-  /** False until the store has answered for the first time: who asks before gets an error, not an empty list. */
+  /**
+   * False until the store has answered for the first time, and while it denies access. Queries then get an error, not an
+   * empty or frozen list.
+   */
   get isReady(): boolean {
     return this.#catalogue !== undefined;
   }
@@ -158,16 +167,44 @@ export class RegistryView {
     if (signal.aborted) return catalogue.close();
     this.#refusal = undefined;
     this.#catalogue = catalogue;
-    catalogue.on("trouble", (error) => this.#onTrouble(error));
+    catalogue.on("trouble", (error) => {
+      if (!(error instanceof AuthError)) return this.#onTrouble(error);
+      void catalogue.close();
+      this.#onDenied(error, () => this.#start(client, prefix));
+    });
     catalogue.on("change", (change) => this.#onChange(catalogue, change));
-    this.#firstIndex = Number(catalogue.revision) * stepsPerRevision;
-    this.#show(catalogue, catalogue.services);
+    if (this.#lastIndex === 0) this.#firstIndex = Number(catalogue.revision) * stepsPerRevision;
+    const names = new Set([...catalogue.services, ...this.#services.keys(), ...this.#guard.services]);
+    for (const name of names) this.#guard.onListed(name, instancesOf(catalogue, name));
+    this.#show(catalogue, names);
+  }
+
+  /** The list is served until a new attempt confirms the denial. Repeated denials wait for the retry interval. */
+  #onDenied(error: AuthError, start: () => Promise<void>): void {
+    const nowMs = this.#clock.nowMs();
+    const isRepeated = nowMs - this.#deniedMs < retryMs;
+    this.#deniedMs = nowMs;
+    if (isRepeated) this.#onRefused(error, start);
+    else start().catch(() => undefined);
   }
 
   #onRefused(error: Error, start: () => Promise<void>): void {
     this.#refusal = error;
-    this.#logger.log("error", "cannot read the registry", { error });
+    const advice = error instanceof AuthError ? { advice: accessAdvice } : {};
+    this.#logger.log("error", "cannot read the registry", { error, ...advice });
+    this.#timer?.cancel();
     this.#timer = this.#clock.setTimer(retryMs, () => void start().catch(() => undefined));
+    if (this.#catalogue !== undefined) this.#withdraw();
+  }
+
+  /** Stops serving the list. New indexes invalidate cached responses and release blocking queries. */
+  #withdraw(): void {
+    this.#catalogue = undefined;
+    const names = new Set(this.#services.keys());
+    this.#services.clear();
+    this.#lastIndex += 1;
+    for (const name of names) this.#indexes.set(indexName(name), this.#lastIndex);
+    for (const listener of this.#listeners) listener(names);
   }
 
   /** Following is tried again every second, which is no reason to say so each time. */

@@ -7,6 +7,7 @@ import type { Client } from "../../sdk/index.ts";
 import { DiscoveryServer } from "../../server/discovery/discovery-server.ts";
 import { MessageReader, prefixed } from "../../server/discovery/dns/tcp-messages.ts";
 import type { RegistryView } from "../../server/discovery/registry-view.ts";
+import type { Clock } from "../../server/lib/clock.ts";
 import { silentLogger } from "../../server/lib/logger.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { discoveryDescriptions } from "../../server/services/metric-descriptions.ts";
@@ -19,6 +20,7 @@ export interface TestDns extends AsyncDisposable {
 
 export interface TestDnsOptions {
   readonly host?: string;
+  readonly clock?: Clock;
   readonly upstreamPort?: number;
   readonly skyDomains?: readonly string[];
 }
@@ -38,7 +40,7 @@ export async function startDns(client: Client, options: TestDnsOptions = {}): Pr
       upstream: upstreamPort === undefined ? [] : [{ host: "127.0.0.1", port: upstreamPort }],
     },
     metrics: new PrometheusMetrics({ hasOwnProcess: false, described: discoveryDescriptions }),
-    clock: systemClock,
+    clock: options.clock ?? systemClock,
     logger: silentLogger,
   });
   return { port: server.dnsPort!, view: server.view, [Symbol.asyncDispose]: () => server.close(1_000) };

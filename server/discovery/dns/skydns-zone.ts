@@ -2,7 +2,7 @@
 // `/skydns/org/example/b/a`, each key with a value such as
 //   { "host": "10.0.0.7", "port": 8080, "priority": 10, "weight": 100, "text": "hello", "ttl": 60, "mail": false }
 import { isIP, isIPv6 } from "node:net";
-import { bytes, type Client, type Collection } from "../../../sdk/index.ts";
+import { AuthError, bytes, type Client, type Collection } from "../../../sdk/index.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { fieldsOf } from "../instance.ts";
@@ -107,7 +107,14 @@ export class SkyDnsZone implements Zone {
     });
     collection.on("end", (error) => {
       if (this.#isClosed || error === undefined) return;
-      logger.log("warn", "cannot follow the DNS records; what is known stays", { error, prefix });
+      if (error instanceof AuthError) {
+        this.#isReady = false;
+        this.#changes += 1;
+        logger.log("error", "failed to read the DNS records: access denied; responding with SERVFAIL", {
+          error,
+          prefix,
+        });
+      } else logger.log("warn", "cannot follow the DNS records; what is known stays", { error, prefix });
       this.#timer = clock.setTimer(retryMs, () => this.#follow());
     });
   }
