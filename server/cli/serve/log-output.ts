@@ -6,6 +6,7 @@ import {
   createWriteStream,
   existsSync,
   fstatSync,
+  mkdirSync,
   openSync,
   readdirSync,
   renameSync,
@@ -52,41 +53,79 @@ export function openLogOutputs({ outputs, rotation }: LogSettings): WriteLine {
   };
 }
 
+const ignoreError = (): void => undefined;
+
 function standardStream(name: "stderr" | "stdout"): WriteLine {
   const stream = process[name];
   // Nobody reads any more. There is nowhere left to say so, and a member does not stop for that.
-  stream.on("error", () => undefined);
+  if (!stream.listeners("error").includes(ignoreError)) stream.on("error", ignoreError);
   return (line) => {
     stream.write(line);
   };
 }
 
+/** Logging never throws: a log that cannot be written must not stop the member. Failures go to standard error. */
 function logFile(path: string, rotation: LogRotation | undefined): WriteLine {
+  const writeStderr = standardStream("stderr");
+  const report: Report = (action, error) => writeStderr(`failed to ${action}: ${(error as Error).message}\n`);
+  // Always open: a closed descriptor's number is reused for sockets and data files.
   let descriptor = openSync(path, "a");
   let sizeBytes = fstatSync(descriptor).size;
+  let hasRotationFailed = false;
+  const rotate = (rotation: LogRotation): void => {
+    const backup = renameToBackup(path, rotation);
+    mkdirSync(dirname(path), { recursive: true });
+    const previous = descriptor;
+    descriptor = openSync(path, "a");
+    sizeBytes = 0;
+    hasRotationFailed = false;
+    closeSync(previous);
+    if (backup !== undefined && rotation.compresses)
+      compress(backup).catch((error) => report(`compress ${backup}`, error));
+    removeOldBackups(path, rotation, report);
+  };
   return (line) => {
     const bytes = Buffer.from(line);
     try {
-      if (rotation !== undefined && sizeBytes > 0 && sizeBytes + bytes.length > rotation.sizeBytesMax) {
-        closeSync(descriptor);
-        putAside(path, rotation);
-        descriptor = openSync(path, "a");
-        sizeBytes = 0;
-      }
+      if (rotation !== undefined && sizeBytes > 0 && sizeBytes + bytes.length > rotation.sizeBytesMax) rotate(rotation);
+    } catch (error) {
+      // The open file keeps growing, and the next line retries.
+      if (!hasRotationFailed) report(`rotate ${path}`, error);
+      hasRotationFailed = true;
+    }
+    try {
       sizeBytes += writeSync(descriptor, bytes);
     } catch (error) {
-      // A full disk must not stop the member; the line goes where somebody may still see it.
-      process.stderr.write(`cannot write the log to ${path}: ${(error as Error).message}\n${line}`);
+      report(`write the log to ${path}`, error);
+      writeStderr(line);
     }
   };
 }
 
-/** `etcd.log` becomes `etcd-2026-01-31T10-20-30.123.log`; files that are too many or too old go. */
-function putAside(path: string, rotation: LogRotation): void {
+type Report = (action: string, error: unknown) => void;
+
+function splitName(path: string): { readonly stem: string; readonly ending: string } {
   const [, stem = "", ending = ""] = /^(.*?)(\.[^.]*)?$/s.exec(basename(path)) ?? [];
+  return { stem, ending };
+}
+
+/** Renames `etcd.log` to `etcd-2026-01-31T10-20-30.123.log` and returns that path; undefined if the file was deleted. */
+function renameToBackup(path: string, rotation: LogRotation): string | undefined {
+  const { stem, ending } = splitName(path);
+  const backup = join(dirname(path), `${stem}-${timeForName(new Date(), rotation.isLocalTime)}${ending}`);
+  try {
+    renameSync(path, backup);
+    return backup;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    throw error;
+  }
+}
+
+/** Removes backups beyond the configured count and age. */
+function removeOldBackups(path: string, rotation: LogRotation, report: Report): void {
+  const { stem, ending } = splitName(path);
   const folder = dirname(path);
-  const aside = join(folder, `${stem}-${timeForName(new Date(), rotation.isLocalTime)}${ending}`);
-  renameSync(path, aside);
   const old = readdirSync(folder)
     .map((name) => ({ name, plainName: name.replace(/\.gz$/, "") }))
     .filter(({ plainName }) => plainName.startsWith(`${stem}-`) && plainName.endsWith(ending))
@@ -100,9 +139,12 @@ function putAside(path: string, rotation: LogRotation): void {
   for (const [index, { name, date }] of old.entries()) {
     const isTooMany = rotation.backupsMax > 0 && index >= rotation.backupsMax;
     const isTooOld = rotation.ageDaysMax > 0 && date! < oldestDate;
-    if (isTooMany || isTooOld) unlinkSync(join(folder, name));
+    try {
+      if (isTooMany || isTooOld) rmSync(join(folder, name), { force: true });
+    } catch (error) {
+      report(`remove the old log file ${name}`, error);
+    }
   }
-  if (rotation.compresses) void compress(aside);
 }
 
 /** Behind the back of whoever logs. What cannot be compressed stays as it is. */
@@ -115,8 +157,7 @@ async function compress(path: string): Promise<void> {
   } catch (error) {
     rmSync(unfinished, { force: true });
     // Rotation may have removed it meanwhile.
-    if (!existsSync(path)) return;
-    process.stderr.write(`cannot compress ${path}: ${(error as Error).message}\n`);
+    if (existsSync(path)) throw error;
   }
 }
 
