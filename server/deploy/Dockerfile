@@ -17,12 +17,12 @@ RUN ln -s /opt/quorate/dist/server/cli/main.js /usr/local/bin/quorate \
     && chmod +x dist/server/cli/main.js \
     && install -d -o node -g node -m 0700 /var/lib/quorate
 
-# Any flag can be given as a variable, and flags behind the image's name win over these.
+# These rank below flags, QUORATE_* and ETCD_* variables and a config file. The URLs do not apply once TLS is configured.
 ENV NODE_ENV=production \
-    QUORATE_DATA_DIR=/var/lib/quorate \
-    QUORATE_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
-    QUORATE_ADVERTISE_CLIENT_URLS=http://localhost:2379 \
-    QUORATE_LISTEN_PEER_URLS=http://0.0.0.0:2380
+    QUORATE_DEFAULT_DATA_DIR=/var/lib/quorate \
+    QUORATE_DEFAULT_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
+    QUORATE_DEFAULT_ADVERTISE_CLIENT_URLS=http://localhost:2379 \
+    QUORATE_DEFAULT_LISTEN_PEER_URLS=http://0.0.0.0:2380
 USER node
 VOLUME /var/lib/quorate
 EXPOSE 2379 2380

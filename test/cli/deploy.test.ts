@@ -1,7 +1,7 @@
 // The files of server/deploy say what members understand: every flag, variable and key in them is read as a member reads
 // it, and the members of one file agree about their cluster.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parse, parseAllDocuments } from "yaml";
@@ -9,6 +9,7 @@ import type { Environment } from "../../server/cli/serve/environment.ts";
 import { resolveConfig } from "../../server/cli/serve/resolve-config.ts";
 import { formatProblems } from "../../server/cli/serve/setting.ts";
 import type { MemberConfig } from "../../server/config.ts";
+import { scratchFolder } from "../crash/local-member.ts";
 import { repositoryRoot } from "../support/paths.ts";
 
 const folder = join(repositoryRoot, "server", "deploy");
@@ -49,6 +50,36 @@ test("the image starts a member by itself, and three of them are a cluster under
     Object.values(services).map(({ environment }) => memberOf([], { ...image, ...environment })),
   );
   expectOneCluster(members, 3);
+});
+
+test("a config file and ETCD_ variables override the image's defaults", async (t) => {
+  const url = "https://10.0.0.1:2379";
+  const tls = { "cert-file": "c.pem", "key-file": "k.pem", "trusted-ca-file": "ca.pem", "client-cert-auth": "true" };
+  const others = { "data-dir": "/data", "listen-client-urls": url, "advertise-client-urls": url };
+  const file = join(scratchFolder(t), "etcd.yml");
+  writeFileSync(file, JSON.stringify({ ...others, "client-transport-security": tls }));
+  const variables = Object.entries({ ...others, ...tls }).map(([name, value]) => [
+    `ETCD_${name.toUpperCase().replaceAll("-", "_")}`,
+    value,
+  ]);
+  for (const own of [{ ETCD_CONFIG_FILE: file }, Object.fromEntries(variables)]) {
+    const { dataDir, listenClientUrls, advertiseClientUrls } = await memberOf([], { ...imageEnvironment(), ...own });
+    assert.deepEqual([dataDir, listenClientUrls, advertiseClientUrls], ["/data", [url], [url]]);
+  }
+});
+
+test("the image does not serve plaintext on all interfaces for a side that has TLS settings", async () => {
+  for (const [prefix, expected] of [
+    ["", ["http://localhost:2379", "http://0.0.0.0:2380"]],
+    ["peer-", ["http://0.0.0.0:2379", "http://localhost:2380"]],
+  ] as const) {
+    const args = [`--${prefix}cert-file=c.pem`, `--${prefix}key-file=k.pem`, `--${prefix}client-cert-auth`];
+    const resolved = await resolveConfig(args, imageEnvironment());
+    assert(resolved.kind === "config");
+    const { member, warnings } = resolved.config;
+    assert.deepEqual([...member.listenClientUrls, ...member.listenPeerUrls], expected);
+    assert.match(warnings.join("\n"), /LISTEN_\w+_URLS=\S+ is ignored, because TLS is configured/);
+  }
 });
 
 test("the service's configuration file starts a member", async () => {

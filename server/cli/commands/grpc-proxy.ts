@@ -142,6 +142,12 @@ function openListenerTls(flags: FlagValues, logger: Logger): TlsContext | undefi
     ...(crlFile === "" ? {} : { crlFile: crlFile! }),
     ...(cipherSuites.length === 0 ? {} : { cipherSuites }),
   };
+  const warn = (text: string): void => logger.child("cli/grpc-proxy").log("warn", text);
+  if (trustedCaFile !== "" && certFile === "" && !flags.boolean("auto-tls")) {
+    warn("--trusted-ca-file: unused, because the listener serves plaintext. Set --cert-file and --key-file");
+  } else if (crlFile !== "" && trustedCaFile === "") {
+    warn("--client-crl-file: not enforced, because no certificate is required of callers. Set --trusted-ca-file");
+  }
   if (certFile !== "") return new TlsContext({ certFile, keyFile, ...rules }, systemClock, logger);
   if (!flags.boolean("auto-tls")) return undefined;
   const folder = flags.text("data-dir");

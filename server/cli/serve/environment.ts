@@ -1,4 +1,5 @@
-// Flags from environment variables: QUORATE_ or ETCD_, and the flag's name in capitals with _ for -.
+// Flags from environment variables: QUORATE_ or ETCD_, and the flag's name in capitals with _ for -. A container image
+// sets its defaults as QUORATE_DEFAULT_ variables, which rank below every other source.
 import { flagsByName } from "./flags-table.ts";
 import { nearestName } from "./parse-flags.ts";
 import type { Setting, Settings, Source } from "./setting.ts";
@@ -14,10 +15,14 @@ const others = new Set([
   "ETCDCTL_API",
 ]);
 
+/** A variable belongs to the first prefix that it starts with. */
 const prefixes: readonly { readonly prefix: string; readonly source: Source }[] = [
+  { prefix: "QUORATE_DEFAULT_", source: "image default" },
   { prefix: "QUORATE_", source: "QUORATE_ environment" },
   { prefix: "ETCD_", source: "ETCD_ environment" },
 ];
+
+const prefixOf = (name: string): string | undefined => prefixes.find(({ prefix }) => name.startsWith(prefix))?.prefix;
 
 const variableOf = (prefix: string, name: string): string => prefix + name.toUpperCase().replaceAll("-", "_");
 
@@ -31,7 +36,7 @@ export function parseEnvironment(environment: Environment): Settings {
         .filter((flag) => flag.isCommandLineOnly !== true && flag.effect.kind !== "ignored")
         .map((flag) => [variableOf(prefix, flag.name), flag]),
     );
-    for (const label of Object.keys(environment).filter((name) => name.startsWith(prefix))) {
+    for (const label of Object.keys(environment).filter((name) => prefixOf(name) === prefix)) {
       const text = environment[label] ?? "";
       const flag = flags.get(label);
       if (flag !== undefined && text !== "") settings.push({ flag, text, source, label });

@@ -51,7 +51,8 @@ function epilog(): string {
       .map(({ name }) => `--${name}`)
       .join(" ");
   return `A setting comes from, first to last: the command line, a variable QUORATE_DATA_DIR (for --data-dir), a variable \
-ETCD_DATA_DIR, the file of --config-file (etcd's YAML), the default. With etcd, a file shuts out flags and variables. \
+ETCD_DATA_DIR, the file of --config-file (etcd's YAML), a variable QUORATE_DEFAULT_DATA_DIR (for container images), \
+the default. A setting that another one overrides is logged as a warning. With etcd, a file shuts out flags and variables. \
 A flag that is given twice counts the last time.
 
 The log is JSON, one line each, on standard error; on a terminal, without --log-format, it is for people.

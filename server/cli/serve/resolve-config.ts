@@ -20,6 +20,7 @@ import { resolveLog } from "./resolve-log.ts";
 import { resolveTls } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
 import { mergeSettings, type SettingsTable, typedAs } from "./settings-table.ts";
+import { plaintextImageDefaults, tlsWarnings } from "./tls-warnings.ts";
 
 export interface ServeConfig {
   readonly member: MemberConfig;
@@ -52,9 +53,14 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
   const variables = parseEnvironment(environment);
   const file = await fileSettings([flags, variables]);
   const all = [flags, variables, file];
-  const merged = mergeSettings(all.flatMap(({ settings }) => settings));
+  const settings = all.flatMap((part) => part.settings);
+  const dropped = plaintextImageDefaults(mergeSettings(settings).table);
+  const merged = mergeSettings(settings.filter((setting) => !dropped.includes(setting)));
   const problems = [...all.flatMap((part) => part.problems), ...merged.problems];
-  const warnings = [...all.flatMap((part) => part.warnings), ...merged.warnings];
+  const warnings = [...all.flatMap((part) => part.warnings), ...merged.warnings, ...tlsWarnings(merged.table)];
+  for (const { label, text, flag } of dropped) {
+    warnings.push(`${label}=${text} is ignored, because TLS is configured. Set --${flag.name}`);
+  }
   const { member, problems: memberProblems } = resolveMember(merged.table, environment, warnings);
   const { log, problems: logProblems } = resolveLog(merged.table);
   const discovery = resolveDiscovery(merged.table, problems);

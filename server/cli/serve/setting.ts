@@ -2,7 +2,7 @@
 import type { Flag } from "./flag.ts";
 
 /** Where settings come from; an earlier one wins over a later one. */
-export const sources = ["command line", "QUORATE_ environment", "ETCD_ environment", "file"] as const;
+export const sources = ["command line", "QUORATE_ environment", "ETCD_ environment", "file", "image default"] as const;
 export type Source = (typeof sources)[number];
 
 export interface Setting {

@@ -1,6 +1,6 @@
 // The settings of all sources put together: which one counts for each flag, and what the ones that have no meaning here
 // have to say. One rule decides: command line, then QUORATE_ variables, then ETCD_ variables, then the file, then the
-// default. (etcd differs: there a file shuts out everything else.)
+// image's default, then the built-in one. (etcd differs: there a file shuts out everything else.)
 import type { Flag } from "./flag.ts";
 import { faultOf, isDefault, parseBoolean, parseDurationMs, parseInteger, parseList } from "./flag-value.ts";
 import { featureGates, flagsByName } from "./flags-table.ts";
@@ -43,6 +43,13 @@ export function mergeSettings(settings: readonly Setting[]): MergedSettings {
       else winners.set(nameOf(setting.flag), setting);
     }
   }
+  for (const setting of settings) {
+    const winner = winners.get(nameOf(setting.flag));
+    // Values are left out: they may be passwords.
+    if (winner !== undefined && !gates.includes(setting) && overrides(winner, setting)) {
+      warnings.push(`${setting.label} is ignored: ${winner.label} overrides it with a different value`);
+    }
+  }
   for (const setting of winners.values()) {
     const said = remarkOn(setting);
     if (typeof said === "string") warnings.push(said);
@@ -54,6 +61,14 @@ export function mergeSettings(settings: readonly Setting[]): MergedSettings {
     else problems.push(said);
   }
   return { table: tableOf(winners, gates), problems, warnings };
+}
+
+/** Defaults exist to be overridden, and repeating a flag within one source is deliberate. */
+function overrides(winner: Setting, other: Setting): boolean {
+  if (other.source === winner.source || other.source === "image default") return false;
+  return winner.flag.type === "boolean"
+    ? parseBoolean(winner.text) !== parseBoolean(other.text)
+    : winner.text !== other.text;
 }
 
 /** A flag's name without regard to older spellings. */
