@@ -7,7 +7,7 @@ import type { Logger } from "./logger.ts";
  * each new connection, so a certificate that is renewed on disk is used from then on.
  */
 export interface TlsOptions {
-  /** Authorities to trust instead of the system's. */
+  /** Authorities to trust instead of the system's, in PEM. An intermediate CA does not need its root. */
   readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[];
   /** Client certificate and its key, for servers that ask for one. */
   readonly cert?: string | Uint8Array;

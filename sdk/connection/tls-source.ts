@@ -62,7 +62,8 @@ export function checkTls(options: TlsOptions): void {
 /** The part of the options that certificates make up, as Node takes it. */
 export function secureContextOptions({ ca, cert, key, passphrase }: TlsOptions) {
   return {
-    ...(ca === undefined ? {} : { ca: [ca].flat().map(toPem) }),
+    // Every certificate in `ca` is a trust anchor, as in etcd's clients, even an intermediate CA.
+    ...(ca === undefined ? {} : { ca: [ca].flat().map(toPem), allowPartialTrustChain: true }),
     ...(cert === undefined ? {} : { cert: toPem(cert) }),
     ...(key === undefined ? {} : { key: toPem(key) }),
     ...(passphrase === undefined ? {} : { passphrase }),

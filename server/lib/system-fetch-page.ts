@@ -40,7 +40,10 @@ export function fetchWholePage(endpoint: string, path: string, options: PageOpti
   const target =
     socketPath === undefined ? { host: url.hostname.replace(/^\[(.*)\]$/, "$1"), port: url.port } : { socketPath };
   const { serverName, ...context } = tls ?? {};
-  const secure = isTls ? { ...context, ...(serverName === undefined ? {} : { servername: serverName }) } : {};
+  const allowPartialTrustChain = context.ca !== undefined;
+  const secure = isTls
+    ? { ...context, allowPartialTrustChain, ...(serverName === undefined ? {} : { servername: serverName }) }
+    : {};
   const timeLimit = AbortSignal.timeout(timeoutMs);
   return new Promise((resolve, reject) => {
     const request = (isTls ? requestHttps : requestHttp)(

@@ -1,6 +1,6 @@
 // Where other members come in: checks who calls and whether it is for us, then hands on what they bring.
 import { createServer, type Server, type Socket } from "node:net";
-import { createServer as createTlsServer, type TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
@@ -8,9 +8,10 @@ import type { PeerAddress, PeerHandler } from "../replica/transport.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 import { hostPort, listenOptionsOf, parseListenUrl } from "../transport/listen-url.ts";
 import { verifyAddress } from "../transport/tls/address-verifier.ts";
-import { verifyClient } from "../transport/tls/client-verifier.ts";
-import { handshakeFault, isProbe, serverNameOf } from "../transport/tls/handshake-fault.ts";
+import type { Verdict } from "../transport/tls/client-verifier.ts";
+import { isProbe, serverNameOf } from "../transport/tls/handshake-fault.ts";
 import type { Refusal } from "../transport/tls/refusal.ts";
+import { createTlsAcceptor } from "../transport/tls/tls-acceptor.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import { ByteReader } from "./byte-buffer.ts";
 import { FramedSocket } from "./framed-socket.ts";
@@ -75,34 +76,32 @@ export class PeerListener {
   }
 
   #acceptor(isTls: boolean): (socket: Socket) => void {
-    if (!isTls) return (socket) => this.#accept(socket, socket);
+    if (!isTls) return (socket) => this.#accept(socket, (plain) => this.#greet(plain));
     const { tls } = this.#options;
     if (tls === undefined) throw new Error("an https URL for peers needs a certificate and a key");
-    const server = createTlsServer({
-      ...tls.secureOptions,
-      handshakeTimeout: greetingMs,
-      requestCert: tls.rules.isCertificateRequired,
-      // The verifier decides, as on the client port.
-      rejectUnauthorized: false,
-    });
-    tls.onChange((secureOptions) => server.setSecureContext(secureOptions));
-    server.on("secureConnection", (socket) => {
-      this.#verify(socket, tls).then(
-        (refusal) => {
-          if (refusal === undefined) this.#greet(socket);
-          else this.#refuse(socket, refusal);
-        },
-        (error: unknown) => this.#reject(socket, String((error as Error).message)),
-      );
-    });
-    server.on("tlsClientError", (error, socket) => {
-      this.#note(socket, handshakeFault(error));
+    const close = (socket: Socket, refusal: Refusal): void => {
+      this.#note(socket, refusal);
       socket.destroy();
+    };
+    const startTls = createTlsAcceptor({
+      tls,
+      handshakeTimeoutMs: greetingMs,
+      onVerdict: (socket, verdict) => {
+        this.#verify(socket, verdict).then(
+          (refusal) => {
+            if (refusal === undefined) this.#greet(socket);
+            else this.#refuse(socket, refusal);
+          },
+          (error: unknown) => this.#reject(socket, String((error as Error).message)),
+        );
+      },
+      onHandshakeFailed: close,
+      onRevoked: close,
     });
-    return (socket) => this.#accept(socket, undefined, server);
+    return (socket) => this.#accept(socket, startTls);
   }
 
-  #accept(socket: Socket, plain: Socket | undefined, tlsServer?: ReturnType<typeof createTlsServer>): void {
+  #accept(socket: Socket, start: (socket: Socket) => void): void {
     if (this.#sockets.size >= this.#options.connectionsMax) {
       this.#reject(socket, "too many connections");
       return;
@@ -111,8 +110,7 @@ export class PeerListener {
     socket.once("close", () => this.#sockets.delete(socket));
     // Whoever holds the socket hears of its end through close.
     socket.on("error", () => undefined);
-    if (plain === undefined) tlsServer?.emit("connection", socket);
-    else this.#greet(plain);
+    start(socket);
   }
 
   #greet(socket: Socket): void {
@@ -211,8 +209,7 @@ export class PeerListener {
   }
 
   /** Why the caller's certificate does not let it in. */
-  async #verify(socket: TLSSocket, tls: TlsContext): Promise<Refusal | undefined> {
-    const verdict = verifyClient(socket, tls.rules);
+  async #verify(socket: TLSSocket, verdict: Verdict): Promise<Refusal | undefined> {
     if (verdict.kind === "rejected") return verdict.refusal;
     if (verdict.certificate === undefined || this.#options.checksAddresses !== true) return undefined;
     // The name service may take its time, and the caller waits for its greeting.

@@ -2,7 +2,7 @@
 // connection to the gRPC server or to HTTP/1.1. It knows no service and no route.
 import { rm } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
-import { createServer as createTlsServer, type TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { systemClock } from "../lib/system-clock.ts";
@@ -11,12 +11,13 @@ import type { GrpcServer } from "./grpc-server.ts";
 import type { HttpHandler } from "./http/http-handler.ts";
 import { Http1Adapter, type UpgradeHandler } from "./http/http1-adapter.ts";
 import { type Protocol, sniffProtocol } from "./http/protocol-sniffer.ts";
-import { hostPort, type ListenAddress, listenOptionsOf, parseListenUrl } from "./listen-url.ts";
-import { verifyClient } from "./tls/client-verifier.ts";
+import { hostPort, listenOptionsOf, parseListenUrl } from "./listen-url.ts";
+import type { Verdict } from "./tls/client-verifier.ts";
 import { refuse } from "./tls/farewell.ts";
-import { handshakeFault, isProbe, serverNameOf } from "./tls/handshake-fault.ts";
+import { isProbe, serverNameOf } from "./tls/handshake-fault.ts";
 import { HandshakeGate } from "./tls/handshake-gate.ts";
 import type { Refusal } from "./tls/refusal.ts";
+import { createTlsAcceptor } from "./tls/tls-acceptor.ts";
 import type { TlsContext } from "./tls/tls-context.ts";
 
 export interface FrontDoorOptions {
@@ -61,6 +62,16 @@ export interface Listener {
   readonly port: number | undefined;
 }
 
+/** A bound address. A plaintext URL and a TLS URL may share it. */
+interface Binding {
+  readonly server: Server;
+  /** What plaintext connections may speak; undefined if there are none. */
+  plain: Serves | undefined;
+  startTls: ((socket: Socket) => void) | undefined;
+}
+
+type BindOptions = Awaited<ReturnType<typeof listenOptionsOf>>;
+
 // etcd's words: tools wait for them.
 const secureText = "serving client traffic securely";
 const plainText = "serving client traffic insecurely; this is strongly discouraged!";
@@ -80,6 +91,8 @@ export class FrontDoor {
   readonly #http: Http1Adapter | undefined;
   readonly #gate: HandshakeGate;
   readonly #servers: Server[] = [];
+  /** By `host:port` or socket path. */
+  readonly #bindings = new Map<string, Binding>();
   readonly #sockets = new Set<Socket>();
   /** Those of them of which it is not known yet what they speak. */
   readonly #undecided = new Set<Socket>();
@@ -114,19 +127,19 @@ export class FrontDoor {
     return this.#gate.total;
   }
 
-  /** Starts to listen. Rejects where the URL is none of ours, needs TLS that is not configured, or is taken. */
+  /**
+   * Starts to listen. Rejects where the URL is none of ours, needs TLS that is not configured, or is taken. As in etcd, a
+   * plaintext URL and a TLS URL may have the same address; the first byte of a connection tells them apart.
+   */
   async listen(url: string, serves: Serves = "all"): Promise<Listener> {
     const address = parseListenUrl(url);
-    const server = createServer({ noDelay: true, keepAlive: true }, this.#acceptor(address, serves));
-    await bind(server, address, this.#options.reusesPorts ?? false);
-    if (this.#isClosed) {
-      server.close();
-      throw new Error("the front door was closed");
-    }
-    this.#servers.push(server);
-    server.on("error", (error) => this.#logger.log("error", "listening failed", { url, error }));
-    const bound = server.address();
-    const port = typeof bound === "object" && bound !== null ? bound.port : undefined;
+    const scheme = address.isTls ? { startTls: this.#tlsStarter(serves) } : { plain: serves };
+    const target = await listenOptionsOf(address, this.#options.reusesPorts ?? false);
+    let binding = this.#bindings.get(bindingKey(target));
+    if (binding !== undefined && (address.isTls ? binding.startTls : binding.plain) === undefined) {
+      Object.assign(binding, scheme);
+    } else binding = await this.#bind(url, target, scheme);
+    const port = portOf(binding.server);
     const taken = port === undefined ? url : url.replace(/:\d+\/?$/, `:${port}`);
     const announce = (): void =>
       this.#logger.log("info", address.isTls ? secureText : plainText, {
@@ -136,6 +149,20 @@ export class FrontDoor {
     if (this.#announcements === undefined) announce();
     else this.#announcements.push(announce);
     return { url: taken, port };
+  }
+
+  async #bind(url: string, target: BindOptions, scheme: Partial<Binding>): Promise<Binding> {
+    const server = createServer({ noDelay: true, keepAlive: true }, (socket) => this.#accept(socket, binding));
+    const binding: Binding = { server, plain: undefined, startTls: undefined, ...scheme };
+    await bind(server, target);
+    if (this.#isClosed) {
+      server.close();
+      throw new Error("the front door was closed");
+    }
+    this.#servers.push(server);
+    this.#bindings.set(bindingKey("path" in target ? target : { ...target, port: portOf(server)! }), binding);
+    server.on("error", (error) => this.#logger.log("error", "listening failed", { url, error }));
+    return binding;
   }
 
   /** Ends {@link FrontDoorOptions.isStarting}. */
@@ -178,6 +205,7 @@ export class FrontDoor {
   /** Resolves when all listeners and all their connections are closed. */
   async #stopListening(): Promise<void> {
     const servers = this.#servers.splice(0);
+    this.#bindings.clear();
     await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
   }
 
@@ -185,19 +213,10 @@ export class FrontDoor {
     for (const socket of [...this.#sockets]) socket.destroy();
   }
 
-  /** What is done with each connection of a listener. */
-  #acceptor({ isTls }: ListenAddress, serves: Serves): (socket: Socket) => void {
-    if (!isTls) {
-      return (socket) => {
-        if (this.#admit(socket)) this.#sniff(socket, infoOf(socket, false, undefined), serves);
-      };
-    }
-    const startTls = this.#tlsStarter(serves);
-    return (socket) => {
-      if (!this.#admit(socket)) return;
-      if (this.#gate.enter(socket)) startTls(socket);
-      else this.#reject(socket, "limit", "too many unfinished TLS handshakes");
-    };
+  #accept(socket: Socket, { plain, startTls }: Binding): void {
+    if (!this.#admit(socket)) return;
+    if (plain === undefined) startTls?.(socket);
+    else this.#sniff(socket, infoOf(socket, false, undefined), plain, startTls);
   }
 
   /** Counts the connection in, if there is room for it. */
@@ -216,25 +235,22 @@ export class FrontDoor {
   #tlsStarter(serves: Serves): (socket: Socket) => void {
     const { tls, grpc } = this.#options;
     if (tls === undefined) throw new Error("an https or unixs URL needs a certificate and a key");
-    const server = createTlsServer({
-      ...tls.secureOptions,
-      ALPNProtocols: serves === "http" ? ["http/1.1"] : serves === "grpc" ? ["h2"] : ["h2", "http/1.1"],
-      handshakeTimeout: grpc.limits.handshakeTimeoutMs,
-      requestCert: tls.rules.isCertificateRequired,
-      // The verifier decides, so that one rule holds everywhere and its reason is logged.
-      rejectUnauthorized: false,
+    const startTls = createTlsAcceptor({
+      tls,
+      protocols: serves === "http" ? ["http/1.1"] : serves === "grpc" ? ["h2"] : ["h2", "http/1.1"],
+      handshakeTimeoutMs: grpc.limits.handshakeTimeoutMs,
+      onVerdict: (socket, verdict) => this.#onSecure(socket, verdict, serves),
+      onHandshakeFailed: (socket, refusal) => this.#turnAway(socket, "handshake", refusal),
+      onRevoked: (socket, refusal) => this.#turnAway(socket, "certificate", refusal),
     });
-    tls.onChange((secureOptions) => server.setSecureContext(secureOptions));
-    server.on("secureConnection", (socket) => {
-      this.#gate.leave(socket.remoteAddress, socket.remotePort);
-      this.#onSecure(socket, serves);
-    });
-    server.on("tlsClientError", (error, socket) => this.#turnAway(socket, "handshake", handshakeFault(error)));
-    return (socket) => server.emit("connection", socket);
+    return (socket) => {
+      if (this.#gate.enter(socket)) startTls(socket);
+      else this.#reject(socket, "limit", "too many unfinished TLS handshakes");
+    };
   }
 
-  #onSecure(socket: TLSSocket, serves: Serves): void {
-    const verdict = verifyClient(socket, this.#options.tls!.rules);
+  #onSecure(socket: TLSSocket, verdict: Verdict, serves: Serves): void {
+    this.#gate.leave(socket.remoteAddress, socket.remotePort);
     if (verdict.kind === "rejected") {
       this.#note(socket, "certificate", verdict.refusal);
       refuse(socket, verdict.refusal.reason, this.#clock);
@@ -246,11 +262,14 @@ export class FrontDoor {
     else this.#sniff(socket, info, serves);
   }
 
-  #sniff(socket: Socket, info: ConnectionInfo, serves: Serves): void {
+  #sniff(socket: Socket, info: ConnectionInfo, serves: Serves, startTls?: (socket: Socket) => void): void {
     const options = { clock: this.#clock, timeoutMs: this.#options.grpc.limits.handshakeTimeoutMs };
     const onDecided = (protocol: Protocol, received: Buffer): void => {
       this.#undecided.delete(socket);
-      this.#serve(protocol, socket, info, serves, received);
+      if (protocol === "tls" && startTls !== undefined) {
+        socket.unshift(received);
+        startTls(socket);
+      } else this.#serve(protocol, socket, info, serves, received);
     };
     const onGiveUp = (reason: string): void => {
       this.#undecided.delete(socket);
@@ -297,8 +316,17 @@ export class FrontDoor {
   }
 }
 
-async function bind(server: Server, address: ListenAddress, reusesPorts: boolean): Promise<void> {
-  const options = { ...(await listenOptionsOf(address, reusesPorts)), backlog: listenBacklog };
+const bindingKey = (target: BindOptions): string =>
+  "path" in target ? `unix:${target.path}` : hostPort(target.host, target.port);
+
+/** Undefined on a unix socket. */
+function portOf(server: Server): number | undefined {
+  const bound = server.address();
+  return typeof bound === "object" && bound !== null ? bound.port : undefined;
+}
+
+async function bind(server: Server, target: BindOptions): Promise<void> {
+  const options = { ...target, backlog: listenBacklog };
   try {
     await listening(server, options);
   } catch (error) {

@@ -270,7 +270,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
         () => true,
       ),
     );
-    assert(await isServed(), "who is in stays in");
+    await until("the connection of the revoked certificate is closed", () => before.destroyed);
     before.destroy();
   });
 });

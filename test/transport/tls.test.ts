@@ -322,11 +322,11 @@ test("tls: changed files take effect for new connections, broken ones do not", a
   const repaired = replace();
   await until("the repaired files are read", () => isShown(repaired));
 
+  before.on("error", () => undefined);
   writeFileSync(crlFile, readFileSync(clients.revoke([client.serial])));
   const answer = (): Promise<string> => ask({ port: port!, ca, ...identity, ALPNProtocols: ["h2"] });
   await until("the client is not let in any more", async () => /is revoked/.test(await answer()));
-  assert.equal((await http2On(before, "/page")).status, 200);
-  before.destroy();
+  await until("the open connection of the revoked client is closed", () => before.destroyed);
 });
 
 test("tls: plaintext on a TLS port is closed, and the log says why", async () => {

@@ -69,7 +69,7 @@ async function keepTrusted(
   const isTrusted = (endpoint: string): Promise<boolean> =>
     new Promise((resolve) => {
       const { host, port } = parseHostPort(endpoint.replace("https://", ""), "--discovery-srv", defaultPort);
-      const socket = connect({ host, port, ca, servername });
+      const socket = connect({ host, port, ca, servername, allowPartialTrustChain: true });
       const end = (isGood: boolean): void => {
         timer.cancel();
         socket.destroy();

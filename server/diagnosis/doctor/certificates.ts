@@ -32,6 +32,7 @@ export async function readCertificate(
   const socket = connect({
     ...target,
     ...given,
+    allowPartialTrustChain: ca !== undefined,
     servername: /[a-z]/i.test(host) && !host.includes(":") ? host : "",
     rejectUnauthorized: false,
   });

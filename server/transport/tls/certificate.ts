@@ -5,9 +5,9 @@ import { contextTag, type DerElement, derElements, derTag } from "./der.ts";
 export interface CertificateNames {
   /** Serial number, big-endian, hexadecimal, without leading zeros. */
   readonly serial: string;
-  /** The issuer's name as encoded, hexadecimal: for comparing only. */
+  /** The issuer's name in a canonical form, for comparing only. */
   readonly issuer: string;
-  /** The first common name of the subject; empty where there is none. */
+  /** The last, most specific common name of the subject, as in etcd; empty where there is none. */
   readonly commonName: string;
   readonly dnsNames: readonly string[];
   readonly ipAddresses: readonly string[];
@@ -26,7 +26,7 @@ export function certificateNames(der: Buffer): CertificateNames {
   const extensions = fields.find(({ tag }) => tag === contextTag(3, true));
   return {
     serial: serialText(serial),
-    issuer: issuer.encoding.toString("hex"),
+    issuer: canonicalName(issuer),
     commonName: commonNameOf(subject),
     ...alternativeNames(extensions),
   };
@@ -39,11 +39,12 @@ export function revokedCertificates(der: Buffer): Set<string> {
   const issuer = fields[at + 1];
   if (issuer === undefined || issuer.tag !== derTag.sequence) throw new Error("not a certificate revocation list");
   const revoked = new Set<string>();
+  const issuerName = canonicalName(issuer);
   // After the issuer: this update, perhaps the next update, perhaps the list.
   const list = fields.slice(at + 2).find(({ tag }) => tag === derTag.sequence);
   for (const entry of list === undefined ? [] : derElements(list.content)) {
     const serial = derElements(entry.content)[0];
-    if (serial !== undefined) revoked.add(revocationKey(issuer.encoding.toString("hex"), serialText(serial)));
+    if (serial !== undefined) revoked.add(revocationKey(issuerName, serialText(serial)));
   }
   return revoked;
 }
@@ -68,19 +69,43 @@ function serialText(serial: DerElement): string {
   return serial.content.toString("hex").replace(/^0+(?=.)/, "");
 }
 
-function commonNameOf(subject: DerElement): string {
-  for (const set of derElements(subject.content)) {
-    for (const attribute of derElements(set.content)) {
+/** The attributes of a distinguished name, grouped by RDN. */
+function attributesOf(name: DerElement): { readonly oid: string; readonly text: string }[][] {
+  return derElements(name.content).map((set) =>
+    derElements(set.content).map((attribute) => {
       const [oid, value] = derElements(attribute.content);
-      if (oid?.content.toString("hex") === commonNameOid && value !== undefined) return directoryText(value);
-    }
-  }
-  return "";
+      if (oid === undefined || value === undefined) throw new Error("malformed attribute in a distinguished name");
+      return { oid: oid.content.toString("hex"), text: directoryText(value) };
+    }),
+  );
 }
 
-/** BMPString is UTF-16; the other string types are subsets of UTF-8 in practice. */
+function commonNameOf(subject: DerElement): string {
+  const attributes = attributesOf(subject).flat();
+  return attributes.findLast(({ oid }) => oid === commonNameOid)?.text ?? "";
+}
+
+/** Names match regardless of string type, case and insignificant spaces (RFC 5280 section 7.1). */
+function canonicalName(name: DerElement): string {
+  const fold = (text: string): string => text.trim().replace(/\s+/g, " ").toLowerCase();
+  return JSON.stringify(attributesOf(name).map((rdn) => rdn.map(({ oid, text }) => `${oid}=${fold(text)}`).sort()));
+}
+
 function directoryText({ tag, content }: DerElement): string {
-  return tag === 0x1e ? Buffer.from(content).swap16().toString("utf16le") : content.toString("utf8");
+  switch (tag) {
+    // Latin-1, as OpenSSL and Go read it.
+    case derTag.t61String:
+      return content.toString("latin1");
+    case derTag.bmpString:
+      return Buffer.from(content).swap16().toString("utf16le");
+    case derTag.universalString: {
+      const codePoints = Array.from({ length: content.length / 4 }, (_, i) => content.readUInt32BE(i * 4));
+      return codePoints.map((codePoint) => String.fromCodePoint(codePoint)).join("");
+    }
+    // The other string types are subsets of UTF-8.
+    default:
+      return content.toString("utf8");
+  }
 }
 
 function alternativeNames(extensions: DerElement | undefined): { dnsNames: string[]; ipAddresses: string[] } {

@@ -2,10 +2,11 @@
 // certificate, not revoked, of an allowed name. One object serves all listeners, so that none of them forgets a rule.
 import type { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
-import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import type { ClientCertificate } from "../call-context.ts";
-import { type CertificateNames, certificateNames, revocationKey } from "./certificate.ts";
+import { certificateNames } from "./certificate.ts";
 import { type CertificateFault, certificateRefusal, type Refusal } from "./refusal.ts";
+import type { Revocations } from "./revocations.ts";
 
 export interface ClientRules {
   /** A certificate signed by a trusted authority must be shown. */
@@ -14,27 +15,31 @@ export interface ClientRules {
   readonly allowedCommonNames: readonly string[];
   /** The certificate must be for one of these host names or addresses. Empty: any. */
   readonly allowedHostnames: readonly string[];
-  /** `issuer/serial` of certificates that are no longer good, anywhere in the chain that was shown. */
-  readonly revoked: ReadonlySet<string>;
+  /** Undefined without a CRL file. */
+  readonly revocations: Revocations | undefined;
 }
 
 export type Verdict =
-  | { readonly kind: "accepted"; readonly certificate: ClientCertificate | undefined }
+  | {
+      readonly kind: "accepted";
+      readonly certificate: ClientCertificate | undefined;
+      /** Every certificate that the client sent, its own first. */
+      readonly chain: readonly X509Certificate[];
+    }
   | { readonly kind: "rejected"; readonly refusal: Refusal };
 
+/** Call it once per connection: on Node.js 20 and 22, reading the client's chain removes it from the socket. */
 export function verifyClient(socket: TLSSocket, rules: ClientRules): Verdict {
-  if (!rules.isCertificateRequired) return { kind: "accepted", certificate: undefined };
-  const leaf = socket.getPeerX509Certificate();
+  if (!rules.isCertificateRequired) return { kind: "accepted", certificate: undefined, chain: [] };
+  const chain = presentedCertificates(socket);
+  const [leaf] = chain;
   if (leaf === undefined) return rejected({ kind: "missing" });
   if (!socket.authorized) return rejected({ kind: "untrusted", code: String(socket.authorizationError) });
   try {
-    const names = certificateNames(leaf.raw);
-    const isRevoked = chainOf(socket).some(({ issuer, serial }) => rules.revoked.has(revocationKey(issuer, serial)));
-    if (isRevoked) return rejected({ kind: "revoked", serial: names.serial });
-    const { commonName, dnsNames, ipAddresses } = names;
-    const fault = faultOfNames(leaf, commonName, rules);
+    const { commonName, dnsNames, ipAddresses } = certificateNames(leaf.raw);
+    const fault = rules.revocations?.check(chain) ?? faultOfNames(leaf, commonName, rules);
     if (fault !== undefined) return rejected(fault);
-    return { kind: "accepted", certificate: { commonName, dnsNames, ipAddresses } };
+    return { kind: "accepted", certificate: { commonName, dnsNames, ipAddresses }, chain };
   } catch (error) {
     return rejected({ kind: "unreadable", message: error instanceof Error ? error.message : String(error) });
   }
@@ -57,20 +62,17 @@ const rejected = (fault: CertificateFault): Verdict => ({ kind: "rejected", refu
 
 /** By its alternative names only: a common name is no host name (RFC 9110 section 4.3.4). */
 function isFor(certificate: X509Certificate, host: string): boolean {
-  const found = isIP(host) === 0 ? certificate.checkHost(host, { subject: "never" }) : certificate.checkIP(host);
+  const options = { subject: "never", partialWildcards: false } as const;
+  const found = isIP(host) === 0 ? certificate.checkHost(host, options) : certificate.checkIP(host);
   return found !== undefined;
 }
 
-/** The certificates from the client's up to the last one known. */
-function chainOf(socket: TLSSocket): CertificateNames[] {
-  const chain: CertificateNames[] = [];
-  const seen = new Set<DetailedPeerCertificate>();
-  let next: DetailedPeerCertificate | undefined = socket.getPeerCertificate(true);
-  // The last one names itself as its issuer.
-  while (next?.raw !== undefined && !seen.has(next)) {
-    seen.add(next);
-    chain.push(certificateNames(next.raw));
-    next = next.issuerCertificate;
-  }
+/**
+ * Every certificate that the client sent, in its order. `getPeerCertificate(true)` would not do: it links certificates by
+ * name, so an unrelated certificate of the same name hides the CA that the handshake was verified with.
+ */
+function presentedCertificates(socket: TLSSocket): X509Certificate[] {
+  const chain: X509Certificate[] = [];
+  for (let next = socket.getPeerX509Certificate(); next !== undefined; next = next.issuerCertificate) chain.push(next);
   return chain;
 }

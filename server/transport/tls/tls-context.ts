@@ -7,8 +7,8 @@ import { readFile, stat } from "node:fs/promises";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { pemBlocks, revokedCertificates } from "./certificate.ts";
 import type { ClientRules } from "./client-verifier.ts";
+import { Revocations } from "./revocations.ts";
 import { cipherList, tlsVersion } from "./tls-ciphers.ts";
 
 /** Whom a TLS port lets in, and how. Named as etcd's flags are. */
@@ -157,7 +157,8 @@ function secureOptionsOf(options: TlsOptions, { cert, key, ca }: Files): SecureC
   const secureOptions: SecureContextOptions = {
     cert,
     key,
-    ...(ca === undefined ? {} : { ca }),
+    // Every certificate of the CA file is a trust anchor, as in etcd, even an intermediate CA.
+    ...(ca === undefined ? {} : { ca, allowPartialTrustChain: true }),
     minVersion: tlsVersion(options.minVersion ?? "TLS1.2"),
     ...(options.maxVersion === undefined ? {} : { maxVersion: tlsVersion(options.maxVersion) }),
     ciphers: cipherList(options.cipherSuites ?? []),
@@ -172,14 +173,12 @@ function secureOptionsOf(options: TlsOptions, { cert, key, ca }: Files): SecureC
   return secureOptions;
 }
 
-function rulesOf(options: TlsOptions, { crl }: Files): ClientRules {
-  const lists = crl === undefined ? [] : pemBlocks(crl, "X509 CRL");
-  if (crl !== undefined && lists.length === 0) throw new Error(`${options.crlFile} holds no revocation list`);
+function rulesOf(options: TlsOptions, { crl, ca }: Files): ClientRules {
   return {
     isCertificateRequired: isCertificateRequired(options),
     allowedCommonNames: options.allowedCommonNames ?? [],
     allowedHostnames: options.allowedHostnames ?? [],
-    revoked: new Set(lists.flatMap((list) => [...revokedCertificates(list)])),
+    revocations: crl === undefined ? undefined : new Revocations(crl, ca),
   };
 }
 

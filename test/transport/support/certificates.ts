@@ -26,12 +26,16 @@ export interface CertificateFiles {
 
 export interface Authority extends CertificateFiles {
   issue(options: LeafOptions): CertificateFiles;
-  /** Writes a revocation list of `serials` and returns its file. */
-  revoke(serials: readonly Buffer[], format?: "pem" | "der"): string;
+  /** Issues an intermediate CA. */
+  subordinate(commonName: string, options?: LeafOptions): Authority;
+  /** Writes a revocation list of `serials` and returns its file. `issuerName` is another encoding of this CA's name. */
+  revoke(serials: readonly Buffer[], format?: "pem" | "der", issuerName?: Buffer): string;
 }
 
 export interface LeafOptions {
   readonly commonName?: string;
+  /** Replaces `commonName`; see {@link distinguishedName}. */
+  readonly subject?: Buffer;
   readonly hosts?: readonly string[];
   readonly validFromMs?: number;
   readonly validUntilMs?: number;
@@ -47,12 +51,21 @@ const hourMs = 3600_000;
 const pem = (label: string, der: Buffer): string =>
   `-----BEGIN ${label}-----\n${der.toString("base64").replace(/.{64}(?=.)/g, "$&\n")}\n-----END ${label}-----\n`;
 
+/** A name of one RDN for each common name, given as the tag of its string type and its bytes. */
+export const distinguishedName = (...commonNames: readonly (readonly [tag: number, bytes: Buffer])[]): Buffer =>
+  derSequence(
+    ...commonNames.map(([tag, bytes]) =>
+      derValue(derTag.set, derSequence(derObjectId("2.5.4.3"), derValue(tag, bytes))),
+    ),
+  );
+
 const nameOf = (commonName: string): Buffer =>
-  commonName === ""
-    ? derSequence()
-    : derSequence(
-        derValue(derTag.set, derSequence(derObjectId("2.5.4.3"), derValue(derTag.utf8String, Buffer.from(commonName)))),
-      );
+  commonName === "" ? distinguishedName() : distinguishedName([derTag.utf8String, Buffer.from(commonName)]);
+
+interface Issuer {
+  readonly name: Buffer;
+  readonly key: KeyObject;
+}
 
 const extension = (id: string, value: Buffer, isCritical = false): Buffer =>
   derSequence(derObjectId(id), ...(isCritical ? [derBoolean(true)] : []), derValue(derTag.octetString, value));
@@ -63,15 +76,20 @@ export class TestPki {
   #count = 0;
 
   authority(commonName: string): Authority {
+    return this.#authority(commonName, undefined, {});
+  }
+
+  #authority(commonName: string, parent: Issuer | undefined, ownOptions: LeafOptions): Authority {
     const keys = generateKeyPairSync("ec", { namedCurve: "P-256" });
     const issuer = { name: nameOf(commonName), key: keys.privateKey };
     const ca = [
       extension("2.5.29.19", derSequence(derBoolean(true)), true),
       extension("2.5.29.15", derBitString(Buffer.from([0x06]), 1), true),
     ];
-    const own = this.#make(issuer.name, keys, issuer, ca, {});
+    const own = this.#make(issuer.name, keys, parent ?? issuer, ca, ownOptions);
     return {
       ...own,
+      subordinate: (name, options = {}) => this.#authority(name, issuer, options),
       issue: (options) => {
         const hosts = (options.hosts ?? []).map((host) =>
           isIPv4(host)
@@ -84,14 +102,14 @@ export class TestPki {
           names.push(extension("2.5.29.37", derSequence(purpose)));
         }
         const leafKeys = generateKeyPairSync("ec", { namedCurve: "P-256" });
-        return this.#make(nameOf(options.commonName ?? ""), leafKeys, issuer, names, options);
+        return this.#make(options.subject ?? nameOf(options.commonName ?? ""), leafKeys, issuer, names, options);
       },
-      revoke: (serials, format = "pem") => {
+      revoke: (serials, format = "pem", issuerName = issuer.name) => {
         const entries = serials.map((serial) => derSequence(derInteger(serial), derTime(Date.now())));
         const signed = derSequence(
           derInteger(Buffer.from([1])),
           algorithm,
-          issuer.name,
+          issuerName,
           derTime(Date.now() - hourMs),
           derTime(Date.now() + hourMs),
           ...(entries.length === 0 ? [] : [derSequence(...entries)]),
@@ -107,7 +125,7 @@ export class TestPki {
   #make(
     subject: Buffer,
     keys: { readonly publicKey: KeyObject; readonly privateKey: KeyObject },
-    issuer: { readonly name: Buffer; readonly key: KeyObject },
+    issuer: Issuer,
     extensions: readonly Buffer[],
     options: LeafOptions,
   ): CertificateFiles {
