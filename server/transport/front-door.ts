@@ -235,16 +235,21 @@ export class FrontDoor {
   #tlsStarter(serves: Serves): (socket: Socket) => void {
     const { tls, grpc } = this.#options;
     if (tls === undefined) throw new Error("an https or unixs URL needs a certificate and a key");
-    const startTls = createTlsAcceptor({
-      tls,
-      protocols: serves === "http" ? ["http/1.1"] : serves === "grpc" ? ["h2"] : ["h2", "http/1.1"],
-      handshakeTimeoutMs: grpc.limits.handshakeTimeoutMs,
-      onVerdict: (socket, verdict) => this.#onSecure(socket, verdict, serves),
-      onHandshakeFailed: (socket, refusal) => this.#turnAway(socket, "handshake", refusal),
-      onRevoked: (socket, refusal) => this.#turnAway(socket, "certificate", refusal),
-    });
+    const createAcceptor = (protocols: string[]) =>
+      createTlsAcceptor({
+        tls,
+        protocols,
+        handshakeTimeoutMs: grpc.limits.handshakeTimeoutMs,
+        onVerdict: (socket, verdict) => this.#onSecure(socket, verdict, serves),
+        onHandshakeFailed: (socket, refusal) => this.#turnAway(socket, "handshake", refusal),
+        onRevoked: (socket, refusal) => this.#turnAway(socket, "certificate", refusal),
+      });
+    const protocols = serves === "http" ? ["http/1.1"] : serves === "grpc" ? ["h2"] : ["h2", "http/1.1"];
+    const startTls = createAcceptor(protocols);
+    // Probes that offer both protocols, such as curl and the kubelet, must get HTTP/1.1 while HTTP/2 is not served.
+    const startEarlyTls = this.#announcements === undefined ? startTls : createAcceptor(protocols.toReversed());
     return (socket) => {
-      if (this.#gate.enter(socket)) startTls(socket);
+      if (this.#gate.enter(socket)) (this.#announcements === undefined ? startTls : startEarlyTls)(socket);
       else this.#reject(socket, "limit", "too many unfinished TLS handshakes");
     };
   }
