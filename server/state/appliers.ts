@@ -2,23 +2,39 @@
 import { InvariantError } from "../lib/assert.ts";
 import { applyPut, checkPut, deleteVersion } from "./apply-kv.ts";
 import { applyMembership } from "./apply-membership.ts";
-import { checkTxnPath, chooseTxnPath, runTxnPath } from "./apply-txn.ts";
+import { checkTxnPath, chooseTxnPath, runTxnPath, type TxnState } from "./apply-txn.ts";
 import { applyAuth } from "./auth/apply-auth.ts";
 import type { AuthCommand } from "./auth/auth-command.ts";
+import type { AuthStore } from "./auth/auth-store.ts";
+import type { AlarmTable } from "./cluster/alarm-table.ts";
+import type { MemberTable } from "./cluster/member-table.ts";
 import type { Command, MembershipCommand, TxnOperation } from "./command.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
 import { leaseTtlSecondsMax } from "./lease/lease-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
+import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
 import type { Pace, Steps } from "./pace.ts";
-import type { StateMachine } from "./state-machine.ts";
 import { WideDeletion } from "./wide-deletion.ts";
+
+/** The part of `StateMachine` that appliers use; its members are documented there. */
+interface ApplyState extends TxnState {
+  readonly auth: AuthStore;
+  readonly alarms: AlarmTable;
+  readonly members: MemberTable;
+  readonly options: { readonly wideKeysMin: number };
+  readonly pace: Pace;
+  historyId: bigint;
+  downgradeTarget: string;
+  raiseFeatureVersion(version: number): void;
+  write(body: (txn: WriteTxn) => CommandResult): ApplyOutcome;
+}
 
 /** A command that was begun: over, or still to be carried out. */
 export type Begun = ApplyOutcome | Steps<ApplyOutcome> | WideDeletion;
 
 export type Applier<K extends Command["kind"]> = (
-  machine: StateMachine,
+  machine: ApplyState,
   command: Extract<Command, { kind: K }>,
   entryTerm: number,
   entryIndex: number,
@@ -126,18 +142,18 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   },
 };
 
-function applyMembershipChange(machine: StateMachine, command: MembershipCommand): ApplyOutcome {
+function applyMembershipChange(machine: ApplyState, command: MembershipCommand): ApplyOutcome {
   applyMembership(machine.members, command);
   return done({ kind: "membership" });
 }
 
-function applyAccountChange(machine: StateMachine, command: AuthCommand): ApplyOutcome {
+function applyAccountChange(machine: ApplyState, command: AuthCommand): ApplyOutcome {
   applyAuth(machine.auth, command);
   return done({ kind: "auth", revision: machine.mvcc.currentRevision });
 }
 
 /** The versions in wire form; undefined where that is more than is read in one go. */
-function previousOf(machine: StateMachine, versions: readonly KeyVersion[]): readonly Uint8Array[] | undefined {
+function previousOf(machine: ApplyState, versions: readonly KeyVersion[]): readonly Uint8Array[] | undefined {
   const previous: Uint8Array[] = [];
   let bytes = 0;
   for (const version of versions) {
@@ -149,7 +165,7 @@ function previousOf(machine: StateMachine, versions: readonly KeyVersion[]): rea
   return previous;
 }
 
-function* applyTxn(machine: StateMachine, command: TxnOperation, pace: Pace): Steps<ApplyOutcome> {
+function* applyTxn(machine: ApplyState, command: TxnOperation, pace: Pace): Steps<ApplyOutcome> {
   const path = yield* chooseTxnPath(machine, command, pace);
   checkTxnPath(machine, path);
   const txn = machine.mvcc.beginWrite();

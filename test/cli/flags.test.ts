@@ -46,7 +46,7 @@ test("every flag and feature of etcd is known, and nothing twice", () => {
   const all = [...flagGroups.flatMap(({ flags }) => flags), ...olderFlags, ...ignoredFlags].map(({ name }) => name);
   assert.equal(new Set(all).size, all.length);
   const beside = flagGroups.find(({ title }) => title === "Beside the member")!;
-  const own = ["help", ...beside.flags.map(({ name }) => name)];
+  const own = ["help", "max-feature-version", ...beside.flags.map(({ name }) => name)];
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
   const page = findShared("spec/etcd-surface.md");
