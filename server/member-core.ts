@@ -142,9 +142,10 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   const confState = unfinished?.meta.confState ?? applied;
 
   if (options.forceNewCluster) {
-    await forceNewCluster({ ...options, log, machine, confState, directories, historyId: options.drawId() });
-    await liftQuarantine(disk, folder);
-  }
+    const force = { ...options, log, machine, confState, directories, historyId: options.drawId() };
+    if (await forceNewCluster(force)) await liftQuarantine(disk, folder);
+    else checkNotQuarantined(disk, folder);
+  } else await directories.setForced(false);
   const committed = log.hardState.commit;
   const caughtUp = createDeferred<void>();
   const gatekeeper = createGatekeeper(identity, confState, {

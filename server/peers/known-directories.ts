@@ -11,6 +11,7 @@ const knownMax = 1000;
 interface Content {
   readonly directoryId: bigint;
   readonly isIntroduced: boolean;
+  readonly isForced: boolean;
   readonly known: ReadonlyMap<bigint, bigint>;
 }
 
@@ -19,6 +20,7 @@ interface DirectoriesFile {
   readonly format: 1;
   readonly directoryId: string;
   readonly isIntroduced: boolean;
+  readonly isForced?: boolean;
   readonly known: { readonly [memberId: string]: string };
 }
 
@@ -51,6 +53,7 @@ export class KnownDirectories {
     const content = {
       directoryId: beginning.drawId(),
       isIntroduced: beginning.isIntroduced,
+      isForced: false,
       known: new Map<bigint, bigint>(),
     };
     await write(disk, folder, content);
@@ -65,6 +68,11 @@ export class KnownDirectories {
   /** Whether this member may take part in raft, see Gatekeeper. */
   get isIntroduced(): boolean {
     return this.#content.isIntroduced;
+  }
+
+  /** Whether the previous start had `--force-new-cluster`. */
+  get isForced(): boolean {
+    return this.#content.isForced;
   }
 
   /** The directory of another member, if this one has ever dealt with it. */
@@ -84,6 +92,11 @@ export class KnownDirectories {
   /** Remembers that this member may take part. Durable when it resolves. */
   setIntroduced(): Promise<void> {
     return this.#change((content) => ({ ...content, isIntroduced: true }));
+  }
+
+  /** Durable when it resolves. */
+  setForced(isForced: boolean): Promise<void> {
+    return this.#change((content) => (content.isForced === isForced ? content : { ...content, isForced }));
   }
 
   /** One change after the other; what is not durable yet does not count. */
@@ -114,14 +127,16 @@ function read(disk: Disk, path: string): Content {
   const known = Object.entries(parsed.known).map(
     ([member, directory]) => [parseId(member), parseId(directory)] as const,
   );
-  return { directoryId: parseId(parsed.directoryId), isIntroduced: parsed.isIntroduced, known: new Map(known) };
+  const { isIntroduced, isForced = false } = parsed;
+  return { directoryId: parseId(parsed.directoryId), isIntroduced, isForced, known: new Map(known) };
 }
 
-function write(disk: Disk, folder: string, { directoryId, isIntroduced, known }: Content): Promise<void> {
+function write(disk: Disk, folder: string, { directoryId, isIntroduced, isForced, known }: Content): Promise<void> {
   const file: DirectoriesFile = {
     format: 1,
     directoryId: directoryId.toString(16),
     isIntroduced,
+    isForced,
     known: Object.fromEntries([...known].map(([member, directory]) => [member.toString(16), directory.toString(16)])),
   };
   return writeCheckedJson(disk, folder, join(folder, fileName), file);

@@ -163,7 +163,7 @@ test("a flipped bit in the file that says who the member is is reported, and the
   const folder = join(dataDir, "member");
   const path = join(folder, "identity.json");
   const whole = readFileSync(path);
-  const load = () => loadIdentity(systemDisk, folder, undefined as never, async () => undefined);
+  const load = () => loadIdentity(systemDisk, folder, { dataDir } as never, async () => undefined);
   assert.equal((await load()).memberId, member.memberId);
   // A step that comes past every bit of a byte.
   for (let bit = 0; bit < whole.length * 8; bit += trials(5, 1)) {

@@ -75,7 +75,7 @@ test("two of three machines are gone: the third goes on with its data, and no ot
   assert.deepEqual(cluster.unexpectedEnds, []);
 });
 
-test("--force-new-cluster recovers from adding a member that does not exist, also twice in a row", async () => {
+test("--force-new-cluster recovers from adding a member that does not exist, also twice, but spares running members", async () => {
   await using cluster = await Cluster.start({ size: 1, hasNetwork: false });
   const [a] = cluster.members as [ClusterMember];
   await put(a, "money", "100");
@@ -88,6 +88,11 @@ test("--force-new-cluster recovers from adding a member that does not exist, als
   }
   const second = await addTo(cluster, a);
   await serves(second);
+  // The flag was left on: the running member must not be removed.
+  await a.process.kill();
+  a.process.start(force);
+  await serves(a);
+  assert.equal((await cluster.listMembers())?.length, 2);
   assert.equal((await get(second, "money")).kvs.length, 1);
   assert.deepEqual(cluster.unexpectedEnds, []);
 });
