@@ -2,6 +2,8 @@
 import type { MemberConfig } from "./config.ts";
 import type { Clock } from "./lib/clock.ts";
 import type { Random } from "./lib/random.ts";
+import type { MemberMemory } from "./member-memory.ts";
+import type { Access } from "./services/access/access.ts";
 import { BasicAccounts } from "./services/basic-accounts.ts";
 import { createGateway } from "./services/gateway/gateway.ts";
 import { gatewayRoots } from "./services/gateway/gateway-paths.ts";
@@ -17,9 +19,12 @@ import { createV2 } from "./services/v2/v2.ts";
 import type { CallObserver } from "./transport/grpc/call-observer.ts";
 import { statusCode } from "./transport/grpc/grpc-status.ts";
 import type { HttpHandler, HttpResponse } from "./transport/http/http-handler.ts";
+import { completeLimits } from "./transport/limits.ts";
 
 export interface ClientSiteOptions {
   readonly config: MemberConfig;
+  readonly memory: MemberMemory;
+  readonly access: Access;
   readonly services: readonly OfferedService[];
   /** Counts the calls that come this way. */
   readonly observer: CallObserver;
@@ -43,6 +48,7 @@ const unavailable: HttpResponse = {
 
 export function createClientSite({
   config,
+  memory,
   services,
   observer,
   pages,
@@ -53,15 +59,16 @@ export function createClientSite({
   const { clock } = options;
   const calls = new LocalCalls(services, { observer, clock });
   const messageBytesMax = config.requestBytesMax + grpcOverheadBytes;
-  const callers = new HttpCallers();
+  const callers = new HttpCallers(completeLimits(memory.transportLimits), memory.transportPools.room, options.access);
+  const bodyPool = memory.transportPools.receive;
   const accounts = new BasicAccounts(calls, clock);
   const rooms: { [name: string]: Rooms[string] } = {};
   if (config.hasGateway) {
-    const gateway = createGateway({ calls, callers, messageBytesMax, clock });
+    const gateway = createGateway({ calls, callers, messageBytesMax, bodyPool, clock });
     for (const root of gatewayRoots) rooms[root] = gateway;
     rooms["events"] = createKeyEvents({ calls, callers, accounts, clock });
   }
-  if (config.hasV2) rooms["v2"] = createV2({ ...options, calls, callers, accounts });
+  if (config.hasV2) rooms["v2"] = createV2({ ...options, calls, callers, accounts, bodyPool });
   for (const [name, handler] of Object.entries(rooms)) {
     rooms[name] = (request) => (isStarting() ? unavailable : handler(request));
   }

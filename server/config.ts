@@ -59,6 +59,8 @@ export interface MemberConfig {
   readonly defragmentThresholdMegabytes: number;
   /** Bytes that the store may use; 0 for no limit. */
   readonly quotaBytes: number;
+  /** Anonymous memory that the member aims to stay within; at least 128 MiB. See docs/operations/memory.md. */
+  readonly memoryBudgetBytes: number;
   readonly watchProgressIntervalMs: number;
   /** History that the cluster's leader gives up by itself; undefined: none. */
   readonly autoCompaction: AutoCompaction | undefined;

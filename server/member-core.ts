@@ -15,6 +15,7 @@ import type { Random } from "./lib/random.ts";
 import { LogStore, type LogStoreOptions } from "./log/log-store.ts";
 import { SnapshotStore } from "./log/snapshot-store.ts";
 import { claimLogFolder, usualLogFolder } from "./log-folder.ts";
+import type { MemberMemory } from "./member-memory.ts";
 import type { Gatekeeper } from "./peers/gatekeeper.ts";
 import { checkNotQuarantined, liftQuarantine, SupersededError, withQuarantine } from "./quarantine.ts";
 import { bootstrapSnapshot } from "./raft/config.ts";
@@ -65,6 +66,8 @@ export interface MemberCoreOptions extends ReplicaSettings {
   /** Sizes of the log's files and frames, and of its cache. */
   readonly log?: Pick<LogStoreOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
   readonly watchLimits?: WatchLimits;
+  /** Sizes the caches and buffers, unless `log` or `watchLimits` do. Default: each has its own limit. */
+  readonly memory?: MemberMemory;
   /** From where on commands are carried out in steps. */
   readonly commandSteps?: StateMachineOptions;
   /** The way to the other members. What it has to report goes to `peerHandler`, which is there once it has anything. */
@@ -103,7 +106,7 @@ export interface MemberCore {
  * @throws StartError LogError StorageError CorruptRecordError
  */
 export async function openMemberCore(options: MemberCoreOptions): Promise<MemberCore> {
-  const { identity, disk, folder, clock, random, logger, metrics, onOpened } = options;
+  const { identity, disk, folder, clock, random, logger, metrics, memory, onOpened } = options;
   const { logFolder = usualLogFolder(folder) } = options;
   if (!options.forceNewCluster) checkNotQuarantined(disk, folder);
   const directories = await openDirectories(disk, folder, options.drawId);
@@ -111,7 +114,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   await claimLogFolder(disk, folder, logFolder, directories);
   const backend: Backend = new BufferedBackend(options.store);
   onOpened(() => backend.close());
-  const machine = new StateMachine(backend, options.commandSteps);
+  const machine = new StateMachine(backend, options.commandSteps, memory?.rangeCacheBytes);
   const beginning = beginningOf(identity);
   if (identity.initialMembers.length > 0) {
     machine.bootstrap(identity.initialMembers, beginning.index, beginning.term);
@@ -119,6 +122,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   }
 
   const log = await LogStore.open({
+    ...(memory && { cacheBytes: memory.walCacheBytes }),
     ...options.log,
     disk,
     folder: logFolder,
@@ -159,7 +163,13 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     logger: logger.child("peers/gatekeeper"),
   });
   onOpened(() => gatekeeper.close());
-  const hub = new WatchHub(machine.mvcc, () => watchDriver.schedule(), options.watchLimits);
+  const watchLimits = options.watchLimits ?? memory?.watchLimits;
+  const hub = new WatchHub(machine.mvcc, () => watchDriver.schedule(), watchLimits, memory?.watchPool);
+  memory?.track("wal_cache", () => memory.walCacheBytes);
+  memory?.track("write_buffer", () => backend.memoryBytes);
+  memory?.track("range_cache", () => machine.mvcc.rangeCache.bytes);
+  memory?.track("write_responses", () => machine.pace.responseBytes + machine.deletionPace.responseBytes);
+  memory?.track("watchers", () => hub.watcherBytes);
   const watchDriver = new WatchDriver(
     () => hub,
     clock,
@@ -170,6 +180,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   const transport = options.createTransport(() => replica.peerHandler, gatekeeper);
   const replica: Replica = new Replica({
     ...options,
+    memory: memory?.replica,
     memberId: identity.memberId,
     confState,
     initialPeers: identity.initialPeers,

@@ -3,6 +3,7 @@ import type { MemberConfig } from "./config.ts";
 import { currentFormat, type Identity } from "./identity.ts";
 import type { Gauge } from "./lib/metrics.ts";
 import { descriptorsInUse, descriptorsMax } from "./lib/system-descriptors.ts";
+import type { MemberMemory } from "./member-memory.ts";
 import type { Replica } from "./replica/replica.ts";
 import { clusterVersionOf } from "./services/grpc/downgrade.ts";
 import type { PrometheusMetrics } from "./services/metrics.ts";
@@ -10,6 +11,15 @@ import { acceptedFeatureVersions, supportedFeatureVersions } from "./state/featu
 import type { Backend } from "./storage/backend.ts";
 import { gitSha, productVersion } from "./version.ts";
 import type { WatchHub } from "./watch/watch-hub.ts";
+
+/** Exports the memory budget and the use of each pool. */
+export function describeMemory(metrics: PrometheusMetrics, memory: MemberMemory): void {
+  metrics.gauge("quorate_memory_budget_bytes").set(memory.budgetBytes);
+  metrics.gauge("quorate_memory_pools_limit_bytes").set(memory.total.bytesMax);
+  metrics.beforeScrape(() => {
+    for (const [pool, bytes] of memory.usage()) metrics.gauge("quorate_memory_pool_used_bytes", { pool }).set(bytes);
+  });
+}
 
 /** Metrics that are looked up when somebody asks. */
 export function describeMember(

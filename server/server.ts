@@ -18,8 +18,10 @@ import { type Logger, LogLevelDial } from "./lib/logger.ts";
 import { createRandom } from "./lib/random.ts";
 import { stayAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, descriptorsMax } from "./lib/system-descriptors.ts";
+import { limitGarbage } from "./lib/system-garbage.ts";
 import { type MemberCore, openMemberCore } from "./member-core.ts";
-import { describeMember } from "./member-metrics.ts";
+import { MemberMemory } from "./member-memory.ts";
+import { describeMember, describeMemory } from "./member-metrics.ts";
 import { OpenParts } from "./open-parts.ts";
 import { overtakenSettings } from "./overtaken-settings.ts";
 import { askCluster } from "./peers/ask-cluster.ts";
@@ -176,6 +178,9 @@ async function buildMember(
   const store = await ground.openStore(folder, metrics, logger.child("storage"));
   parts.add(() => store.close());
 
+  const memory = new MemberMemory(config.memoryBudgetBytes, config.requestBytesMax + grpcOverheadBytes);
+  describeMemory(metrics, memory);
+  if (ground.hasOwnProcess) parts.add(limitGarbage(memory.total.bytesMax * 0.75));
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
   const ready = createDeferred<void>();
@@ -196,6 +201,7 @@ async function buildMember(
     catchUpEntries: config.snapshotCatchUpEntries,
     identity,
     store,
+    memory,
     random,
     logger,
     metrics,
@@ -271,6 +277,7 @@ async function buildMember(
     snapshots,
     accounts,
     hub,
+    responsePool: memory.transportPools.room.large,
     serving,
     waitingCalls,
     clock,
@@ -290,6 +297,8 @@ async function buildMember(
   const observer = reportSlowCalls(callMetrics, config.slowCallMs, logger.child("transport/slow-calls"));
   const site = createClientSite({
     config,
+    memory,
+    access: accounts.access,
     services,
     observer,
     clock,
@@ -303,8 +312,10 @@ async function buildMember(
   const hasHttpUrls = config.listenClientHttpUrls.length > 0;
   const createGrpc = (connectionsMax: number): GrpcServer =>
     new GrpcServer({
+      pools: memory.transportPools,
       limits: {
-        connectionsMax,
+        ...memory.transportLimits,
+        connectionsMax: Math.min(connectionsMax, memory.transportLimits.connectionsMax),
         receiveMessageBytesMax: config.requestBytesMax + grpcOverheadBytes,
         streamsMax: config.streamsMax,
       },

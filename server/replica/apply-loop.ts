@@ -14,10 +14,12 @@ import { StepSize } from "../state/pace.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { ReplicaError } from "./errors.ts";
 import type { ProposalTable } from "./proposals.ts";
+import type { ReplicaMemory } from "./replica-options.ts";
 
 export interface ApplyLoopOptions {
   readonly machine: StateMachine;
   readonly proposals: ProposalTable;
+  readonly memory?: ReplicaMemory | undefined;
   readonly clock: Clock;
   readonly metrics: Metrics;
   /**
@@ -227,7 +229,7 @@ export class ApplyLoop {
     // Who has not been told yet may need what would be compacted.
     if (command.kind === "compact" && !this.#isTold) return false;
     // Followers and WAL replay have no client to respond to.
-    const maxResponseBytes = proposals.isWaiting(id) ? Number.POSITIVE_INFINITY : 0;
+    const maxResponseBytes = proposals.isWaiting(id) ? this.#options.memory?.responseBytesMax() : 0;
     const begun = machine.begin(entry.index, entry.term, command, author, this.#stepSize.rows, maxResponseBytes);
     if (begun === "blocked") return false;
     const isUnderWay = begun === "stepping" || begun === "deleting";

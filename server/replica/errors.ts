@@ -7,6 +7,7 @@ import { StorageError } from "../storage/backend.ts";
  * Definite, nothing was done:
  * - `no-leader`: there is none at the moment.
  * - `too-many-requests`: applying lags too far behind what is committed, or too much waits for a quorum.
+ * - `no-memory`: the response to a read does not fit in the memory budget.
  * - `too-large`: the command is larger than a request may be.
  * - `no-space`: the disk, or the quota, has no room.
  * - `no-room`: the disk has no room for what an operator asked for; the message says how much it takes.
@@ -35,6 +36,7 @@ export type ReplicaErrorCode =
   | "no-leader"
   | "other-history"
   | "too-many-requests"
+  | "no-memory"
   | "too-large"
   | "no-space"
   | "no-room"

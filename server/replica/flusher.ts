@@ -7,6 +7,8 @@ import { type Backend, StorageError, type UntilWhole } from "../storage/backend.
 
 export interface FlusherOptions {
   readonly backend: Backend;
+  /** Beyond this much memory nothing more is applied until the disk has caught up. Default: 256 MiB. */
+  readonly memoryBytesMax?: number | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Called when a flush seals its rows: writes the position, and returns the index that the flush makes durable. */
@@ -26,8 +28,7 @@ const flushBytes = 8 * 1024 * 1024;
 const flushDelayMs = 5000;
 /** How long a full disk is left alone before the next try. */
 const retryMs = 1000;
-/** Beyond this much memory nothing more is applied until the disk has caught up. */
-const memoryBytesMax = 256 * 1024 * 1024;
+const memoryBytesMaxDefault = 256 * 1024 * 1024;
 
 export class Flusher {
   readonly #options: FlusherOptions;
@@ -47,7 +48,7 @@ export class Flusher {
 
   /** So much waits for the disk that applying should pause. {@link FlusherOptions.onFlushed} says when to go on. */
   get isOverfull(): boolean {
-    return this.#options.backend.memoryBytes > memoryBytesMax;
+    return this.#options.backend.memoryBytes > (this.#options.memoryBytesMax ?? memoryBytesMaxDefault);
   }
 
   /** To be called after rows were written. */

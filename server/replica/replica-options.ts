@@ -5,6 +5,7 @@ import type { Metrics } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
 import type { LogStore } from "../log/log-store.ts";
 import type { SnapshotStore } from "../log/snapshot-store.ts";
+import type { RaftOptions } from "../raft/config.ts";
 import type { ConfState, RoleState } from "../raft/types.ts";
 import type { Command, MembershipCommand } from "../state/command.ts";
 import type { AppliedBatch } from "../state/mvcc/events.ts";
@@ -14,7 +15,18 @@ import type { ReceivedSnapshot } from "./snapshotter.ts";
 import type { PeerAddress, Transport } from "./transport.ts";
 import type { UpkeepTimes } from "./upkeep-times.ts";
 
+/** The replica's part of the memory budget. */
+export interface ReplicaMemory {
+  readonly raft: Pick<RaftOptions, "uncommittedBytesMax" | "applyingBytesMax" | "inflightBytesMax">;
+  /** Above this, applying pauses until the store's write buffer has been flushed. */
+  readonly writeBufferBytesMax: number;
+  /** The largest response that a write may build now. */
+  readonly responseBytesMax: () => number;
+}
+
 export interface ReplicaOptions {
+  /** Default: each part's own limit, and none for responses. */
+  readonly memory?: ReplicaMemory | undefined;
   readonly memberId: bigint;
   /** The membership as of the applied index, or of `unfinished`. */
   readonly confState: ConfState;

@@ -84,6 +84,7 @@ export class Replica {
     const timeoutMs = 5000 + 2 * options.electionTimeoutMs;
     const tickMs = options.heartbeatIntervalMs / ticksPerHeartbeat;
     this.#node = new RawNode({
+      ...options.memory?.raft,
       id: options.memberId,
       log: withNewestSnapshot(log, () => this.#snapshotMeta()),
       random: options.random,
@@ -125,6 +126,7 @@ export class Replica {
     this.#readIndex = new ReadIndex({ ...readOptions, appliedIndex: () => machine.appliedIndex });
     this.#leadershipCheck = new ReadIndex({ ...readOptions, appliedIndex: () => Number.POSITIVE_INFINITY });
     this.#flusher = new Flusher({
+      memoryBytesMax: options.memory?.writeBufferBytesMax,
       backend: options.backend,
       clock,
       logger: logger.child("replica/flusher"),

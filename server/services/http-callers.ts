@@ -1,9 +1,11 @@
 // Who is behind a request of plain HTTP, for calls that are made on its behalf.
-import { Metadata } from "nice-grpc-common";
+import { Metadata, ServerError } from "nice-grpc-common";
 import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { HttpRequest } from "../transport/http/http-handler.ts";
-import { completeLimits } from "../transport/limits.ts";
-import { ResponseRoom, ServerRoom } from "../transport/response-room.ts";
+import type { TransportLimits } from "../transport/limits.ts";
+import { ResponseRoom, type ServerRoom } from "../transport/response-room.ts";
+import type { Access } from "./access/access.ts";
+import { wireStatusOf } from "./grpc/errors.ts";
 import type { LocalCaller } from "./local-calls.ts";
 
 /** A caller whose large answers count, so that it is not given more than it takes. */
@@ -14,10 +16,47 @@ export interface HttpCaller extends LocalCaller {
 /** What services look at beside the token, and the headers that etcd's gateway takes it from. */
 const passedOn = { hasleader: "grpc-metadata-hasleader", "client-api-version": "grpc-metadata-client-api-version" };
 
+const maxAnonymousBodyBytes = 64 * 1024;
+
 export class HttpCallers {
-  readonly #limits = completeLimits({});
-  readonly #server = new ServerRoom(this.#limits);
+  readonly #limits: TransportLimits;
+  readonly #server: ServerRoom;
+  readonly #access: Access;
   readonly #rooms = new WeakMap<ConnectionInfo, ResponseRoom>();
+
+  constructor(limits: TransportLimits, server: ServerRoom, access: Access) {
+    this.#access = access;
+    this.#limits = limits;
+    this.#server = server;
+  }
+
+  /**
+   * The same request, with a body that throws a ServerError once if it is large, auth is enabled and `caller` is not a user.
+   * Parsing megabytes of text takes too long to do it for anonymous clients.
+   */
+  withGuardedBody(request: HttpRequest, caller: LocalCaller): HttpRequest {
+    const chunks = request.body[Symbol.asyncIterator]();
+    let sizeBytes = 0;
+    const next = async (): Promise<IteratorResult<Uint8Array>> => {
+      const chunk = await chunks.next();
+      if (chunk.done === true || sizeBytes > maxAnonymousBodyBytes) return chunk;
+      sizeBytes += chunk.value.length;
+      if (sizeBytes > maxAnonymousBodyBytes) await this.#authenticate(caller);
+      return chunk;
+    };
+    const { method, target, host, headers, protocol, connection, signal } = request;
+    const body = { [Symbol.asyncIterator]: () => ({ next }) };
+    return { method, target, host, headers, protocol, connection, signal, body };
+  }
+
+  async #authenticate(caller: LocalCaller): Promise<void> {
+    try {
+      (await this.#access.callerOf(caller)).check("user");
+    } catch (error) {
+      const status = wireStatusOf(error);
+      throw status === undefined ? error : new ServerError(...status);
+    }
+  }
 
   /** The token is what `Authorization` has, with or without `Bearer`. */
   callerOf({ headers, connection, signal }: HttpRequest): HttpCaller {

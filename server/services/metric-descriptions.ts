@@ -105,6 +105,9 @@ export const descriptions: { readonly [name: string]: Description } = {
   },
   quorate_max_feature_version: { kind: "gauge", help: "Highest cluster feature version after --max-feature-version." },
   quorate_storage_schema_version: { kind: "gauge", help: "Storage schema version of the data directory." },
+  quorate_memory_budget_bytes: { kind: "gauge", help: "The member's memory budget." },
+  quorate_memory_pools_limit_bytes: { kind: "gauge", help: "The part of the memory budget that all pools share." },
+  quorate_memory_pool_used_bytes: { kind: "gauge", help: "Memory in use, by pool.", labels: ["pool"] },
   quorate_snapshot_send_failures_total: { kind: "counter", help: "Snapshots that did not reach a member." },
   etcd_cluster_version: {
     kind: "gauge",

@@ -25,9 +25,10 @@ export class Pace {
     return this.#responseBytes;
   }
 
-  /** Whether part of the response was omitted. */
-  get isResponseDropped(): boolean {
-    return this.#isResponseDropped;
+  /** Stops counting the response, which now belongs to the caller. Returns whether it is complete. */
+  endResponse(): boolean {
+    this.#responseBytes = 0;
+    return !this.#isResponseDropped;
   }
 
   /** Counts memory that is held until the response is sent. Negative for memory that was released. */

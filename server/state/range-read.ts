@@ -8,7 +8,6 @@ import { FirstRows } from "./first-rows.ts";
 import { encodeKeyValue } from "./mvcc/key-value.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
-import { hasRoomFor } from "./mvcc/range-cache.ts";
 import { type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
 import type { Pace, Steps } from "./pace.ts";
 import { SortedRange } from "./sorted-range.ts";
@@ -85,6 +84,11 @@ export class RangeRead {
   /** Whether it takes one step, whatever is there. */
   get isShort(): boolean {
     return this.#operation.range.kind === "key";
+  }
+
+  /** See {@link SteppedRead.responseBytes}. */
+  get responseBytes(): number {
+    return this.#walk?.responseBytes ?? 0;
   }
 
   get #walked(): SteppedRead<RangeResult> {
@@ -198,7 +202,7 @@ export class RangeRead {
     const { range } = this.#operation;
     const { rangeCache } = this.#store;
     if (range.kind === "key" || !this.#isNewest || !isPlain(this.#operation) || !isWhole(this.#operation)) return;
-    if (!hasRoomFor(keyValues) || !rangeCache.isWanted(range.from, range.to)) return;
+    if (!rangeCache.hasRoomFor(keyValues) || !rangeCache.isWanted(range.from, range.to)) return;
     const keys: ByteString[] = [];
     const ownKeyValues: Uint8Array[] = [];
     for (const keyValue of keyValues) {

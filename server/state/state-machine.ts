@@ -88,7 +88,7 @@ export class StateMachine {
   /** Cuts the command that is being applied into steps. */
   readonly pace = new Pace();
   readonly #backend: Backend;
-  readonly #deletionPace = new Pace();
+  readonly deletionPace = new Pace();
   /** Ranges that clients have asked for, for those who count. */
   rangesRead = 0;
   #appliedIndex: number;
@@ -101,14 +101,14 @@ export class StateMachine {
    * Takes up the state where the last flush left it.
    * @throws CorruptRecordError FeatureVersionError
    */
-  constructor(backend: Backend, options: StateMachineOptions = defaults) {
+  constructor(backend: Backend, options: StateMachineOptions = defaults, rangeCacheBytes?: number) {
     this.#featureVersion = checkApplicable(readFeatureVersion(backend));
     const position = readPosition(backend);
     this.#backend = backend;
     this.options = options;
     this.#appliedIndex = position.appliedIndex;
     this.#appliedTerm = position.appliedTerm;
-    this.mvcc = new MvccStore(backend, position.mvcc, options.eventsKeptMax);
+    this.mvcc = new MvccStore(backend, position.mvcc, options.eventsKeptMax, rangeCacheBytes);
     this.leases = new LeaseStore(backend, this.mvcc.keySpace);
     this.members = new MemberTable(backend);
     this.alarms = new AlarmTable(backend);
@@ -234,8 +234,8 @@ export class StateMachine {
     const begun =
       command === undefined ? done({ kind: "ignored", reason: "no command" }) : this.#run(command, author, term, index);
     if (begun instanceof WideDeletion) {
-      this.#deletionPace.beginResponse(maxResponseBytes);
-      this.#deletion = { deletion: begun, steps: begun.steps(this.#deletionPace), isAwaited: false };
+      this.deletionPace.beginResponse(maxResponseBytes);
+      this.#deletion = { deletion: begun, steps: begun.steps(this.deletionPace), isAwaited: false };
     } else if (!("result" in begun)) {
       this.pace.beginResponse(maxResponseBytes);
       this.#running = { index, term, steps: begun };
@@ -275,7 +275,7 @@ export class StateMachine {
   /** {@link StateMachine.step} for the deletion under way. */
   stepDeletion(stepRows = this.options.stepRows): ApplyOutcome | undefined {
     assert(this.#deletion !== undefined, "no deletion is under way");
-    const outcome = this.#stepOf(this.#deletion.steps, this.#deletionPace, stepRows);
+    const outcome = this.#stepOf(this.#deletion.steps, this.deletionPace, stepRows);
     if (outcome !== undefined) this.#deletion = undefined;
     return outcome;
   }
@@ -285,7 +285,7 @@ export class StateMachine {
     try {
       const { done: isOver, value } = steps.next();
       if (isOver !== true) return undefined;
-      return pace.isResponseDropped ? { ...value, isResponseDropped: true } : value;
+      return pace.endResponse() ? value : { ...value, isResponseDropped: true };
     } catch (error) {
       return refusalOf(error);
     }

@@ -28,6 +28,11 @@ export class SteppedRead<Result> {
     this.#steps = work(this.#pace);
   }
 
+  /** Memory that the response holds so far. */
+  get responseBytes(): number {
+    return this.#pace.responseBytes;
+  }
+
   /** To be called before anything else is done between two steps, or before the first. Ends with the last step. */
   hold(): void {
     this.#release ??= this.#store.hold(this.#oldestRevision);

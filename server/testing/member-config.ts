@@ -56,6 +56,7 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     slowApplyMs: 100,
     defragmentThresholdMegabytes: 0,
     quotaBytes: quotaBytesDefault,
+    memoryBudgetBytes: 4 * 1024 ** 3,
     watchProgressIntervalMs: 600_000,
     autoCompaction: undefined,
     hasGateway: true,

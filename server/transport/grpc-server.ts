@@ -5,6 +5,7 @@ import type { ServerMiddleware } from "nice-grpc-common";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
+import { MemoryBudget } from "../lib/memory-budget.ts";
 import { systemClock } from "../lib/system-clock.ts";
 import type { ByteSocket } from "./byte-socket.ts";
 import type { ConnectionInfo } from "./call-context.ts";
@@ -25,14 +26,16 @@ import { FlushQueue } from "./http2/flush-queue.ts";
 import { H2Connection } from "./http2/h2-connection.ts";
 import type { H2Stream, StreamOwner } from "./http2/h2-stream.ts";
 import { defaultKeepalive, type KeepaliveOptions } from "./http2/keepalive.ts";
-import { completeLimits, type TransportLimits } from "./limits.ts";
-import { MemoryBudget } from "./memory-budget.ts";
+import { completeLimits, guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { SlabPool } from "./output-buffer.ts";
-import { ResponseRoom, ServerRoom } from "./response-room.ts";
+import { createPools, type TransportPools } from "./pools.ts";
+import { ResponseRoom } from "./response-room.ts";
 
 export interface GrpcServerOptions {
   /** Those that differ from the defaults of limits.ts. */
   readonly limits?: Partial<TransportLimits>;
+  /** Memory shared with other servers or with the rest of a member. Replaces the server-wide byte limits. */
+  readonly pools?: TransportPools;
   readonly keepalive?: Partial<KeepaliveOptions>;
   readonly observer?: CallObserver;
   /** Compress responses with gzip for clients that accept it. Default: no, as etcd. */
@@ -77,10 +80,7 @@ export class GrpcServer {
   readonly #slabs = new SlabPool();
   readonly #compression = new CompressionQueue();
   readonly #flushQueue: FlushQueue;
-  readonly #receiveBudget: MemoryBudget;
-  readonly #room: ServerRoom;
-  readonly #headersBudget: MemoryBudget;
-  readonly #requestBudget: MemoryBudget;
+  readonly #pools: TransportPools;
   #isSweeping = false;
   #isDraining = false;
   #isClosed = false;
@@ -95,10 +95,7 @@ export class GrpcServer {
     this.#logger = (options.logger ?? silentLogger).child("transport/grpc-server");
     this.#deadlines = new DeadlineWheel(this.#clock);
     this.#flushQueue = new FlushQueue(this.#clock);
-    this.#receiveBudget = new MemoryBudget(this.#limits.serverReceiveBufferBytesMax);
-    this.#room = new ServerRoom(this.#limits);
-    this.#headersBudget = new MemoryBudget(this.#limits.serverHeadersHeldBytesMax);
-    this.#requestBudget = new MemoryBudget(this.#limits.serverRequestBytesMax);
+    this.#pools = options.pools ?? createPools(this.#limits);
   }
 
   get limits(): TransportLimits {
@@ -117,10 +114,10 @@ export class GrpcServer {
     readonly headers: number;
   } {
     return {
-      received: this.#receiveBudget.usedBytes,
-      sending: this.#room.usedBytes,
-      requests: this.#requestBudget.usedBytes,
-      headers: this.#headersBudget.usedBytes,
+      received: this.#pools.receive.usedBytes,
+      sending: this.#pools.room.usedBytes,
+      requests: this.#pools.requests.usedBytes,
+      headers: this.#pools.headers.usedBytes,
     };
   }
 
@@ -157,7 +154,7 @@ export class GrpcServer {
       socket.destroy();
       return;
     }
-    const room = new ResponseRoom(this.#limits, this.#room);
+    const room = new ResponseRoom(this.#limits, this.#pools.room);
     const h2: H2Connection = new H2Connection({
       socket,
       limits: this.#limits,
@@ -166,7 +163,10 @@ export class GrpcServer {
       slabs: this.#slabs,
       flushQueue: this.#flushQueue,
       room,
-      headersBudget: new MemoryBudget(this.#limits.headersHeldBytesMax, this.#headersBudget),
+      streamBudgets: {
+        streams: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes),
+        headers: new MemoryBudget(this.#limits.headersHeldBytesMax, this.#pools.headers, guaranteedConnectionBytes),
+      },
       onRequest: (stream, head) => this.#onRequest(environment, stream, head),
       onClosed: (reason) => this.#onClosed(h2, connection, reason),
       ...(this.#options.onBytes === undefined ? {} : { onBytes: this.#options.onBytes }),
@@ -178,8 +178,12 @@ export class GrpcServer {
       clock: this.#clock,
       deadlines: this.#deadlines,
       output: h2.session.sender.output,
-      receiveBudget: new MemoryBudget(this.#limits.receiveBufferBytesMax, this.#receiveBudget),
-      requestBudget: this.#requestBudget,
+      receiveBudget: new MemoryBudget(
+        this.#limits.receiveBufferBytesMax,
+        this.#pools.receive,
+        guaranteedConnectionBytes,
+      ),
+      requestBudget: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.requests, guaranteedConnectionBytes),
       observer: this.#options.observer,
       compression: this.#compression,
       compressesResponses: this.#options.compressesResponses ?? false,

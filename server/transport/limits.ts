@@ -47,7 +47,7 @@ export interface TransportLimits {
   readonly serverSendBufferBytesMax: number;
   /** Requests that handlers are at work on, over all connections. One more ends with RESOURCE_EXHAUSTED. */
   readonly serverRequestBytesMax: number;
-  /** Decoded headers of the streams of a connection, and of all. One more is refused with REFUSED_STREAM. */
+  /** Decoded headers of the streams of a connection, and all streams with their headers. One more is refused with REFUSED_STREAM. */
   readonly headersHeldBytesMax: number;
   readonly serverHeadersHeldBytesMax: number;
   /** Bytes handed to a socket that the kernel has not taken: above it nothing more is read or sent until it drains. */
@@ -61,7 +61,7 @@ export interface TransportLimits {
   readonly requestTimeoutMs: number;
   /** Response bytes wait, and the client has taken none for this time: the stream is reset, or the connection closed. */
   readonly sendStallTimeoutMs: number;
-  /** The same for a response above 1 MiB while those of all clients take half of what the server has for them. */
+  /** The same while the responses of all clients, above or below 1 MiB, take half of what the server has for them. */
   readonly crowdedStallTimeoutMs: number;
 
   /**
@@ -76,6 +76,11 @@ export interface TransportLimits {
 
 const kibibyte = 1024;
 const mebibyte = 1024 * kibibyte;
+
+/** What each connection may take from each pool while other clients have filled it. */
+export const guaranteedConnectionBytes = 64 * kibibyte;
+/** Approximate memory of an open stream and its call, without headers and messages. */
+export const streamOverheadBytes = 2 * kibibyte;
 
 /** `limits` over the defaults, with budgets that hold at least a few of the largest messages allowed. */
 export function completeLimits(limits: Partial<TransportLimits>): TransportLimits {

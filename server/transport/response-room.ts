@@ -1,11 +1,15 @@
 // How much one client has still to take, large responses apart from all others: a list of a gigabyte on its way must
 // neither cost a small answer its place nor let the next list begin before it is nearly through. So whoever makes large
 // responses asks first and waits, and nobody is refused for asking for many.
-import type { TransportLimits } from "./limits.ts";
-import { MemoryBudget } from "./memory-budget.ts";
+
+import { MemoryBudget } from "../lib/memory-budget.ts";
+import { guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 
 /** Responses above this size are large. */
 const largeBytesMin = 1024 * 1024;
+
+/** Streams never hold back messages up to this size. */
+const smallMessageBytesMax = 16 * 1024;
 
 /** What handlers see of it. */
 export interface ClientRoom {
@@ -15,6 +19,8 @@ export interface ClientRoom {
   readonly isFlooded: boolean;
   /** Calls back once it is time to look again. */
   whenCalm(callback: () => void): void;
+  /** Whether a stream should hold back a message of this size. If so, `callback` is called once when to ask again. */
+  delays(bytes: number, callback: () => void): boolean;
 }
 
 /** The same for all clients of a server together. */
@@ -22,9 +28,9 @@ export class ServerRoom {
   readonly small: MemoryBudget;
   readonly large: MemoryBudget;
 
-  constructor(limits: TransportLimits) {
-    this.small = new MemoryBudget(limits.serverSendBufferBytesMax);
-    this.large = new MemoryBudget(limits.serverSendBufferBytesMax);
+  constructor(small: MemoryBudget, large: MemoryBudget) {
+    this.small = small;
+    this.large = large;
   }
 
   get usedBytes(): number {
@@ -35,11 +41,13 @@ export class ServerRoom {
 export class ResponseRoom implements ClientRoom {
   readonly #small: MemoryBudget;
   readonly #large: MemoryBudget;
+  readonly #serverSmall: MemoryBudget;
   readonly #serverLarge: MemoryBudget;
 
   constructor(limits: TransportLimits, server: ServerRoom) {
-    this.#small = new MemoryBudget(limits.sendBufferBytesMax, server.small);
+    this.#small = new MemoryBudget(limits.sendBufferBytesMax, server.small, guaranteedConnectionBytes);
     this.#large = new MemoryBudget(limits.sendBufferBytesMax, server.large);
+    this.#serverSmall = server.small;
     this.#serverLarge = server.large;
   }
 
@@ -57,9 +65,21 @@ export class ResponseRoom implements ClientRoom {
     else crowded.whenCalm(callback);
   }
 
-  /** Whether large responses of all clients take so much that nobody may sit on one. */
-  get isServerCrowded(): boolean {
-    return this.#serverLarge.isCrowded;
+  delays(bytes: number, callback: () => void): boolean {
+    const own = this.budgetFor(bytes);
+    if (bytes <= smallMessageBytesMax) return false;
+    const crowded = [own, this.#poolOf(own)].find((budget) => budget.isCrowded);
+    crowded?.whenCalm(callback);
+    return crowded !== undefined;
+  }
+
+  /** Whether the responses of all clients in the pool of `budget` take so much that no client may stall. */
+  isServerCrowded(budget: MemoryBudget): boolean {
+    return this.#poolOf(budget).isCrowded;
+  }
+
+  #poolOf(budget: MemoryBudget): MemoryBudget {
+    return this.isLarge(budget) ? this.#serverLarge : this.#serverSmall;
   }
 
   isLarge(budget: MemoryBudget): boolean {
@@ -74,9 +94,11 @@ export class ResponseRoom implements ClientRoom {
   /** Counts a response that waits. False where too much waits already. A single one may be larger than the limit. */
   take(budget: MemoryBudget, bytes: number): boolean {
     // How large a response becomes is known only once it is there. It was begun while there was room.
-    const isOver = this.isLarge(budget) ? budget.isFull : !budget.take(bytes);
-    if (isOver && budget.usedBytes > 0) return false;
-    if (isOver || this.isLarge(budget)) budget.force(bytes);
+    if (!this.isLarge(budget) && budget.take(bytes)) return true;
+    const isOver = this.isLarge(budget) ? budget.isFull : budget.usedBytes > 0;
+    const pool = this.#poolOf(budget);
+    if (isOver || (pool.usedBytes > 0 && pool.availableBytes <= 0)) return false;
+    budget.force(bytes);
     return true;
   }
 }

@@ -2,9 +2,11 @@
 // history by revision until they have caught up. A watcher whose history was compacted away is cancelled with the
 // compact revision, never moved past the gap.
 import { assert } from "../lib/assert.ts";
+import { MemoryBudget } from "../lib/memory-budget.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
 import type { Event, EventBatch } from "../state/mvcc/events.ts";
 import {
+  type Offer,
   QueueMemory,
   Watcher,
   type WatcherOptions,
@@ -14,7 +16,7 @@ import {
 } from "./watch-stream.ts";
 import { WatchedBatch, type WatchSource } from "./watched-batch.ts";
 import { sizeOfWatcher, WatcherIndex } from "./watcher-index.ts";
-import { WideReplay } from "./wide-replay.ts";
+import { type WatcherGroup, WideReplay } from "./wide-replay.ts";
 
 export interface WatchCreate extends WatcherOptions {
   /** First revision to report; 0 for the next one. */
@@ -37,6 +39,7 @@ const emptyRangeReason = "mvcc: watcher range is empty";
 const duplicateIdReason = "mvcc: duplicate watch ID provided on the WatchStream";
 const negativeRevisionReason = "etcdserver: mvcc: required revision has been compacted";
 const noRoomReason = "etcdserver: too many requests";
+const tooLargeReason = "etcdserver: the events of one revision exceed the member's memory budget";
 
 /** Positions in a batch of one event. One array for all, so that its events are encoded and joined once. */
 const firstOnly: readonly number[] = [0];
@@ -54,13 +57,22 @@ export class WatchHub {
   #wide: WideReplay | undefined;
   #watcherCount = 0;
   #watcherBytes = 0;
-  readonly #queueMemory = new QueueMemory();
+  readonly #queueMemory: QueueMemory;
   #blockedCount = 0;
   /** Last revision whose batch was handed over. */
   #notifiedRevision: number;
 
-  /** @param onWork Called when {@link WatchHub.catchUp} has something to do and had nothing before. */
-  constructor(source: WatchSource, onWork: () => void, limits: WatchLimits = watchLimitsDefault) {
+  /**
+   * @param onWork Called when {@link WatchHub.catchUp} has something to do and had nothing before.
+   * @param pool Holds queued events. Default: no limit.
+   */
+  constructor(
+    source: WatchSource,
+    onWork: () => void,
+    limits = watchLimitsDefault,
+    pool = new MemoryBudget(Number.MAX_SAFE_INTEGER),
+  ) {
+    this.#queueMemory = new QueueMemory(pool);
     this.#source = source;
     this.#onWork = onWork;
     this.#limits = limits;
@@ -74,6 +86,11 @@ export class WatchHub {
       slowWatchers: this.#unsynced.size + this.#blockedCount,
       queuedBytes: this.#queueMemory.bytes,
     };
+  }
+
+  /** Approximate memory of all watchers. */
+  get watcherBytes(): number {
+    return this.#watcherBytes;
   }
 
   openStream(onReadable: () => void): WatchStream {
@@ -171,28 +188,37 @@ export class WatchHub {
       this.#displaceAll(revision);
       return;
     }
+    const concerned = events.length === 1 ? undefined : this.#concernedBy(events);
+    if (concerned === "too-many") {
+      this.#displaceAll(revision);
+      return;
+    }
     const watched = new WatchedBatch(this.#source, revision, events);
-    const refused: Watcher[] = [];
+    const refused: [Watcher, Offer][] = [];
     const offer = (watcher: Watcher, eventIndexes: readonly number[]): void => {
       if (watcher.nextRevision > revision) return;
-      if (watcher.stream.offer(watcher, watched, eventIndexes, revision)) watcher.nextRevision = revision + 1;
-      else refused.push(watcher);
+      const offered = watcher.stream.offer(watcher, watched, eventIndexes, revision);
+      if (offered === "queued") watcher.nextRevision = revision + 1;
+      else refused.push([watcher, offered]);
     };
     // A watcher has one range, so a single event finds it once.
-    if (events.length === 1) this.#synced.visitConcerned(events[0] as Event, (watcher) => offer(watcher, firstOnly));
-    else for (const [watcher, eventIndexes] of this.#concernedBy(events)) offer(watcher, eventIndexes);
-    for (const watcher of refused) {
+    if (concerned === undefined)
+      this.#synced.visitConcerned(events[0] as Event, (watcher) => offer(watcher, firstOnly));
+    else for (const [watcher, eventIndexes] of concerned) offer(watcher, eventIndexes);
+    for (const [watcher, offered] of refused) {
       this.#synced.remove(watcher);
-      watcher.nextRevision = revision;
-      this.#block(watcher);
+      this.#stopAt(watcher, revision, offered);
     }
   }
 
-  /** Watchers that hear of any of these events, with the positions of those they hear of. */
-  #concernedBy(events: readonly Event[]): Map<Watcher, number[]> {
+  /** Watchers that hear of any of these events, with the positions of those they hear of, unless that is too much for one turn. */
+  #concernedBy(events: readonly Event[]): Map<Watcher, number[]> | "too-many" {
     const concerned = new Map<Watcher, number[]>();
+    let looks = 0;
     for (const [index, event] of events.entries()) {
+      if (looks > this.#limits.catchUpLooksMax) return "too-many";
       this.#synced.visitConcerned(event, (watcher) => {
+        looks++;
         const indexes = concerned.get(watcher);
         if (indexes === undefined) concerned.set(watcher, [index]);
         else indexes.push(index);
@@ -273,8 +299,8 @@ export class WatchHub {
       // The store can be ahead of the hub. Later revisions arrive through notify(), so no event is newer than its header.
       if (revision > this.#notifiedRevision) break;
       if (events === undefined) {
-        const watchers = new Set([...this.#unsynced].filter(({ nextRevision }) => nextRevision <= revision));
-        this.#wide = new WideReplay(this.#source, revision, watchers, this.#floor);
+        const watchers = [...this.#unsynced].filter(({ nextRevision }) => nextRevision <= revision);
+        this.#wide = new WideReplay(this.#source, revision, watchers, this.#floor, this.#limits);
         return;
       }
       batches.push(new WatchedBatch(this.#source, revision, events, this.#floor));
@@ -297,10 +323,11 @@ export class WatchHub {
     for (const batch of batches) {
       if (batch.revision < watcher.nextRevision) continue;
       const indexes = matchingEvents(watcher, batch);
-      if (indexes.length > 0 && !watcher.stream.offer(watcher, batch, indexes, this.#notifiedRevision)) {
+      const offered =
+        indexes.length > 0 ? watcher.stream.offer(watcher, batch, indexes, this.#notifiedRevision) : "queued";
+      if (offered !== "queued") {
         this.#leaveUnsynced(watcher);
-        watcher.nextRevision = batch.revision;
-        this.#block(watcher);
+        this.#stopAt(watcher, batch.revision, offered);
         return;
       }
       watcher.nextRevision = batch.revision + 1;
@@ -313,17 +340,27 @@ export class WatchHub {
   }
 
   #replayWide(wide: WideReplay): void {
-    if (!wide.step(this.#limits.catchUpRevisionsMax)) return;
+    if (!wide.step()) return;
     this.#endWide();
-    for (const watcher of wide.watchers) {
-      if (watcher.state !== "unsynced") continue;
-      const events = wide.eventsFor(watcher);
-      watcher.nextRevision = wide.revision;
-      if (events !== undefined && !watcher.stream.offerEncoded(watcher, events, this.#notifiedRevision)) {
-        this.#leaveUnsynced(watcher);
-        this.#block(watcher);
-      } else watcher.nextRevision = wide.revision + 1;
+    for (const group of wide.groups) {
+      for (const watcher of group.watchers) {
+        if (watcher.state !== "unsynced") continue;
+        watcher.nextRevision = wide.revision;
+        const offered = this.#offerGroup(watcher, group);
+        if (offered === "queued") watcher.nextRevision = wide.revision + 1;
+        else if (offered !== undefined) {
+          this.#leaveUnsynced(watcher);
+          this.#stopAt(watcher, wide.revision, offered);
+        }
+      }
     }
+  }
+
+  /** Undefined if the watcher needs another pass. */
+  #offerGroup(watcher: Watcher, group: WatcherGroup): Offer | undefined {
+    if (group.outcome === "too-large") return "too-large";
+    if (group.outcome !== "complete") return watcher.stream.requestRoom() ? undefined : "full";
+    return group.events.length === 0 ? "queued" : watcher.stream.offerEncoded(watcher, group, this.#notifiedRevision);
   }
 
   /** Up to where compaction counts for those who read history. */
@@ -354,9 +391,20 @@ export class WatchHub {
     }
   }
 
-  #block(watcher: Watcher): void {
-    watcher.state = "blocked";
-    this.#blockedCount++;
+  /**
+   * Blocks a watcher that could not be given `revision`. One that never can is cancelled as if the revision had been
+   * compacted, since clients recover from that by listing again.
+   */
+  #stopAt(watcher: Watcher, revision: number, offered: Offer): void {
+    watcher.nextRevision = revision;
+    if (offered === "full") {
+      watcher.state = "blocked";
+      this.#blockedCount++;
+      return;
+    }
+    watcher.state = "compacted";
+    const ending = { isCreation: false, revision: 0, reason: tooLargeReason, compactRevision: revision + 1 };
+    watcher.stream.push({ kind: "canceled", watchId: watcher.id, ...ending });
   }
 
   #unblock(stream: WatchStream): void {

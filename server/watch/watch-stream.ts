@@ -3,8 +3,9 @@
 // Events do not wait without bound for a slow client. When the queue is full, a watcher stops being offered new ones
 // and reads them from history later; nothing is kept for it meanwhile but its revision.
 import { assert } from "../lib/assert.ts";
+import type { MemoryBudget } from "../lib/memory-budget.ts";
 import type { KeyRange } from "../state/key-range.ts";
-import type { EncodedEvents, WatchedBatch } from "./watched-batch.ts";
+import { type EncodedEvents, memoryOf, type WatchedBatch } from "./watched-batch.ts";
 
 export interface WatchLimits {
   /** Bytes of events that may wait on one stream. A single revision may exceed it, since it is not divided. */
@@ -12,6 +13,8 @@ export interface WatchLimits {
   /** Bytes of events that may wait on all streams together before each has only this much room. */
   readonly allQueuesBytesMax: number;
   readonly crowdedQueueBytesMax: number;
+  /** Memory for the events of one revision. A watcher whose events alone exceed it is cancelled. */
+  readonly revisionBytesMax: number;
   /** What all watchers together may take. One more is refused. */
   readonly watchersBytesMax: number;
   /** Messages other than events that may wait on one stream before its client's requests are left unread. */
@@ -29,6 +32,7 @@ export const watchLimitsDefault: WatchLimits = {
   queueBytesMax: 4 * 1024 * 1024,
   allQueuesBytesMax: 256 * 1024 * 1024,
   crowdedQueueBytesMax: 64 * 1024,
+  revisionBytesMax: 1024 * 1024 * 1024,
   watchersBytesMax: 128 * 1024 * 1024,
   queueMessagesMax: 10_000,
   joinBytesMax: 256 * 1024,
@@ -161,22 +165,38 @@ class QueuedEvents implements EventsMessage {
   }
 }
 
+/** Memory of a queue's reference to events. */
+const holderBytes = 32;
+
 /** What the queues of all streams hold together. Events that wait in many of them count once. */
 export class QueueMemory {
+  /** Also counts the objects around the events. */
+  readonly pool: MemoryBudget;
   #bytes = 0;
+
+  constructor(pool: MemoryBudget) {
+    this.pool = pool;
+  }
 
   get bytes(): number {
     return this.#bytes;
   }
 
   hold(encoded: EncodedEvents): void {
-    if (encoded.holders++ === 0) this.#bytes += encoded.bytes;
+    const isFirst = encoded.holders++ === 0;
+    if (isFirst) this.#bytes += encoded.bytes;
+    this.pool.force(holderBytes + (isFirst ? memoryOf(encoded) : 0));
   }
 
   release(encoded: EncodedEvents): void {
-    if (--encoded.holders === 0) this.#bytes -= encoded.bytes;
+    const isLast = --encoded.holders === 0;
+    if (isLast) this.#bytes -= encoded.bytes;
+    this.pool.giveBack(holderBytes + (isLast ? memoryOf(encoded) : 0));
   }
 }
+
+/** `full`: `onRoom` is called when to try again. `too-large`: the events exceed `revisionBytesMax`. */
+export type Offer = "queued" | "full" | "too-large";
 
 type QueuedMessage = Exclude<WatchMessage, EventsMessage> | QueuedEvents;
 
@@ -200,6 +220,9 @@ export class WatchStream {
   #notices = 0;
   #nextId = 0n;
   #isRoomAwaited = false;
+  #isPoolAwaited = false;
+  /** The events queued last, while they are certain to be in the queue. */
+  #lastQueued: EncodedEvents | undefined;
   #isClosed = false;
 
   /**
@@ -223,6 +246,12 @@ export class WatchStream {
     return this.#queuedControls > this.#limits.queueMessagesMax;
   }
 
+  /** Bytes of events in the message that {@link take} returns next. */
+  get nextBytes(): number {
+    const message = this.#queue[this.#head];
+    return message?.kind === "events" ? message.bytes : 0;
+  }
+
   /** An id for a watcher whose client left the choice to us. Never one that was given before. */
   nextFreeId(): bigint {
     while (this.watchers.has(this.#nextId)) this.#nextId++;
@@ -236,35 +265,56 @@ export class WatchStream {
     this.#add(message);
   }
 
+  /** Whether the queue takes more events. If not, `onRoom` is called when it does. */
+  requestRoom(): boolean {
+    if (this.#queuedBytes < this.#roomBytes) return true;
+    this.#isRoomAwaited = true;
+    return false;
+  }
+
   /**
-   * Offers the events of one revision to a watcher of this stream. False when there is no room; the watcher then has
-   * nothing of this revision.
+   * Offers the events of one revision to a watcher of this stream. Unless they are `queued`, the watcher has nothing of
+   * this revision.
    * @param headerRevision Revision of the store now.
    */
-  offer(watcher: Watcher, batch: WatchedBatch, eventIndexes: readonly number[], headerRevision: number): boolean {
-    if (this.#queuedBytes >= this.#roomBytes) {
-      this.#isRoomAwaited = true;
-      return false;
-    }
+  offer(watcher: Watcher, batch: WatchedBatch, eventIndexes: readonly number[], headerRevision: number): Offer {
+    if (!this.requestRoom()) return "full";
     // All of them before any is queued: one that cannot be read must not leave half a revision behind.
-    return this.offerEncoded(watcher, batch.encode(eventIndexes, watcher.options.wantsPrevious), headerRevision);
+    const encoded = batch.encode(eventIndexes, watcher.options.wantsPrevious, this.#limits.revisionBytesMax);
+    return encoded === undefined ? "too-large" : this.offerEncoded(watcher, encoded, headerRevision);
   }
 
   /** The same for events that are in wire form already. */
-  offerEncoded(watcher: Watcher, encoded: EncodedEvents, headerRevision: number): boolean {
-    if (this.#queuedBytes >= this.#limits.queueBytesMax) {
-      this.#isRoomAwaited = true;
-      return false;
-    }
+  offerEncoded(watcher: Watcher, encoded: EncodedEvents, headerRevision: number): Offer {
+    if (this.#queuedBytes >= this.#roomBytes && encoded === this.#lastQueued) {
+      // The events are in this queue already, so they cost nothing unless they are copied into a joined message.
+      watcher.open = undefined;
+    } else if (!this.requestRoom() || !this.#requestMemory(encoded)) return "full";
     this.#join(watcher, encoded, headerRevision);
+    this.#lastQueued = encoded;
     watcher.hasSentEvents = true;
-    return true;
+    return "queued";
+  }
+
+  /** An empty queue takes a revision of any size, so large ones must also wait while the shared pool is full. */
+  #requestMemory({ bytes, holders }: EncodedEvents): boolean {
+    const { pool } = this.#memory;
+    if (!pool.isFull || holders > 0 || bytes <= this.#limits.crowdedQueueBytesMax) return true;
+    if (this.#isPoolAwaited) return false;
+    this.#isPoolAwaited = true;
+    pool.whenCalm(() => {
+      this.#isPoolAwaited = false;
+      this.#onRoom(this);
+    });
+    return false;
   }
 
   /** What may wait now. Never nothing: whoever waits for room hears of it when this stream's own queue gets shorter. */
   get #roomBytes(): number {
     const { queueBytesMax, allQueuesBytesMax, crowdedQueueBytesMax } = this.#limits;
-    return this.#memory.bytes < allQueuesBytesMax ? queueBytesMax : crowdedQueueBytesMax;
+    return this.#memory.bytes < allQueuesBytesMax && this.#memory.pool.spareBytes > 0
+      ? queueBytesMax
+      : crowdedQueueBytesMax;
   }
 
   #join(watcher: Watcher, encoded: EncodedEvents, revision: number): void {
@@ -304,6 +354,7 @@ export class WatchStream {
     const { watcher } = message;
     if (watcher.open === message) watcher.open = undefined;
     this.#queuedBytes -= message.bytes;
+    this.#lastQueued = undefined;
     message.release(this.#memory);
     assert(this.#queuedBytes >= 0, "a watch stream gave out more than it took");
     // Half empty, so that a slow reader causes few large reads of history instead of many small ones.
@@ -326,6 +377,7 @@ export class WatchStream {
 
   close(): void {
     this.#isClosed = true;
+    this.#lastQueued = undefined;
     for (let i = this.#head; i < this.#tail; i++) {
       const message = this.#queue[i];
       if (message?.kind === "events") message.release(this.#memory);

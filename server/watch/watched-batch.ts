@@ -19,6 +19,14 @@ export interface EncodedEvents {
   holders: number;
 }
 
+/** Memory of an encoded event beyond its bytes. */
+export const eventOverheadBytes = 128;
+
+/** Approximate memory of encoded events. */
+export function memoryOf({ events, bytes }: EncodedEvents): number {
+  return bytes + events.length * eventOverheadBytes;
+}
+
 export class WatchedBatch {
   readonly revision: number;
   readonly events: readonly Event[];
@@ -39,15 +47,25 @@ export class WatchedBatch {
     this.#floor = floor;
   }
 
-  /** The events at `indexes`. The answer may be given to several watchers, and must not be changed. */
-  encode(indexes: readonly number[], wantsPrevious: boolean): EncodedEvents {
+  /**
+   * The events at `indexes`, or undefined if they exceed `bytesMax`. The answer may be given to several watchers, and must
+   * not be changed.
+   */
+  encode(indexes: readonly number[], wantsPrevious: boolean, bytesMax: number): EncodedEvents | undefined {
     if (this.#last !== undefined && this.#lastIndexes === indexes && this.#lastWantsPrevious === wantsPrevious) {
       return this.#last;
     }
-    const events = indexes.map((index) => this.#encodeOne(index, wantsPrevious));
+    const events = new Array<Uint8Array>(indexes.length);
+    let bytes = 0;
+    for (let i = 0; i < indexes.length; i++) {
+      const event = this.#encodeOne(indexes[i] as number, wantsPrevious);
+      events[i] = event;
+      bytes += event.length;
+      if (bytes > bytesMax) return undefined;
+    }
     this.#lastIndexes = indexes;
     this.#lastWantsPrevious = wantsPrevious;
-    this.#last = { events, bytes: events.reduce((sum, { length }) => sum + length, 0), holders: 0 };
+    this.#last = { events, bytes, holders: 0 };
     return this.#last;
   }
 

@@ -45,6 +45,20 @@ export class WatcherIndex {
     else this.#byInterval.insert(...boundsOf(range), watchers);
   }
 
+  /** A watcher in the index that receives exactly the same events. */
+  findEquivalent({ options }: Watcher): Watcher | undefined {
+    for (const other of this.#watchersOf(options.range) ?? []) {
+      const { wantsPuts, wantsDeletes, wantsPrevious } = other.options;
+      if (
+        wantsPuts === options.wantsPuts &&
+        wantsDeletes === options.wantsDeletes &&
+        wantsPrevious === options.wantsPrevious
+      )
+        return other;
+    }
+    return undefined;
+  }
+
   remove(watcher: Watcher): void {
     const { range } = watcher.options;
     const watchers = this.#watchersOf(range);

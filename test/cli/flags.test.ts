@@ -2,7 +2,7 @@
 // wins, and that every problem is told at once.
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parseConfig } from "../../server/cli/serve/config-file.ts";
@@ -12,6 +12,7 @@ import { featureGates, flagGroups, flagsByName, ignoredFlags, olderFlags } from 
 import { serveHelp } from "../../server/cli/serve/help.ts";
 import { type Resolved, resolveConfig, type ServeConfig } from "../../server/cli/serve/resolve-config.ts";
 import { formatProblems, type Problem } from "../../server/cli/serve/setting.ts";
+import { defaultMemoryBudgetBytes } from "../../server/member-memory.ts";
 import { findShared } from "../support/shared.ts";
 import { etcdFlags, etcdGates, etcdIgnored } from "./etcd-flags.ts";
 
@@ -46,7 +47,7 @@ test("every flag and feature of etcd is known, and nothing twice", () => {
   const all = [...flagGroups.flatMap(({ flags }) => flags), ...olderFlags, ...ignoredFlags].map(({ name }) => name);
   assert.equal(new Set(all).size, all.length);
   const beside = flagGroups.find(({ title }) => title === "Beside the member")!;
-  const own = ["help", "max-feature-version", ...beside.flags.map(({ name }) => name)];
+  const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
   const page = findShared("spec/etcd-surface.md");
@@ -110,6 +111,7 @@ test("defaults are etcd's, with our folder", async () => {
     slowApplyMs: 100,
     defragmentThresholdMegabytes: 0,
     quotaBytes: 2 * 1024 ** 3,
+    memoryBudgetBytes: defaultMemoryBudgetBytes(process.constrainedMemory() ?? 0, totalmem()),
     autoCompaction: undefined,
     upkeepTimes: {
       compareEveryMs: 3_600_000,

@@ -1,8 +1,8 @@
 // Requests that are small on the wire but cause a lot of work, against real members with auth enabled.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, op } from "../../sdk/index.ts";
-import { assertWithinBudget, budgetBytes, enableAuth, startLimited } from "./limited-member.ts";
+import { op } from "../../sdk/index.ts";
+import { assertWithinBudget, budgetBytes, clientOf, credentials, enableAuth, startLimited } from "./limited-member.ts";
 import { anonymousRssBytes, eventLoopCpuMs, linuxOnly } from "./process-usage.ts";
 import { field, frame, RawGrpc, repeat } from "./raw-grpc.ts";
 
@@ -42,6 +42,22 @@ test("anonymous requests with many operations or fields are rejected with little
   }
 });
 
+test("a large HTTP body is parsed only for an authenticated client", async (t) => {
+  const [member] = await startLimited(t);
+  await using _root = await enableAuth(member.endpoint);
+  const post = async (path: string, body: string, headers: { [name: string]: string } = {}): Promise<string> =>
+    await (await fetch(member.endpoint + path, { method: "POST", body, headers })).text();
+  const { token } = JSON.parse(await post("/v3/auth/authenticate", JSON.stringify(credentials))) as { token: string };
+  const malformedJson = `{"x":[${"{},".repeat(50_000)}!`;
+  assert.match(await post("/v3/kv/txn", malformedJson), /user name is empty/);
+  assert.match(await post("/v3/kv/txn", malformedJson, { authorization: "invalid.1" }), /invalid auth token/);
+  assert.match(await post("/v3/kv/txn", malformedJson, { authorization: token }), /invalid character/);
+  const form = { "content-type": "application/x-www-form-urlencoded" };
+  const manyFields = "a=b&".repeat(20_000);
+  assert.match(await post("/v2/keys/a", manyFields, form), /Insufficient credentials/);
+  assert.match(await post("/v2/keys/a", manyFields, { ...form, authorization: token }), /more than 1000 fields/);
+});
+
 test("a large txn is checked for duplicate keys after authentication", async (t) => {
   const [member] = await startLimited(t);
   await using root = await enableAuth(member.endpoint);
@@ -65,15 +81,15 @@ test("a login with an oversized password fails", async (t) => {
 test("a txn response that no client reads is not built by followers or by WAL replay", linuxOnly, async (t) => {
   const members = await startLimited(t, 3);
   const [first, ...others] = members;
-  await using root = await connect({ endpoints: [first.endpoint], deadline: "60s" });
+  await using root = await clientOf(first);
   for (let i = 0; i < 5; i++) await root.kv.put(`large/${i}`, "v".repeat(1_000_000));
   const put = field(2, field(2, field(1, "written"), field(2, "yes")));
   const list = field(2, field(1, field(1, "large/"), field(2, "large0")));
-  await using bystander = await connect({ endpoints: [others[0]!.endpoint], deadline: "60s" });
-  await assertWithinBudget(t, others, bystander, async () => {
+  await using bystander = await clientOf(others[0]!);
+  await assertWithinBudget(t, members, bystander, async () => {
     using raw = new RawGrpc(first.endpoint);
-    const { status } = await raw.call(txnPath, frame(Buffer.concat([put, repeat(list, 64)])));
-    assert.equal(status, 0);
+    const { message } = await raw.call(txnPath, frame(Buffer.concat([put, repeat(list, 64)])));
+    assert.match(message, /was applied, but its response exceeds/);
     assert.equal((await bystander.kv.get("written"))?.value, "yes");
   });
   // The store is flushed seconds after a write, so the txn is replayed.

@@ -6,7 +6,7 @@ export const watchBugs: readonly PlantedBug[] = [
     name: "watch/full-queue-drops",
     sentence: "A batch that a slow watcher's queue has no room for is passed over.",
     file: "server/watch/watch-hub.ts",
-    line: "else refused.push(watcher);",
+    line: "else refused.push([watcher, offered]);",
     broken: "else watcher.nextRevision = revision + 1;",
   },
   {

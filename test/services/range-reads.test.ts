@@ -113,6 +113,7 @@ test("a read that nobody waits for any more, one too many, and one that fails", 
     close: () => {
       isClosed = true;
     },
+    responseBytes: 0,
     again: (): never => assert.fail("its state was not replaced"),
   };
   await assert.rejects(Promise.resolve(reads.run<never>(damaged, caller)), /damaged/);

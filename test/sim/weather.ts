@@ -147,6 +147,7 @@ export function drawWeather(random: Random, favourite?: FaultKind): Weather {
       queueBytesMax: oneOf(random, [300, 2000, 100_000]),
       allQueuesBytesMax: 3000,
       crowdedQueueBytesMax: 200,
+      revisionBytesMax: 2 ** 30,
       watchersBytesMax: 1 << 30,
       queueMessagesMax: 10_000,
       joinBytesMax: oneOf(random, [1, 200, 10_000]),

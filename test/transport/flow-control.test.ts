@@ -7,6 +7,7 @@ import { gzipSync } from "node:zlib";
 import { createRandom } from "../../server/lib/random.ts";
 import type { GrpcServer } from "../../server/transport/grpc-server.ts";
 import { errorCode, frameFlag, frameType, settingId } from "../../server/transport/http2-constants.ts";
+import { streamOverheadBytes } from "../../server/transport/limits.ts";
 import { createEchoService, createJournal, EchoDefinition, type EchoMessage } from "./support/echo-service.ts";
 import { MemoryLink } from "./support/memory-link.ts";
 import { dataFrame, frame, grpcHeaders, grpcMessage, headersFrame, settings, uint32 } from "./support/wire.ts";
@@ -289,7 +290,7 @@ test("headers of open streams count, and those that repeat themselves count once
   for (let id = 1; id < 21; id += 2) open(id, String(id).padEnd(12_000, "x"));
   assert.equal(link.resetCode(15), undefined);
   assert.equal(link.resetCode(17), errorCode.refusedStream);
-  assert(link.server.heldBytes.headers <= 100_000);
+  assert(link.server.heldBytes.headers <= 100_000 + 8 * streamOverheadBytes);
   link.socket.destroy();
 
   const other = MemoryLink.open({ limits: { headersHeldBytesMax: 100_000 } }, addEcho);

@@ -1,8 +1,8 @@
 // The output keeps bytes in order and never touches what a socket may still read, however connections share slabs.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MemoryBudget } from "../../server/lib/memory-budget.ts";
 import { createRandom } from "../../server/lib/random.ts";
-import { MemoryBudget } from "../../server/transport/memory-budget.ts";
 import { OutputBuffer, SlabPool } from "../../server/transport/output-buffer.ts";
 
 test("bytes come out in order, and stay what they were after they were handed over", (t) => {

@@ -1,6 +1,7 @@
 // What watching takes is counted in bytes: keys of watchers, and events that clients do not read.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MemoryBudget } from "../../server/lib/memory-budget.ts";
 import { WatchHub } from "../../server/watch/watch-hub.ts";
 import { type WatchLimits, type WatchStream, watchLimitsDefault } from "../../server/watch/watch-stream.ts";
 import { StoreBench } from "../state/store-bench.ts";
@@ -9,8 +10,8 @@ class Scene {
   readonly bench = new StoreBench();
   readonly hub: WatchHub;
 
-  constructor(limits: Partial<WatchLimits> = {}) {
-    this.hub = new WatchHub(this.bench.machine.mvcc, () => undefined, { ...watchLimitsDefault, ...limits });
+  constructor(limits: Partial<WatchLimits> = {}, pool?: MemoryBudget) {
+    this.hub = new WatchHub(this.bench.machine.mvcc, () => undefined, { ...watchLimitsDefault, ...limits }, pool);
   }
 
   watch(key: string, stream: WatchStream = this.hub.openStream(() => undefined)): WatchStream {
@@ -80,6 +81,47 @@ test("many clients that do not read hold little together, and miss nothing", () 
     assert.equal(events, rounds);
   }
   assert.equal(scene.hub.counts.queuedBytes, 0);
+});
+
+test("watchers of a wide revision that does not fit at once get it whole, in several passes", () => {
+  const scene = new Scene({ revisionBytesMax: 500_000 });
+  for (let i = 0; i < 2000; i++) scene.put(`k/${i}`, "v");
+  const streams = Array.from({ length: 40 }, (_, index) => {
+    const stream = scene.hub.openStream(() => undefined);
+    const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: false, wantsProgress: false };
+    const range = { kind: "interval", from: "k/", to: `k0${index % 20}` } as const;
+    scene.hub.create(stream, { range, startRevision: 0, watchId: 0n, allowsFragments: false, ...wants });
+    assert.equal(stream.take()?.kind, "created");
+    return stream;
+  });
+  const range = { kind: "interval", from: "k/", to: "k0" } as const;
+  scene.hub.notify(scene.bench.apply({ kind: "delete-range", range, wantsPrevious: false }).events!);
+  const received: number[] = [];
+  let passes = 0;
+  for (let hasMore = true; hasMore; ) {
+    hasMore = scene.hub.catchUp();
+    const messages = streams.flatMap((stream) => stream.take() ?? []);
+    if (messages.length > 0) passes++;
+    for (const message of messages) received.push(message.kind === "events" ? message.events.length : -1);
+  }
+  assert.deepEqual(received, Array(40).fill(2000));
+  assert(passes > 1);
+});
+
+test("large events wait while the shared pool is full, and are delivered once it drains", () => {
+  const pool = new MemoryBudget(1_000_000);
+  const scene = new Scene({}, pool);
+  const streams = Array.from({ length: 10 }, (_, index) => scene.watch(`key ${index}`));
+  for (const stream of streams) assert.equal(stream.take()?.kind, "created");
+  for (let index = 0; index < 10; index++) scene.put(`key ${index}`, "v".repeat(400_000));
+  const received = new Set<WatchStream>();
+  for (let round = 0; round < 20; round++) {
+    assert(pool.usedBytes < 1_500_000, `${pool.usedBytes} bytes were queued`);
+    for (const stream of streams) if (stream.take()?.kind === "events") received.add(stream);
+    scene.hub.catchUp();
+  }
+  assert.equal(received.size, 10);
+  assert.equal(pool.usedBytes, 0);
 });
 
 test("an event that waits for many clients counts once", () => {

@@ -43,6 +43,7 @@ export const tightLimits: WatchLimits = {
   queueBytesMax: 3000,
   allQueuesBytesMax: 6000,
   crowdedQueueBytesMax: 500,
+  revisionBytesMax: 2 ** 30,
   watchersBytesMax: 1_000_000,
   queueMessagesMax: 50,
   joinBytesMax: 800,

@@ -37,6 +37,7 @@ export function settingsOf(member: MemberConfig): { readonly [flag: string]: unk
     "election-timeout": `${member.electionTimeoutMs}ms`,
     "snapshot-catchup-entries": member.snapshotCatchUpEntries,
     "quota-backend-bytes": member.quotaBytes,
+    "memory-budget-bytes": member.memoryBudgetBytes,
     "max-request-bytes": member.requestBytesMax,
     "max-learners": member.learnersMax,
     "pre-vote": member.preVote,

@@ -42,6 +42,12 @@ export const flagGroups: readonly FlagGroup[] = [
       ),
       used("listen-metrics-urls", "urls", "", "Where else to answer /metrics and the health checks."),
       noEffect("memory-mlock", "boolean", "false", "Keep all memory out of swap.", noMemoryLock),
+      used(
+        "memory-budget-bytes",
+        "integer",
+        "0",
+        "Memory to stay within; 0 means 3/4 of the cgroup limit, or half of the RAM.",
+      ),
       used("quota-backend-bytes", "integer", "0", "Size the store may reach; 0 means 2 GiB, below 0 no limit."),
       noEffect("backend-bbolt-freelist-type", "text", "map", "How bbolt keeps free pages.", ownStore, {
         choices: ["map", "array"],

@@ -1,7 +1,10 @@
 // From everything that was set to what a member is started with. All rules that join several flags are here; every
 // breach is reported, not only the first.
+
 import { isIP } from "node:net";
+import { totalmem } from "node:os";
 import { apiVersionDefault, type MemberConfig, quotaBytesDefault } from "../../config.ts";
+import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member-memory.ts";
 import { upkeepTimes } from "../../replica/upkeep-times.ts";
 import { supportedFeatureVersions } from "../../state/feature-version.ts";
 import { parseListenUrl } from "../../transport/listen-url.ts";
@@ -134,6 +137,9 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
     `at most ${requestBytesMost} (32 MiB)`,
     `${requestBytesMost}`,
   );
+  const memoryBudgetBytes = table.integer("memory-budget-bytes");
+  const isBudgetValid = memoryBudgetBytes === 0 || memoryBudgetBytes >= minMemoryBudgetBytes;
+  expect(isBudgetValid, "memory-budget-bytes", `0, or at least ${minMemoryBudgetBytes} (128 MiB)`, "536870912");
   expect(table.integer("auth-token-ttl") > 0, "auth-token-ttl", "at least 1 second", "300");
   const cost = table.integer("bcrypt-cost");
   expect(cost >= 4 && cost <= 31, "bcrypt-cost", "4 to 31, where each step doubles the time", "10");
@@ -185,6 +191,7 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
     slowApplyMs: table.durationMs("warning-apply-duration") || 100,
     defragmentThresholdMegabytes: table.integer("bootstrap-defrag-threshold-megabytes"),
     quotaBytes: quotaOf(table.integer("quota-backend-bytes")),
+    memoryBudgetBytes: memoryBudgetBytes || defaultMemoryBudgetBytes(process.constrainedMemory() ?? 0, totalmem()),
     upkeepTimes: {
       ...upkeepTimes,
       compareEveryMs: Math.max(0, table.durationMs("corrupt-check-time")),

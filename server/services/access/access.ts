@@ -73,7 +73,7 @@ export class Access {
    * Who calls, by its token or else by its certificate.
    * @throws AccessError `invalid-token`, at once or later.
    */
-  callerOf(context: CallContext): Caller | Promise<Caller> {
+  callerOf(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#stranger;
     const { metadata } = context;
     const token = metadata.get("token") ?? metadata.get("authorization");

@@ -2,9 +2,15 @@
 // services as a gRPC client's do.
 import { type MethodShape, methodShapes } from "../../../proto/gen/shapes.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { type GrpcStatus, statusCode } from "../../transport/grpc/grpc-status.ts";
-import { type HttpHandler, type HttpRequest, type HttpResponse, readBody } from "../../transport/http/http-handler.ts";
-import { MemoryBudget } from "../../transport/memory-budget.ts";
+import {
+  discardBody,
+  type HttpHandler,
+  type HttpRequest,
+  type HttpResponse,
+} from "../../transport/http/http-handler.ts";
+import { guaranteedConnectionBytes } from "../../transport/limits.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { methodAt } from "./gateway-paths.ts";
@@ -18,6 +24,8 @@ export interface GatewayOptions {
   readonly callers: HttpCallers;
   /** Largest message in wire form. */
   readonly messageBytesMax: number;
+  /** Holds the text of requests that are being read or served. */
+  readonly bodyPool: MemoryBudget;
   readonly clock: Clock;
 }
 
@@ -30,23 +38,25 @@ interface Call {
   readonly answers: JsonAnswerOptions;
 }
 
-/** Text of requests that are being read or served. */
-const requestTextBytesMax = 256 * 1024 * 1024;
-
 const headers = { "content-type": "application/json" };
 
 /** Serves `/v3/` and whatever else the same paths lie below. */
-export function createGateway({ calls, callers, messageBytesMax, clock }: GatewayOptions): HttpHandler {
-  const budget = new MemoryBudget(requestTextBytesMax);
+export function createGateway({ calls, callers, messageBytesMax, bodyPool, clock }: GatewayOptions): HttpHandler {
   return async (request) => {
     const method = methodAt(pathOf(request));
     if (method === undefined || request.method !== "POST") {
-      await readBody(request);
+      await discardBody(request);
       return failure(method === undefined ? notFound : wrongMethod);
     }
     const shape = methodShapes[method] as MethodShape;
-    const body = new JsonRequest(request, { type: shape.request, messageBytesMax, budget, clock });
+    const budget = new MemoryBudget(Number.POSITIVE_INFINITY, bodyPool, guaranteedConnectionBytes);
     const caller = callers.callerOf(request);
+    const body = new JsonRequest(callers.withGuardedBody(request, caller), {
+      type: shape.request,
+      messageBytesMax,
+      budget,
+      clock,
+    });
     const answers = { type: shape.response, room: caller.room, clock };
     const call = { method, isRequestStream: shape.requestStream, body, caller, answers };
     try {

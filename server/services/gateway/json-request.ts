@@ -1,9 +1,9 @@
 // The messages in the body of a gateway's request, one after the other, as they come in.
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { type GrpcStatus, statusCode } from "../../transport/grpc/grpc-status.ts";
 import type { HttpRequest } from "../../transport/http/http-handler.ts";
-import type { MemoryBudget } from "../../transport/memory-budget.ts";
 import { JsonValues } from "./json-values.ts";
 import { messageFromJson } from "./message-from-json.ts";
 

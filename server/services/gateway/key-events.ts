@@ -6,7 +6,7 @@ import { RangeRequest, RangeStreamResponse, WatchRequest, WatchResponse } from "
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { pause } from "../../lib/pause.ts";
-import { type HttpHandler, type HttpRequest, readBody, textResponse } from "../../transport/http/http-handler.ts";
+import { discardBody, type HttpHandler, type HttpRequest, textResponse } from "../../transport/http/http-handler.ts";
 import { type BasicAccounts, challenge, isUnknownCaller } from "../basic-accounts.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
@@ -44,7 +44,7 @@ interface Wanted {
 
 export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
   return async (request) => {
-    await readBody(request);
+    await discardBody(request);
     if (request.method !== "GET") return { ...textResponse(405, "Method Not Allowed"), headers: { allow: "GET" } };
     const wanted = wantedBy(request);
     if (wanted === undefined) return textResponse(400, usage);

@@ -35,7 +35,9 @@ export function encodeAnswer(answer: Answer): Uint8Array {
 }
 
 /** The hooks of a method that answers with these. */
-export const answerHooks: Required<Omit<FastMethodHooks<never, WireAnswer>, "requestDecode">> = {
+export const answerHooks: Required<
+  Pick<FastMethodHooks<never, WireAnswer>, "responseSizeBytes" | "responseEncodeInto">
+> = {
   responseSizeBytes: (answer) => answer.sizeBytesMax,
   responseEncodeInto: (answer, target, start) => answer.writeTo(target, start),
 };

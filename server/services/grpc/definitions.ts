@@ -11,6 +11,7 @@ import {
   WatchRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
+import type { TxnOperation } from "../../state/command.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeRange, decodeTxn } from "../../state/request-codec.ts";
 import type { FastMethodHooks } from "../../transport/grpc/grpc-method.ts";
 import { type Answer, answerHooks, encodeAnswer } from "./answers.ts";
@@ -49,6 +50,16 @@ function answerMethod<Operation>(
   return { ...wireMethod(path, false, decode), ...answerHooks, responseSerialize: encodeAnswer };
 }
 
+/** Approximate memory of a decoded comparison or operation. */
+const operationBytes = 200;
+
+function countOperations({ compares, success, failure }: TxnOperation): number {
+  let count = compares.length + success.length + failure.length;
+  for (const operation of success) if (operation.kind === "txn") count += countOperations(operation);
+  for (const operation of failure) if (operation.kind === "txn") count += countOperations(operation);
+  return count;
+}
+
 const kvPath = `/${KVDefinition.fullName}/`;
 
 export const kvWireDefinition = {
@@ -56,7 +67,10 @@ export const kvWireDefinition = {
   rangeStream: wireMethod(`${kvPath}RangeStream`, true, decodeRange),
   put: answerMethod(`${kvPath}Put`, decodePut),
   deleteRange: answerMethod(`${kvPath}DeleteRange`, decodeDeleteRange),
-  txn: answerMethod(`${kvPath}Txn`, (reader) => decodeTxn(reader)),
+  txn: {
+    ...answerMethod(`${kvPath}Txn`, (reader) => decodeTxn(reader)),
+    requestDecodedBytes: ({ operation }: WireRequest<TxnOperation>) => countOperations(operation) * operationBytes,
+  },
   compact: answerMethod(`${kvPath}Compact`, decodeCompaction),
 };
 

@@ -86,6 +86,10 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   "leader-changed": [Status.UNAVAILABLE, "etcdserver: leader changed"],
   // etcd means to say RESOURCE_EXHAUSTED and says this; clients know it as it is.
   "too-many-requests": [Status.UNKNOWN, "etcdserver: too many requests"],
+  "no-memory": [
+    Status.RESOURCE_EXHAUSTED,
+    "etcdserver: the response exceeds the member's available memory; read in pages or raise --memory-budget-bytes",
+  ],
   "too-large": [Status.INVALID_ARGUMENT, "etcdserver: request is too large"],
   "no-space": stateStatuses["no-space"],
   "defragment-failed": [Status.INTERNAL, "etcdserver: failed to defragment"],

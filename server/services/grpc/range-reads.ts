@@ -2,7 +2,12 @@
 // loop, a few of them at a time, one step each, and all others wait: neither time nor memory grows with the number of
 // large reads that are asked for together. Clients take turns, so that one that asks for much holds up itself, and the
 // next large answer for a client is begun when it has taken most of the ones before.
-import type { Clock } from "../../lib/clock.ts";
+//
+// Responses count against the memory budget while they are built. When it is short, only the largest read continues, so
+// that reads never wait for each other's memory. That read waits for responses that are being sent, and fails if there
+// are none.
+import type { Clock, Timer } from "../../lib/clock.ts";
+import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import { StateReplacedError } from "../../state/errors.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
@@ -31,11 +36,19 @@ const activeMax = 4;
 const waitingMax = { client: 5_000, all: 100_000 } as const;
 /** Long reads of a client that may wait with what their first step has found. Further ones wait untouched. */
 const begunMax = 4;
+/** An active read may always hold this much. */
+const freeBytes = 1024 * 1024;
+/** Part of the pool for reads other than the largest, and again for reads that wait after their first step. */
+const sideShare = 1 / 32;
+/** How often reads that wait for memory check it. */
+const memoryPollMs = 5;
 
 /** What is read in steps: a range, a txn of ranges, the keys of a lease. */
 export interface Read<Result> {
   /** Takes one step, whatever is there. */
   readonly isShort?: boolean;
+  /** Memory that the response holds so far. */
+  readonly responseBytes: number;
   /** Gives the answer once it is complete. */
   step(rowsMax: number): Result | undefined;
   /** Must be called before it waits. */
@@ -50,6 +63,8 @@ type Answer = RangeResult | TxnResult | KeyValueBlocks;
 
 interface Job {
   read: Read<Answer>;
+  /** Taken from the pool. */
+  heldBytes: number;
   readonly caller: Caller;
   readonly resolve: (answer: Answer) => void;
   readonly reject: (error: unknown) => void;
@@ -64,14 +79,23 @@ export class RangeReads {
   readonly #stepSize = new StepSize(stepRowsRange.min, stepRowsRange.max, stepMs);
   #isScheduled = false;
 
-  constructor(clock: Clock) {
+  readonly #pool: MemoryBudget;
+  /** Held by reads that are not active. */
+  #waitingBytes = 0;
+  /** Every active read waits for memory. */
+  #isPaused = false;
+  #poll: Timer | undefined;
+
+  /** @param pool Holds large responses, both while they are built and while they are sent. */
+  constructor(clock: Clock, pool = new MemoryBudget(Number.MAX_SAFE_INTEGER)) {
+    this.#pool = pool;
     this.#clock = clock;
   }
 
   /**
    * The answer, at once where it takes one step.
    * @param caller Whoever waits; looked at only if it has to wait.
-   * @throws ReplicaError `too-many-requests`, StateError, AbortError
+   * @throws ReplicaError `too-many-requests`, `no-memory`, StateError, AbortError
    */
   run<Result extends Answer>(read: Read<Result>, caller: Caller): Result | Promise<Result> {
     const isShort = read.isShort === true;
@@ -90,7 +114,9 @@ export class RangeReads {
     read.hold();
     return new Promise<Result>((resolve, reject) => {
       // A job is resolved with what its own read gives.
-      const job = { read, caller, resolve: resolve as Job["resolve"], reject };
+      const job = { read, heldBytes: 0, caller, resolve: resolve as Job["resolve"], reject };
+      this.#charge(job, read.responseBytes);
+      this.#waitingBytes += job.heldBytes;
       this.#waiting.push(caller, job, isShort);
       this.#schedule();
     });
@@ -98,8 +124,44 @@ export class RangeReads {
 
   /** Whether a read may take its first step ahead of those that wait. */
   #mayBegin(caller: Caller, isShort: boolean): boolean {
-    if (caller.room?.isFlooded === true || this.#waiting.hasReady) return false;
-    return isShort || this.#waiting.longOf(caller) < begunMax;
+    if (caller.room?.isFlooded === true) return false;
+    // Reads that wait for a slot or for memory can wait long, and must not hold up those that need neither.
+    const mayOvertake = this.#isPaused || (isShort && this.#active.length === activeMax);
+    if (this.#waiting.hasReady && !mayOvertake) return false;
+    return isShort || (this.#waiting.longOf(caller) < begunMax && this.#waitingBytes < this.#pool.bytesMax * sideShare);
+  }
+
+  /** Sets what a job holds of the pool. */
+  #charge(job: Job, responseBytes: number): void {
+    // Calls that do not come from the gRPC transport copy the response into one buffer.
+    const bytes = "answer" in job.caller ? responseBytes : 2 * responseBytes;
+    const addedBytes = bytes - job.heldBytes;
+    job.heldBytes = bytes;
+    if (addedBytes >= 0) this.#pool.force(addedBytes);
+    else this.#pool.giveBack(-addedBytes);
+  }
+
+  /** Whether the memory allows an active job to take another step. */
+  #verdictOn(job: Job): "step" | "wait" | "fail" {
+    if (job.heldBytes < freeBytes || job.caller.signal.aborted) return "step";
+    const activeBytes = this.#active.reduce((sum, { heldBytes }) => sum + heldBytes, 0);
+    const largestBytes = Math.max(...this.#active.map(({ heldBytes }) => heldBytes));
+    const hasMemory = this.#pool.spareBytes > 0;
+    if (job.heldBytes < largestBytes) {
+      return hasMemory && activeBytes - largestBytes < this.#pool.bytesMax * sideShare ? "step" : "wait";
+    }
+    if (hasMemory) return "step";
+    return this.#pool.usedBytes > activeBytes + this.#waitingBytes ? "wait" : "fail";
+  }
+
+  /** Looks again after a while, since memory is freed in places that know nothing of reads. */
+  #pause(): void {
+    this.#isPaused = true;
+    if (this.#waiting.needsTurn) this.#schedule();
+    this.#poll ??= this.#clock.setTimer(memoryPollMs, () => {
+      this.#poll = undefined;
+      this.#schedule();
+    });
   }
 
   #schedule(): void {
@@ -116,18 +178,26 @@ export class RangeReads {
     const startMs = this.#clock.nowMs();
     let endMs = startMs + turnMs;
     this.#waiting.beginTurn();
+    this.#isPaused = false;
     do {
       this.#admit();
-      const job = this.#active.shift();
+      const job = this.#active.find((active) => this.#verdictOn(active) !== "wait");
       if (job === undefined) {
-        if (this.#waiting.needsTurn) this.#schedule();
+        if (this.#active.length > 0) this.#pause();
+        else if (this.#waiting.needsTurn) this.#schedule();
         return;
       }
-      const givenRows = this.#step(job);
+      const givenRows = this.#verdictOn(job) === "step" ? this.#step(job) : this.#refuse(job);
+      this.#active.splice(this.#active.indexOf(job), 1);
+      this.#charge(job, givenRows === undefined ? job.read.responseBytes : 0);
       if (givenRows === undefined) {
         this.#active.push(job);
         endMs = startMs + longTurnMs;
-      } else this.#waiting.done(job.caller, givenRows);
+      } else {
+        this.#waiting.done(job.caller, givenRows);
+        // The transport counts the response once this turn's promises have settled. Until then the pool looks empty.
+        if (job.read.responseBytes >= freeBytes) break;
+      }
     } while (this.#turnRows < waitingRowsMax && this.#clock.nowMs() < endMs);
     this.#schedule();
   }
@@ -136,8 +206,15 @@ export class RangeReads {
     while (this.#active.length < activeMax) {
       const job = this.#waiting.shift();
       if (job === undefined) return;
+      this.#waitingBytes -= job.heldBytes;
       this.#active.push(job);
     }
+  }
+
+  #refuse({ read, reject }: Job): number {
+    read.close();
+    reject(new ReplicaError("no-memory"));
+    return 0;
   }
 
   /** Returns what its client was given if the job is over. */

@@ -6,6 +6,7 @@ import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import type { Snapshots } from "../../backup/snapshots.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { WatchHub } from "../../watch/watch-hub.ts";
@@ -45,6 +46,8 @@ export interface ServicesOptions {
   readonly snapshots: Snapshots;
   readonly accounts: Accounts;
   readonly hub: WatchHub;
+  /** Holds large responses. Default: no limit. */
+  readonly responsePool?: MemoryBudget;
   readonly serving: ServingState;
   /** To be stopped before the member's doors are. */
   readonly waitingCalls: WaitingCalls;
@@ -84,7 +87,7 @@ export function createServices(options: ServicesOptions): OfferedService[] {
     electionTimeoutMs: options.electionTimeoutMs,
   });
   const { txnOperationsMax } = options;
-  const reads = new RangeReads(clock);
+  const reads = new RangeReads(clock, options.responsePool);
   const kv = offer(
     kvWireDefinition,
     createKvService({ replica, header, guard, reads, txnOperationsMax, streamChunkBytes: requestBytesMax }),

@@ -11,6 +11,7 @@ import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { keyRangeOf } from "../../state/key-range.ts";
+import type { TransportCallContext } from "../../transport/call-context.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { WatchStream } from "../../watch/watch-stream.ts";
 import { type Answer, EventsAnswer } from "./answers.ts";
@@ -66,10 +67,19 @@ function serveStream(
     hub.create(stream, create);
     if (create.wantsProgress) progress.start();
   };
+  const { room } = context as Partial<TransportCallContext>;
+  let isDelayed = false;
+  const endDelay = (): void => {
+    isDelayed = false;
+    outlet.wake();
+  };
   const outlet = new Outlet<Answer>({
     signal,
     next: () => {
       if (pieces.length > 0) return pieces.shift();
+      // Sending copies the events for each stream, whereas the queues share them.
+      isDelayed ||= room?.delays(stream.nextBytes, endDelay) === true;
+      if (isDelayed) return undefined;
       const message = rights.take();
       if (message === undefined) return undefined;
       if (message.kind === "events" && (!message.allowsFragments || message.bytes < options.fragmentBytes)) {

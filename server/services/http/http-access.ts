@@ -1,6 +1,11 @@
 // Who may call by plain HTTP: browsers from the origins that --cors names, and, without TLS, only under the host names of
 // --host-whitelist. Answers and headers are etcd's.
-import { type HttpHandler, type HttpRequest, type HttpResponse, readBody } from "../../transport/http/http-handler.ts";
+import {
+  discardBody,
+  type HttpHandler,
+  type HttpRequest,
+  type HttpResponse,
+} from "../../transport/http/http-handler.ts";
 
 export interface HttpAccess {
   /** Origins that browsers may call from; `*` for all. None: browsers stay away. */
@@ -16,7 +21,7 @@ export function guardHttp({ corsOrigins, hostWhitelist }: HttpAccess, handler: H
     if (!isAnyHost && !request.connection.isTls && !hostWhitelist.includes(host)) return unknownHost(host);
     const cors = corsHeaders(corsOrigins, request);
     if (request.method === "OPTIONS") {
-      await readBody(request);
+      await discardBody(request);
       return { status: 200, headers: cors };
     }
     const response = await handler(request);

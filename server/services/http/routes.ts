@@ -4,7 +4,7 @@
 import type { Replica } from "../../replica/replica.ts";
 import type { AlarmType } from "../../state/command.ts";
 import { StateError } from "../../state/errors.ts";
-import { type HttpHandler, type HttpResponse, readBody } from "../../transport/http/http-handler.ts";
+import { discardBody, type HttpHandler, type HttpResponse } from "../../transport/http/http-handler.ts";
 import { clusterVersionOf, minorVersionOf } from "../grpc/downgrade.ts";
 import { wireStatusOf } from "../grpc/errors.ts";
 import type { PrometheusMetrics } from "../metrics.ts";
@@ -43,7 +43,7 @@ export function createHttpRoutes(options: HttpRoutesOptions): HttpHandler {
 
   return async (request) => {
     // No page wants a body, but a request is answered when all of it is here and found well-formed.
-    await readBody(request, bodyBytesMax);
+    await discardBody(request, bodyBytesMax);
     const { method, target } = request;
     const { pathname, searchParams } = new URL(target, "http://member");
     const [, root = "", check] = pathname.split("/");

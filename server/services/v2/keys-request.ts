@@ -1,4 +1,5 @@
 // A request to `/v2/keys`, read and checked: fields come in the query, or in the form that is its body.
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { leaseTtlSecondsMax } from "../../state/lease/lease-store.ts";
 import { type HttpRequest, readBody } from "../../transport/http/http-handler.ts";
 import { V2Error, type V2ErrorCode } from "./errors.ts";
@@ -29,10 +30,15 @@ export interface Previous {
 
 /** A body above this is larger than a key-value may be. */
 const bodyBytesMax = 4 * 1024 * 1024;
+const maxFields = 1000;
 
 /** @throws V2Error HttpError */
-export async function readKeysRequest(request: HttpRequest, pathname: string): Promise<KeysRequest> {
-  const fields = await readFields(request);
+export async function readKeysRequest(
+  request: HttpRequest,
+  pathname: string,
+  pool: MemoryBudget,
+): Promise<KeysRequest> {
+  const fields = await readFields(request, pool);
   const flag = (name: string, text = `"${name}"`): boolean | undefined => {
     const value = fields.get(name);
     if (value === undefined) return undefined;
@@ -94,11 +100,12 @@ function decode(pathname: string): string {
 }
 
 /** The first value of each field; the form's count before the query's. */
-async function readFields(request: HttpRequest): Promise<ReadonlyMap<string, string>> {
+async function readFields(request: HttpRequest, pool: MemoryBudget): Promise<ReadonlyMap<string, string>> {
   const { method, headers, target } = request;
-  const body = await readBody(request, bodyBytesMax);
+  const body = await readBody(request, bodyBytesMax, pool);
   const fields = new Map<string, string>();
   const add = (text: string): void => {
+    if (text.split("&", maxFields + 1).length > maxFields) throw new V2Error(210, `more than ${maxFields} fields`);
     const fault = /%(?![0-9a-f]{2}).{0,2}/i.exec(text)?.[0];
     if (fault !== undefined) throw new V2Error(210, `invalid URL escape "${fault}"`);
     for (const [name, value] of new URLSearchParams(text)) if (!fields.has(name)) fields.set(name, value);

@@ -1,6 +1,7 @@
 // etcd's first HTTP API, `/v2/`, which tutorials still teach and old clients speak: a tree of nodes over plain HTTP. It
 // lies on the v3 store (layout.ts) and goes through its services.
 import type { Clock } from "../../lib/clock.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
 import { type BasicAccounts, challenge } from "../basic-accounts.ts";
@@ -18,6 +19,8 @@ import { change } from "./write-nodes.ts";
 
 export interface V2Options {
   readonly calls: LocalCalls;
+  /** Holds request bodies while they arrive. */
+  readonly bodyPool: MemoryBudget;
   readonly callers: HttpCallers;
   readonly accounts: BasicAccounts;
   readonly clusterId: bigint;
@@ -41,7 +44,7 @@ export function createV2(options: V2Options): HttpHandler {
     const { authorization } = { authorization: request.headers.get("authorization") };
     try {
       const caller = await accounts.resolve(callers.callerOf(request), authorization);
-      if (room === "keys") return await keys.answer(request, rest.join("/"), caller);
+      if (room === "keys") return await keys.answer(callers.withGuardedBody(request, caller), rest.join("/"), caller);
       const page = await clusterPage(calls, [room, ...rest].join("/").replace(/\/$/, ""), caller, startTime);
       if (page === undefined) return text(404, "404 page not found\n");
       return request.method === "GET" || request.method === "HEAD" ? page : notAllowed(["GET"]);
@@ -68,7 +71,7 @@ class KeysHandler {
   async answer(request: HttpRequest, pathname: string, caller: LocalCaller): Promise<HttpResponse> {
     if (!methods.includes(request.method)) return notAllowed(methods);
     try {
-      const asked = await readKeysRequest(request, pathname);
+      const asked = await readKeysRequest(request, pathname, this.#options.bodyPool);
       if (asked.waits) return await this.#wait(asked, caller);
       return await this.#answerOnce(asked, caller);
     } catch (error) {

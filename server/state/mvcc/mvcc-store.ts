@@ -45,7 +45,7 @@ export class MvccStore {
   readonly #eventsKeptMax: number;
   readonly #keySpace: KeySpace;
   /** Ranges as they are at {@link tableRevision}. */
-  readonly rangeCache = new RangeCache();
+  readonly rangeCache: RangeCache;
   #currentRevision: number;
   #compactRevision: number;
   #sweptRevision: number;
@@ -65,7 +65,9 @@ export class MvccStore {
     backend: Backend,
     position: MvccPosition = initialMvccPosition,
     eventsKeptMax = Number.POSITIVE_INFINITY,
+    rangeCacheBytes?: number,
   ) {
+    this.rangeCache = new RangeCache(rangeCacheBytes);
     this.#eventsKeptMax = eventsKeptMax;
     this.#backend = backend;
     this.#keySpace = new KeySpace(backend);

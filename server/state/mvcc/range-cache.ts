@@ -10,9 +10,7 @@ import { lowerBound } from "../../lib/lower-bound.ts";
 import { type KeyRange, rangeIncludes } from "../key-range.ts";
 import type { KeyValueBlocks } from "./key-value-blocks.ts";
 
-/** All ranges together; each answer counts twice, since whoever encodes it may keep what it came to. */
-const bytesMax = 32 * 1024 * 1024;
-const rangeBytesMax = bytesMax / 4;
+const bytesMaxDefault = 32 * 1024 * 1024;
 const rangesMax = 256;
 /** Ranges that were read once are remembered, as long as their names take no more than this. */
 const seenBytesMax = 256 * 1024;
@@ -40,6 +38,19 @@ export class RangeCache {
   readonly #seen = new Set<string>();
   #seenBytes = 0;
   #bytes = 0;
+  readonly #bytesMax: number;
+  readonly #rangeBytesMax: number;
+
+  /** @param bytesMax For all ranges together. Each response counts twice, since its encoded form may be cached too. */
+  constructor(bytesMax = bytesMaxDefault) {
+    this.#bytesMax = bytesMax;
+    this.#rangeBytesMax = bytesMax / 4;
+  }
+
+  /** Whether a response is small enough to be cached. */
+  hasRoomFor({ length, sizeBytes }: KeyValueBlocks): boolean {
+    return sizeBytes * 2 + length * keyOverheadBytes <= this.#rangeBytesMax;
+  }
 
   /** About what is kept here takes. */
   get bytes(): number {
@@ -90,14 +101,14 @@ export class RangeCache {
     if (known !== undefined) this.#drop(known);
     let bytes = from.length + (to?.length ?? 0) + keyOverheadBytes;
     for (let i = 0; i < keys.length; i++) bytes += costOf(keys[i] as ByteString, keyValues[i] as Uint8Array);
-    if (bytes > rangeBytesMax) return;
+    if (bytes > this.#rangeBytesMax) return;
     const kept = keyValues.map(toOwnMemory);
     const entry: Entry = { from, to, keys, keyValues: kept, bytes, isHandedOut: false, writesSinceRead: 0 };
     this.#ranges.insert(from, to, entry);
     this.#byUse.add(entry);
     this.#bytes += bytes;
     for (const oldest of this.#byUse) {
-      if (this.#bytes <= bytesMax && this.#byUse.size <= rangesMax) break;
+      if (this.#bytes <= this.#bytesMax && this.#byUse.size <= rangesMax) break;
       this.#drop(oldest);
     }
   }
@@ -112,7 +123,7 @@ export class RangeCache {
       own ??= keyValue && toOwnMemory(keyValue);
       if (++entry.writesSinceRead <= writesPerReadMax) patch(entry, key, own);
       this.#bytes += entry.bytes - bytesBefore;
-      if (entry.writesSinceRead > writesPerReadMax || entry.bytes > rangeBytesMax) {
+      if (entry.writesSinceRead > writesPerReadMax || entry.bytes > this.#rangeBytesMax) {
         dropped ??= [];
         dropped.push(entry);
       }
@@ -147,11 +158,6 @@ function overlaps({ from, to }: Entry, range: KeyRange): boolean {
 /** A version as the store hands it out may be a small part of a large piece of memory, which must not live on with it. */
 function toOwnMemory(keyValue: Uint8Array): Uint8Array {
   return keyValue.buffer.byteLength <= keyValue.length + keyOverheadBytes ? keyValue : new Uint8Array(keyValue);
-}
-
-/** Whether an answer is small enough to be kept at all. */
-export function hasRoomFor({ length, sizeBytes }: KeyValueBlocks): boolean {
-  return sizeBytes * 2 + length * keyOverheadBytes <= rangeBytesMax;
 }
 
 function costOf(key: ByteString, keyValue: Uint8Array): number {

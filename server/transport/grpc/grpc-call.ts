@@ -5,6 +5,7 @@
 import type { Metadata } from "nice-grpc-common";
 import { InvariantError } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
 import { putUint32 } from "../../lib/wire-put.ts";
 import { answersLater, type ConnectionInfo, type TransportCallContext } from "../call-context.ts";
@@ -13,7 +14,6 @@ import type { RequestHead } from "../hpack/request-head.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
 import type { TransportLimits } from "../limits.ts";
-import type { MemoryBudget } from "../memory-budget.ts";
 import type { OutputBuffer } from "../output-buffer.ts";
 import type { ClientRoom } from "../response-room.ts";
 import type { CallObserver } from "./call-observer.ts";

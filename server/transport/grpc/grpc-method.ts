@@ -15,6 +15,8 @@ export interface FastMethodHooks<Request, Response> {
    * of them keeps the whole read of up to 64 KiB alive: copy what is to live long.
    */
   readonly requestDecode?: (bytes: Buffer, start: number, end: number) => Request;
+  /** Memory of a decoded request beyond its wire size, for requests where that can be large. */
+  readonly requestDecodedBytes?: (request: Request) => number;
   /** The size of a response, or an upper bound that is not far off. */
   readonly responseSizeBytes?: (response: Response) => number;
   /** Writes a response to `target` from `start` on, and returns where it ends. Both of these or none. */
@@ -37,6 +39,7 @@ export interface GrpcMethod {
   readonly responseStream: boolean;
   readonly options: { idempotencyLevel?: "IDEMPOTENT" | "NO_SIDE_EFFECTS" };
   readonly decode: (bytes: Buffer, start: number, end: number) => Any;
+  readonly decodedBytes: ((request: Any) => number) | undefined;
   readonly serialize: (response: Any) => Uint8Array | EncodedMessage;
   /** Both or neither. */
   readonly sizeBytes: ((response: Any) => number) | undefined;
@@ -66,6 +69,7 @@ export function methodsOf(definition: CompatServiceDefinition, implementation: o
     return {
       ...describe(path, method),
       ...(isTsProto ? tsProtoCodec(method) : serializerCodec(method)),
+      decodedBytes: method.requestDecodedBytes,
       sizeBytes: method.responseEncodeInto === undefined ? undefined : method.responseSizeBytes,
       encodeInto: method.responseSizeBytes === undefined ? undefined : method.responseEncodeInto,
       handler: handler.bind(implementation) as GrpcMethod["handler"],

@@ -1,8 +1,9 @@
 // Cuts the DATA of a gRPC stream into messages: five bytes of prefix (compressed flag, length), then the message. A
 // message that lies whole within one piece of DATA is handed on where it lies; others are put together in a buffer that
 // grows with what has come, never with what was merely announced.
+
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { readUint32 } from "../../lib/wire-get.ts";
-import type { MemoryBudget } from "../memory-budget.ts";
 
 export interface MessageSink {
   /** One message, still compressed if `isCompressed`. `bytes` do not change any more. False to stop. */

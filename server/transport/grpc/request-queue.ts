@@ -2,7 +2,7 @@
 // that knows how to take them. Messages that the handler has not asked for, or has no room for, wait here undecoded,
 // within the stream's window and the receive budget: it sets the client's pace.
 
-import type { MemoryBudget } from "../memory-budget.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
 import { type CompressionQueue, encodingFault } from "./message-compression.ts";
 import { type MessageSink, type PushSource, pushTo } from "./push-source.ts";

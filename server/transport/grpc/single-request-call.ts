@@ -54,7 +54,8 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
       this.refuse(noReceiveMemory);
       return false;
     }
-    this.#held = Buffer.from(bytes.subarray(start, end));
+    // A message that is part of a larger read is copied, so that it does not keep the read alive.
+    this.#held = end - start === bytes.buffer.byteLength ? bytes : Buffer.from(bytes.subarray(start, end));
     this.#isHeldCompressed = isCompressed;
     return true;
   }
@@ -120,6 +121,6 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
       this.refuse(undecodableRequest(error));
       return;
     }
-    this.runHandler(request, end - start);
+    this.runHandler(request, end - start + (this.method.decodedBytes?.(request) ?? 0));
   }
 }

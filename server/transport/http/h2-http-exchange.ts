@@ -1,5 +1,6 @@
 // One plain HTTP request over HTTP/2: the owner of its stream, handing it to the HttpHandler and the response back.
 import type { Clock } from "../../lib/clock.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { CallAborted } from "../grpc/grpc-status.ts";
 import type { CompressionQueue } from "../grpc/message-compression.ts";
@@ -8,7 +9,6 @@ import type { RequestHead } from "../hpack/request-head.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
 import type { TransportLimits } from "../limits.ts";
-import type { MemoryBudget } from "../memory-budget.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, respond, textResponse } from "./http-handler.ts";
 
 export interface HttpExchangeOptions {

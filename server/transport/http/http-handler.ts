@@ -1,6 +1,8 @@
 // Plain HTTP as the rest of the server sees it, whichever version of the protocol carried it: one function from request
 // to response. http1-adapter.ts and h2-http-exchange.ts are the two carriers.
+import { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { ConnectionInfo } from "../call-context.ts";
+import { guaranteedConnectionBytes } from "../limits.ts";
 
 export interface HttpRequest {
   /** Upper case. */
@@ -43,17 +45,40 @@ export class HttpError extends Error {
 
 export const bodyBytesMaxDefault = 4 * 1024 * 1024;
 
-/** The whole body. Throws {@link HttpError} 413 as soon as it is larger than `bytesMax`. */
-export async function readBody(request: HttpRequest, bytesMax: number = bodyBytesMaxDefault): Promise<Buffer> {
+/**
+ * The whole body.
+ * @param pool Counts the body while it arrives.
+ * @throws HttpError 413 as soon as it is larger than `bytesMax`, 429 if the pool is full.
+ */
+export async function readBody(
+  request: HttpRequest,
+  bytesMax = bodyBytesMaxDefault,
+  pool?: MemoryBudget,
+): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
+  const budget = new MemoryBudget(bytesMax, pool, guaranteedConnectionBytes);
+  try {
+    for await (const chunk of request.body) {
+      if (budget.usedBytes + chunk.length > bytesMax) throw tooLarge(bytesMax);
+      if (!budget.take(chunk.length)) throw new HttpError(429, "too many request bytes wait to be served");
+      chunks.push(chunk);
+    }
+    return Buffer.concat(chunks);
+  } finally {
+    budget.giveBack(budget.usedBytes);
+  }
+}
+
+/** Reads the body to its end without keeping it. Throws {@link HttpError} 413 as soon as it is larger than `bytesMax`. */
+export async function discardBody(request: HttpRequest, bytesMax = bodyBytesMaxDefault): Promise<void> {
   let sizeBytes = 0;
   for await (const chunk of request.body) {
     sizeBytes += chunk.length;
-    if (sizeBytes > bytesMax) throw new HttpError(413, `request body larger than ${bytesMax} bytes`);
-    chunks.push(chunk);
+    if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
   }
-  return Buffer.concat(chunks);
 }
+
+const tooLarge = (bytesMax: number): HttpError => new HttpError(413, `request body larger than ${bytesMax} bytes`);
 
 /** Runs `handler` and turns whatever it throws into a response. */
 export async function respond(

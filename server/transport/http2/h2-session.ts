@@ -18,7 +18,6 @@ import {
 } from "../http2-constants.ts";
 import { ConnectionError } from "../http2-error.ts";
 import type { TransportLimits } from "../limits.ts";
-import type { MemoryBudget } from "../memory-budget.ts";
 import type { SlabPool } from "../output-buffer.ts";
 import type { ResponseRoom } from "../response-room.ts";
 import { AbuseGuard } from "./abuse-guard.ts";
@@ -28,7 +27,7 @@ import { Keepalive, type KeepaliveOptions } from "./keepalive.ts";
 import { PeerSettings } from "./peer-settings.ts";
 import { RequestFrames } from "./request-frames.ts";
 import { Sender } from "./sender.ts";
-import { StreamTable } from "./stream-table.ts";
+import { type StreamBudgets, StreamTable } from "./stream-table.ts";
 
 export interface H2SessionOptions {
   readonly limits: TransportLimits;
@@ -36,7 +35,7 @@ export interface H2SessionOptions {
   readonly clock: Clock;
   readonly slabs: SlabPool;
   readonly room: ResponseRoom;
-  readonly headersBudget: MemoryBudget;
+  readonly streamBudgets: StreamBudgets;
   readonly onRequest: (stream: H2Stream, head: RequestHead) => StreamOwner;
   /** Output waits: take it with {@link Sender.output} at the end of the turn and call {@link Sender.onFlush}. */
   readonly requestFlush: () => void;
@@ -91,8 +90,8 @@ export class H2Session implements FrameSink {
       requestFlush: options.requestFlush,
       nowMs,
     });
-    const { limits, headersBudget } = options;
-    this.streams = new StreamTable(this.sender, limits.streamsMax, headersBudget, () => this.#onIdle());
+    const { limits, streamBudgets } = options;
+    this.streams = new StreamTable(this.sender, limits.streamsMax, streamBudgets, () => this.#onIdle());
     this.#requests = new RequestFrames({
       limits: options.limits,
       streams: this.streams,
@@ -168,11 +167,10 @@ export class H2Session implements FrameSink {
     this.#sweepKeepalive(nowMs);
   }
 
-  /** While large responses take all the room that there is, who does not take one makes others wait. */
+  /** While responses take all the room that there is, who does not take one makes others wait. */
   #stallTimeoutMsOf(stream: H2Stream): number {
     const { sendStallTimeoutMs, crowdedStallTimeoutMs } = this.#limits;
-    const isInTheWay = stream.hasLargeWaiting && this.sender.room.isServerCrowded;
-    return isInTheWay ? Math.min(crowdedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
+    return stream.waitsInCrowdedPool ? Math.min(crowdedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
   }
 
   onFrame(type: number, flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {

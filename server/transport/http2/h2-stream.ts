@@ -8,6 +8,7 @@
 //                                          ▼                       ▼
 //                              half-closed (remote) ── we end ──► closed        RST_STREAM of either side: closed
 import { assert } from "../../lib/assert.ts";
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { putFrameHeader } from "../frame-writer.ts";
 import type { ResponseFields } from "../hpack/hpack-encoder.ts";
 import {
@@ -18,7 +19,6 @@ import {
   frameType,
   windowBytesLimit,
 } from "../http2-constants.ts";
-import type { MemoryBudget } from "../memory-budget.ts";
 import { referenceBytesMin } from "../output-buffer.ts";
 import type { Sender, WaitingStream } from "./sender.ts";
 
@@ -115,9 +115,9 @@ export class H2Stream implements WaitingStream {
     return this.#waitingBytes;
   }
 
-  /** Whether they are of a large response. */
-  get hasLargeWaiting(): boolean {
-    return this.#waitingBytes > 0 && this.#budget !== undefined && this.#host.sender.room.isLarge(this.#budget);
+  /** Whether they occupy a pool that is at least half full. */
+  get waitsInCrowdedPool(): boolean {
+    return this.#budget !== undefined && this.#host.sender.room.isServerCrowded(this.#budget);
   }
 
   // ---- receiving

@@ -1,12 +1,19 @@
 // The streams of one connection: those that are open, those whose handlers outlive them, and what is remembered of the
 // closed ones. Every way in which a stream can end goes through here.
 
+import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { writeRstStream, writeWindowUpdate } from "../frame-writer.ts";
 import { type ErrorCode, errorCode } from "../http2-constants.ts";
-import type { MemoryBudget } from "../memory-budget.ts";
+import { streamOverheadBytes } from "../limits.ts";
 import { ClosedStreams, type Ending } from "./closed-streams.ts";
 import { type AbortCause, H2Stream, type StreamHost } from "./h2-stream.ts";
 import type { Sender } from "./sender.ts";
+
+/** A connection's memory for its open streams, and for their headers. */
+export interface StreamBudgets {
+  readonly streams: MemoryBudget;
+  readonly headers: MemoryBudget;
+}
 
 export class StreamTable implements StreamHost {
   readonly sender: Sender;
@@ -18,6 +25,7 @@ export class StreamTable implements StreamHost {
   sweepCount = 0;
   readonly #streamsMax: number;
   readonly #headersBudget: MemoryBudget;
+  readonly #streamsBudget: MemoryBudget;
   readonly #onIdle: () => void;
   readonly #open = new Map<number, H2Stream>();
   readonly #closed = new ClosedStreams();
@@ -25,10 +33,11 @@ export class StreamTable implements StreamHost {
   #orphans = 0;
 
   /** `onIdle` is called whenever the last open stream has closed. */
-  constructor(sender: Sender, streamsMax: number, headersBudget: MemoryBudget, onIdle: () => void) {
+  constructor(sender: Sender, streamsMax: number, budgets: StreamBudgets, onIdle: () => void) {
     this.sender = sender;
     this.#streamsMax = streamsMax;
-    this.#headersBudget = headersBudget;
+    this.#headersBudget = budgets.headers;
+    this.#streamsBudget = budgets.streams;
     this.#onIdle = onIdle;
   }
 
@@ -54,11 +63,15 @@ export class StreamTable implements StreamHost {
   }
 
   /**
-   * Undefined where there is no memory for `headersBytes` of headers. `id` must be above {@link lastId}, which the caller
+   * Undefined where there is no memory for a stream with `headersBytes` of headers. `id` must be above {@link lastId}, which the caller
    * moves.
    */
   open(id: number, sendWindow: number, receiveWindow: number, headersBytes: number): H2Stream | undefined {
-    if (headersBytes > 0 && !this.#headersBudget.take(headersBytes)) return undefined;
+    if (!this.#streamsBudget.take(streamOverheadBytes)) return undefined;
+    if (headersBytes > 0 && !this.#headersBudget.take(headersBytes)) {
+      this.#streamsBudget.giveBack(streamOverheadBytes);
+      return undefined;
+    }
     const stream = new H2Stream(id, this, sendWindow, receiveWindow);
     stream.headersBytes = headersBytes;
     stream.openedAtSweep = this.sweepCount;
@@ -132,10 +145,11 @@ export class StreamTable implements StreamHost {
 
   onOrphanDone(stream: H2Stream): void {
     this.#orphans -= 1;
-    this.#forgetHeaders(stream);
+    this.#releaseMemory(stream);
   }
 
-  #forgetHeaders(stream: H2Stream): void {
+  #releaseMemory(stream: H2Stream): void {
+    this.#streamsBudget.giveBack(streamOverheadBytes);
     if (stream.headersBytes > 0) this.#headersBudget.giveBack(stream.headersBytes);
   }
 
@@ -143,7 +157,7 @@ export class StreamTable implements StreamHost {
     this.#open.delete(stream.id);
     if (ending !== undefined) this.#closed.add(stream.id, ending);
     if (stream.isBusy) this.#orphans += 1;
-    else this.#forgetHeaders(stream);
+    else this.#releaseMemory(stream);
     stream.close();
     if (this.#open.size === 0) this.#onIdle();
   }

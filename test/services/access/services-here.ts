@@ -16,6 +16,7 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { openMemberCore } from "../../../server/member-core.ts";
+import { MemberMemory } from "../../../server/member-memory.ts";
 import { openAccounts } from "../../../server/services/access/open-accounts.ts";
 import type { Passwords } from "../../../server/services/access/passwords.ts";
 import { ServingState } from "../../../server/services/grpc/health-service.ts";
@@ -132,6 +133,8 @@ export class ServicesHere {
     });
     const site = createClientSite({
       isStarting: () => false,
+      access: accounts.access,
+      memory: new MemberMemory(config.memoryBudgetBytes, config.requestBytesMax),
       config,
       services,
       observer: {},
