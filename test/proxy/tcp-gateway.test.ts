@@ -5,15 +5,23 @@ import { connect as connectTcp, createServer, type Server, type Socket } from "n
 import { buffer } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../sdk/index.ts";
+import type { Clock } from "../../server/lib/clock.ts";
 import { silentLogger } from "../../server/lib/logger.ts";
 import { systemClock } from "../../server/lib/system-clock.ts";
 import { TcpGateway } from "../../server/proxy/tcp/tcp-gateway.ts";
 import { scratchFolder, startHere } from "../crash/local-member.ts";
 import { freePorts } from "../support/free-ports.ts";
+import { until } from "../support/until.ts";
+import { VirtualClock } from "../support/virtual-clock.ts";
 
 const host = "127.0.0.1";
 
-async function startGateway(t: TestContext, ports: readonly number[], connectionsMax = 1_000): Promise<TcpGateway> {
+async function startGateway(
+  t: TestContext,
+  ports: readonly number[],
+  connectionsMax = 1_000,
+  clock: Clock = systemClock,
+): Promise<TcpGateway> {
   const gateway = await TcpGateway.start({
     listen: { host, port: 0 },
     endpoints: ports.map((port) => ({ host, port })),
@@ -21,7 +29,7 @@ async function startGateway(t: TestContext, ports: readonly number[], connection
     connectTimeoutMs: 5_000,
     connectionsMax,
     logger: silentLogger,
-    clock: systemClock,
+    clock,
   });
   t.after(() => gateway.close());
   return gateway;
@@ -83,6 +91,33 @@ test("connections are spread, members that do not answer are left out, and come 
   const before = seen[1]!;
   assert.deepEqual([await open(), await open()], ["1", "1"], "the one with fewer connections is next");
   assert.equal(seen[1], before + 2);
+});
+
+test("a member that closes its connections at once does not attract all new ones", async (t) => {
+  let isStarting = true;
+  const ports = [
+    await listen(t, (socket) => socket.write("healthy")),
+    await listen(t, (socket) => (isStarting ? socket.end("closed") : socket.write("started"))),
+  ];
+  const clock = new VirtualClock();
+  const gateway = await startGateway(t, ports, 1_000, clock);
+  let held = 0;
+  const open = async (count: number): Promise<readonly string[]> => {
+    const responses: string[] = [];
+    while (responses.length < count) {
+      const socket = connectTcp(gateway.port, host).on("error", () => undefined);
+      t.after(() => socket.destroy());
+      responses.push(await new Promise((resolve) => socket.once("data", (bytes) => resolve(bytes.toString()))));
+      if (responses.at(-1) !== "closed") held++;
+      await until("closed connections are released", () => gateway.connectionCount === held);
+    }
+    return responses;
+  };
+  assert.deepEqual(await open(6), ["healthy", "closed", "healthy", "closed", "healthy", "closed"]);
+
+  isStarting = false;
+  await clock.advance(60_000);
+  assert.deepEqual(await open(3), ["started", "started", "started"]);
 });
 
 test("connections over the limit are turned away, and closing waits for what is under way", async (t) => {

@@ -9,7 +9,13 @@ export interface Remote {
   connections: number;
   /** Nobody answers there; it is left out until somebody does. */
   isLost: boolean;
+  /** Until this time, it counts as having as many connections as the busiest member. */
+  penaltyEndMs: number;
 }
+
+/** A connection that ends sooner may have been rejected by a member that is still starting. */
+const shortConnectionMs = 2_000;
+const penaltyMs = 10_000;
 
 export interface RemoteListOptions {
   readonly clock: Clock;
@@ -44,7 +50,7 @@ export class RemoteList {
     const known = new Map(this.#remotes.map((remote) => [remoteName(remote), remote]));
     const names = new Map(addresses.map((address) => [remoteName(address), address]));
     this.#remotes = [...names].map(
-      ([name, { host, port }]) => known.get(name) ?? { host, port, connections: 0, isLost: false },
+      ([name, { host, port }]) => known.get(name) ?? { host, port, connections: 0, isLost: false, penaltyEndMs: 0 },
     );
   }
 
@@ -57,7 +63,25 @@ export class RemoteList {
     const start = count === 0 ? 0 : this.#next % count;
     this.#next = start + 1;
     const inTurn = [...this.#remotes.slice(start), ...this.#remotes.slice(0, start)];
-    return inTurn.sort((a, b) => Number(a.isLost) - Number(b.isLost) || a.connections - b.connections);
+    const nowMs = this.#options.clock.nowMs();
+    const most = Math.max(...inTurn.map(({ connections }) => connections));
+    const loadOf = ({ connections, penaltyEndMs }: Remote): number => (nowMs < penaltyEndMs ? most : connections);
+    return inTurn.sort((a, b) => Number(a.isLost) - Number(b.isLost) || loadOf(a) - loadOf(b));
+  }
+
+  /**
+   * Counts a connection, and returns the function to call when it ends. A member that accepts connections but serves
+   * none always has the fewest, so without the penalty it would receive every new one, including every retry.
+   */
+  track(remote: Remote): () => void {
+    const { clock } = this.#options;
+    const startMs = clock.nowMs();
+    remote.connections += 1;
+    return () => {
+      remote.connections -= 1;
+      const nowMs = clock.nowMs();
+      if (nowMs - startMs < shortConnectionMs) remote.penaltyEndMs = nowMs + penaltyMs;
+    };
   }
 
   /** A connection there was made, or could not be. */

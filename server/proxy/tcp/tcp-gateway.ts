@@ -135,14 +135,14 @@ export class TcpGateway implements AsyncDisposable {
       return;
     }
     const { remote, socket } = found;
-    remote.connections += 1;
+    const untrack = this.#remotes.track(remote);
     for (const side of [client, socket]) side.setKeepAlive(true, keepaliveMs);
     const link = linkSockets(
       client,
       socket,
       () => this.#options.clock.nowMs(),
       () => {
-        remote.connections -= 1;
+        untrack();
         this.#links.delete(link);
         if (this.#links.size === 0) this.#onEmpty?.();
       },
