@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { op } from "../../sdk/index.ts";
+import { until } from "../support/until.ts";
 import { assertWithinBudget, budgetBytes, clientOf, credentials, enableAuth, startLimited } from "./limited-member.ts";
 import { anonymousRssBytes, eventLoopCpuMs, linuxOnly } from "./process-usage.ts";
 import { field, frame, RawGrpc, repeat } from "./raw-grpc.ts";
@@ -56,6 +57,29 @@ test("a large HTTP body is parsed only for an authenticated client", async (t) =
   const manyFields = "a=b&".repeat(20_000);
   assert.match(await post("/v2/keys/a", manyFields, form), /Insufficient credentials/);
   assert.match(await post("/v2/keys/a", manyFields, { ...form, authorization: token }), /more than 1000 fields/);
+});
+
+test("streaming calls through the JSON gateway release their request's memory, however they end", async (t) => {
+  const [member] = await startLimited(t);
+  await using _root = await enableAuth(member.endpoint);
+  const post = (path: string, body: string, init: RequestInit = {}): Promise<Response> =>
+    fetch(`${member.endpoint}/v3/${path}`, { method: "POST", body, ...init });
+  const { token } = (await (await post("auth/authenticate", JSON.stringify(credentials))).json()) as { token: string };
+  const headers = { authorization: token };
+  const released = (what: string): Promise<void> =>
+    until(what, async () =>
+      (await (await fetch(`${member.endpoint}/metrics`)).text()).includes('receive_buffers"} 0\n'),
+    );
+
+  assert.match(await (await post("election/observe", "{}")).text(), /user name is empty/);
+  await released("a rejected call is released");
+  assert.match(await (await post("maintenance/snapshot", "{}", { headers })).text(), /"blob"/);
+  await released("a completed call is released");
+  await post("election/campaign", '{"name":"YQ=="}', { headers });
+  const abandoned = new AbortController();
+  assert.equal((await post("election/observe", '{"name":"YQ=="}', { headers, signal: abandoned.signal })).status, 200);
+  abandoned.abort();
+  await released("an abandoned call is released");
 });
 
 test("a large txn is checked for duplicate keys after authentication", async (t) => {

@@ -83,6 +83,8 @@ async function answerOnce(calls: LocalCalls, { method, body, caller, answers }: 
 
 async function answerStream(calls: LocalCalls, call: Call): Promise<HttpResponse> {
   const { method, isRequestStream, body, caller } = call;
+  // The response's body is never iterated if the client has already left, so its `finally` block is not enough.
+  caller.signal.addEventListener("abort", () => body.release(), { once: true });
   const first = await body.next();
   const requests = isRequestStream ? remaining(first, body) : (first ?? new Uint8Array());
   const responses = calls.stream(method, requests, caller);
@@ -91,6 +93,7 @@ async function answerStream(calls: LocalCalls, call: Call): Promise<HttpResponse
     const response = await responses.next();
     return { status: 200, headers, body: toLines(response, responses, call) };
   } catch (error) {
+    body.release();
     const status = statusToTell(error, caller.signal);
     return { status: httpStatusOf(status), headers, body: errorLine(status) };
   }
@@ -110,7 +113,7 @@ async function* remaining(first: Uint8Array | undefined, body: JsonRequest): Asy
 async function* toLines(
   first: IteratorResult<Uint8Array, void>,
   responses: AsyncGenerator<Uint8Array, void>,
-  { caller, answers }: Call,
+  { body, caller, answers }: Call,
 ): AsyncGenerator<string> {
   try {
     for (let response = first; response.done !== true; response = await responses.next()) {
@@ -119,6 +122,7 @@ async function* toLines(
   } catch (error) {
     yield errorLine(statusToTell(error, caller.signal));
   } finally {
+    body.release();
     await responses.return();
   }
 }
