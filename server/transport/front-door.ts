@@ -111,6 +111,7 @@ export class FrontDoor {
     this.#http = new Http1Adapter({
       handler: options.http,
       limits,
+      isCrowded: () => options.grpc.isCrowded,
       clock: this.#clock,
       onError: options.onError ?? ((error, path) => this.#logger.log("error", "a request failed", { path, error })),
       ...(options.onUpgrade === undefined ? {} : { onUpgrade: options.onUpgrade }),

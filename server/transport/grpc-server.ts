@@ -98,6 +98,12 @@ export class GrpcServer {
     this.#pools = options.pools ?? createPools(this.#limits);
   }
 
+  /** Whether waiting responses fill half of one of their pools. */
+  get isCrowded(): boolean {
+    const { small, large } = this.#pools.room;
+    return small.isCrowded || large.isCrowded;
+  }
+
   get limits(): TransportLimits {
     return this.#limits;
   }

@@ -15,6 +15,8 @@ export type UpgradeHandler = (request: IncomingMessage, socket: Duplex, head: Bu
 export interface Http1AdapterOptions {
   readonly handler: HttpHandler;
   readonly limits: TransportLimits;
+  /** Whether waiting responses fill half of a pool. Stalled clients are then disconnected sooner. */
+  readonly isCrowded: () => boolean;
   readonly clock: Clock;
   readonly onError: (error: unknown, path: string) => void;
   /** Default: such requests are served as if they had not asked. */
@@ -73,13 +75,18 @@ export class Http1Adapter {
   /** Serves a connection; what was read from it has been put back. */
   accept(socket: Duplex, info: ConnectionInfo): void {
     const { clock, limits } = this.#options;
+    const exchanges = new Set<Exchange>();
     this.#connections.set(socket, {
       info,
-      exchanges: new Set(),
+      exchanges,
       idleSinceMs: clock.nowMs(),
       idleMsMax: limits.incompleteFrameTimeoutMs,
     });
-    socket.once("close", () => this.#connections.delete(socket));
+    socket.once("close", () => {
+      this.#connections.delete(socket);
+      // Node.js emits `close` only on the response that has the socket, not on pipelined ones that wait for it.
+      for (const { response } of exchanges) if (response.socket === null) response.destroy().emit("close");
+    });
     this.#startSweeping();
     this.#server.emit("connection", socket);
   }
@@ -178,6 +185,11 @@ export class Http1Adapter {
     });
   }
 
+  get #stallTimeoutMs(): number {
+    const { sendStallTimeoutMs, crowdedStallTimeoutMs } = this.#options.limits;
+    return this.#options.isCrowded() ? Math.min(crowdedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
+  }
+
   /** Ends a connection that sends headers or a body too slowly, or nothing for too long. */
   #sweep(socket: Duplex, { exchanges, idleSinceMs, idleMsMax }: Connection, nowMs: number): void {
     if (exchanges.size === 0) {
@@ -188,8 +200,7 @@ export class Http1Adapter {
       return;
     }
     for (const { message, response, startedAtMs, isStreaming, blockedSinceMs } of exchanges) {
-      const { sendStallTimeoutMs } = this.#options.limits;
-      if (blockedSinceMs !== undefined && nowMs - blockedSinceMs >= sendStallTimeoutMs) response.destroy();
+      if (blockedSinceMs !== undefined && nowMs - blockedSinceMs >= this.#stallTimeoutMs) socket.destroy();
       const isLate = !message.complete && nowMs - startedAtMs >= this.#options.limits.requestTimeoutMs;
       // Where the response is a stream, the request may be one too.
       if (!isLate || isStreaming) continue;
