@@ -112,7 +112,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   const directories = await openDirectories(disk, folder, options.drawId);
   onOpened(() => directories.close());
   await claimLogFolder(disk, folder, logFolder, directories);
-  const backend: Backend = new BufferedBackend(options.store);
+  const backend: Backend = new BufferedBackend(options.store, clock);
   onOpened(() => backend.close());
   const machine = new StateMachine(backend, options.commandSteps, memory?.rangeCacheBytes);
   const beginning = beginningOf(identity);

@@ -38,7 +38,7 @@ export function describeMember(
   metrics.gauge("etcd_server_id", { server_id: identity.memberId.toString(16) }).set(1);
   metrics.gauge("etcd_server_quota_backend_bytes").set(config.quotaBytes);
   const { machine } = replica;
-  const { mvcc, alarms } = machine;
+  const { mvcc } = machine;
   metrics.gauge("os_fd_limit").set(descriptorsMax());
   const ranges = metrics.counter("etcd_mvcc_range_total");
   let rangesCounted = 0;
@@ -52,7 +52,7 @@ export function describeMember(
     shownVersion = version;
     metrics.gauge("quorate_cluster_feature_version").set(machine.featureVersion);
     for (const gauge of shownAlarms) gauge.set(0);
-    shownAlarms = alarms.list().map(({ memberId, type }) => {
+    shownAlarms = replica.health.alarms().map(({ memberId, type }) => {
       const labels = { server_id: memberId.toString(16), alarm_type: type === "corrupt" ? "CORRUPT" : "NOSPACE" };
       return metrics.gauge("etcd_debugging_server_alarms", labels);
     });

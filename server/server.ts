@@ -437,7 +437,8 @@ async function untilCurrent(replica: Replica, clock: Clock): Promise<void> {
       return;
     } catch (error) {
       // Without a quorum there is nothing to do but wait for one.
-      if (!(error instanceof ReplicaError) || !["timed-out", "other-history"].includes(error.code)) throw error;
+      if (!(error instanceof ReplicaError) || !["timed-out", "stalled", "other-history"].includes(error.code))
+        throw error;
       await new Promise<void>((resolve) => clock.setTimer(100, resolve));
     }
   }

@@ -88,7 +88,8 @@ export function isTokenRefused(failure: CallFailure): boolean {
 
 /** True when the call provably changed nothing and another member may well take it. */
 export function isUnprocessed(failure: CallFailure): boolean {
-  return failure.progress === "unsent" || failure.message.includes("rpc not supported for learner");
+  const rejections = ["rpc not supported for learner", "its storage has stalled"];
+  return failure.progress === "unsent" || rejections.some((text) => failure.message.includes(text));
 }
 
 /** True when a read may succeed at another try: no answer came, or the member said that it cannot serve just now. */

@@ -58,9 +58,13 @@ export class PackerThread {
     this.#spare = answer.buffer;
   }
 
-  /** Finishes the file and returns its size, without the digest that follows it. @throws PackerError */
-  async finish(): Promise<number> {
-    return (await this.#request<"packed">({ kind: "rows-end" })).sizeBytes;
+  /**
+   * Finishes the file and returns its size, without the digest that follows it. Unless it `isSpooled`, the same rows must be
+   * added and finished once more, and {@link PackerThread.read} returns what they have produced so far.
+   * @throws PackerError
+   */
+  finish(): Promise<{ readonly sizeBytes: number; readonly isSpooled: boolean }> {
+    return this.#request<"packed">({ kind: "rows-end" });
   }
 
   /** The sum of all rows, from a thread without a file. @throws PackerError */

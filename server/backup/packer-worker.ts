@@ -1,12 +1,13 @@
 // The thread that packs a snapshot into a file and reads it back for sending, or sums up what the file would hold. It decides nothing: what comes when, and what a
 // failure means, belongs to its caller (packer-thread.ts).
 import { createHash } from "node:crypto";
-import { openSync, readSync, rmSync, statfsSync, writeSync } from "node:fs";
+import { closeSync, openSync, readSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
-import { type BucketsWriter, EtcdFileWriter } from "../etcd-file/file-writer.ts";
+import { EtcdFileWriter } from "../etcd-file/file-writer.ts";
 import { pageBytesDefault } from "../etcd-file/page-layout.ts";
 import { BucketSums } from "../etcd-file/sums.ts";
+import { assert } from "../lib/assert.ts";
 import { isNoSpaceError } from "../lib/disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
 import { CorruptRecordError } from "../state/errors.ts";
@@ -25,12 +26,13 @@ export type PackerRequest =
   /** The next piece of the file, as much as the buffer holds. */
   | { readonly kind: "read"; readonly buffer: ArrayBuffer };
 
-/** `no-space`: the disk has too little room for the file; `corrupt`: a row of the store is damaged. */
-export type PackerFailure = "no-space" | "corrupt" | "other";
+/** `corrupt`: a row of the store is damaged. */
+export type PackerFailure = "corrupt" | "other";
 
 export type PackerAnswer =
   | { readonly kind: "taken"; readonly buffer: ArrayBuffer }
-  | { readonly kind: "packed"; readonly sizeBytes: number }
+  /** Unless `isSpooled`, the same rows have to be sent again, with reads in between. */
+  | { readonly kind: "packed"; readonly sizeBytes: number; readonly isSpooled: boolean }
   | { readonly kind: "summed"; readonly hash: number }
   /** `digest` is of the whole file, and there once nothing follows. */
   | {
@@ -42,8 +44,8 @@ export type PackerAnswer =
   | { readonly kind: "failed"; readonly code: PackerFailure; readonly message: string };
 
 const writeBytes = 1024 * 1024;
-/** Room that is left to the member's own log and store, whatever becomes of the snapshot. */
-const reserveBytes = 128 * 1024 * 1024;
+/** Free space that spooling leaves to the member. It is more than the member needs to avoid its NOSPACE alarm. */
+const reserveBytes = 256 * 1024 * 1024;
 
 class NoRoomError extends Error {}
 
@@ -98,71 +100,141 @@ class SpoolFile {
       done += count;
     }
   }
+
+  close(): void {
+    closeSync(this.#descriptor);
+  }
 }
 
-function failureOf(error: unknown): PackerFailure {
-  if (error instanceof NoRoomError || isNoSpaceError(error)) return "no-space";
-  return error instanceof CorruptRecordError ? "corrupt" : "other";
-}
+const isNoRoom = (error: unknown): boolean => error instanceof NoRoomError || isNoSpaceError(error);
 
 /** What becomes of the rows. */
 interface Outcome {
-  readonly rows: BucketsWriter;
+  add(piece: Buffer): void;
   end(): PackerAnswer;
   read(buffer: ArrayBuffer): PackerAnswer;
 }
 
 function summedUp(): Outcome {
   const rows = new BucketSums();
+  const packer = new StorePacker(rows);
   return {
-    rows,
-    end: () => ({ kind: "summed", hash: rows.total() }),
+    add: (piece) => packer.add(piece),
+    end: () => {
+      packer.finish();
+      return { kind: "summed", hash: rows.total() };
+    },
     read: () => {
       throw new Error("there is no file to read");
     },
   };
 }
 
-function packedInto(path: string): Outcome {
-  const file = new SpoolFile(path, 2 * pageBytesDefault);
-  const rows = new EtcdFileWriter((pages) => file.append(pages));
-  const hash = createHash("sha256");
-  let sizeBytes = 0;
-  let sentBytes = 0;
+/** One pass over the rows, which turns them into pages. */
+function startPass(write: (pages: Buffer) => void) {
+  const file = new EtcdFileWriter(write);
+  const packer = new StorePacker(file);
   return {
-    rows,
-    end: () => {
-      const finished = rows.finish();
-      file.flush();
-      file.writeAt(finished.head, 0);
-      ({ sizeBytes } = finished);
-      return { kind: "packed", sizeBytes };
-    },
-    read: (buffer) => {
-      const length = Math.min(buffer.byteLength, sizeBytes - sentBytes);
-      const piece = Buffer.from(buffer, 0, length);
-      file.read(piece, sentBytes);
-      hash.update(piece);
-      sentBytes += length;
-      return { kind: "piece", buffer, length, digest: sentBytes === sizeBytes ? hash.digest() : undefined };
+    add: (piece: Buffer) => packer.add(piece),
+    finish: () => {
+      packer.finish();
+      return file.finish();
     },
   };
+}
+
+/**
+ * The first pages of a file depend on all the others, so the first pass is spooled. If the disk has no space for that, the pass
+ * only computes those pages, and a second pass over the same rows produces the rest as it is read.
+ */
+class PackedFile implements Outcome {
+  #spool: SpoolFile | undefined;
+  #pass: ReturnType<typeof startPass>;
+  #head: Buffer | undefined;
+  /** Output of the second pass that was not read yet. */
+  readonly #unread: Buffer[] = [];
+  readonly #hash = createHash("sha256");
+  #sizeBytes = 0;
+  #sentBytes = 0;
+
+  constructor(path: string) {
+    try {
+      this.#spool = new SpoolFile(path, 2 * pageBytesDefault);
+    } catch (error) {
+      if (!isNoRoom(error)) throw error;
+    }
+    this.#pass = startPass((pages) => this.#useSpool((spool) => spool.append(pages)));
+  }
+
+  #useSpool(write: (spool: SpoolFile) => void): void {
+    if (this.#spool === undefined) return;
+    try {
+      write(this.#spool);
+    } catch (error) {
+      if (!isNoRoom(error)) throw error;
+      this.#spool.close();
+      this.#spool = undefined;
+    }
+  }
+
+  add(piece: Buffer): void {
+    this.#pass.add(piece);
+  }
+
+  end(): PackerAnswer {
+    const { head, sizeBytes } = this.#pass.finish();
+    if (this.#head !== undefined) {
+      assert(head.equals(this.#head), "two passes over the same rows produced different snapshots");
+      return { kind: "packed", sizeBytes, isSpooled: false };
+    }
+    this.#head = head;
+    this.#sizeBytes = sizeBytes;
+    this.#useSpool((spool) => {
+      spool.flush();
+      spool.writeAt(head, 0);
+    });
+    if (this.#spool === undefined) {
+      this.#unread.push(head);
+      this.#pass = startPass((pages) => this.#unread.push(Buffer.from(pages)));
+    }
+    return { kind: "packed", sizeBytes, isSpooled: this.#spool !== undefined };
+  }
+
+  read(buffer: ArrayBuffer): PackerAnswer {
+    let piece = Buffer.from(buffer, 0, Math.min(buffer.byteLength, this.#sizeBytes - this.#sentBytes));
+    if (this.#spool === undefined) piece = piece.subarray(0, this.#takeUnread(piece));
+    else this.#spool.read(piece, this.#sentBytes);
+    this.#hash.update(piece);
+    this.#sentBytes += piece.length;
+    const digest = this.#sentBytes === this.#sizeBytes ? this.#hash.digest() : undefined;
+    return { kind: "piece", buffer, length: piece.length, digest };
+  }
+
+  /** Returns the number of bytes that were moved to `target`. */
+  #takeUnread(target: Buffer): number {
+    let length = 0;
+    for (let pages = this.#unread[0]; pages !== undefined && length < target.length; pages = this.#unread[0]) {
+      const copied = pages.copy(target, length);
+      length += copied;
+      if (copied === pages.length) this.#unread.shift();
+      else this.#unread[0] = pages.subarray(copied);
+    }
+    return length;
+  }
 }
 
 const port = parentPort;
 if (port !== null) {
   lowerThreadPriority();
   const { path } = workerData as PackerWorkerData;
-  const outcome = path === undefined ? summedUp() : packedInto(path);
-  const packer = new StorePacker(outcome.rows);
+  const outcome = path === undefined ? summedUp() : new PackedFile(path);
 
   const carryOut = (request: PackerRequest): PackerAnswer => {
     switch (request.kind) {
       case "rows":
-        packer.add(Buffer.from(request.buffer, 0, request.length));
+        outcome.add(Buffer.from(request.buffer, 0, request.length));
         return { kind: "taken", buffer: request.buffer };
       case "rows-end":
-        packer.finish();
         return outcome.end();
       case "read":
         return outcome.read(request.buffer);
@@ -173,7 +245,8 @@ if (port !== null) {
     try {
       return carryOut(request);
     } catch (error) {
-      return { kind: "failed", code: failureOf(error), message: (error as Error).message };
+      const code = error instanceof CorruptRecordError ? "corrupt" : "other";
+      return { kind: "failed", code, message: (error as Error).message };
     }
   };
 

@@ -1,5 +1,6 @@
 // Snapshots in etcd's own format for whoever asks for one: the store at one moment, packed into a file by a thread, and sent
 // from there. The store's view is given up as soon as the file is there: a slow client holds disk, not pages of the store.
+// Without space for the file, the view stays open and is packed a second time, straight to the client.
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { AbortError } from "../lib/abort.ts";
@@ -53,21 +54,25 @@ export class Snapshots {
   /**
    * Makes a snapshot of what this member has now.
    * @param signal Gives it up, also while it is sent.
-   * @throws ReplicaError `too-many-requests`, `no-space`, `stopped`
+   * @throws ReplicaError `too-many-requests`, `stopped`
    * @throws StateError `corrupt`
    */
   async take(signal: AbortSignal): Promise<Snapshot> {
     const { folder, clock, logger } = this.#options;
-    const { thread, close } = this.#begin(join(folder, `client-${randomUUID()}.snapshot`), signal);
+    const { thread, openDump, closeDump, close } = this.#begin(join(folder, `client-${randomUUID()}.snapshot`), signal);
     const startedMs = clock.nowMs();
     try {
-      await this.#addRows(thread);
-      const sizeBytes = await thread.finish();
+      const dump = await openDump();
+      await addRows(thread, dump);
+      const { sizeBytes, isSpooled } = await thread.finish();
+      if (isSpooled) await closeDump();
       logger.log("info", "made a snapshot for a client", {
         sizeBytes,
+        isSpooled,
         tookMs: Math.round(clock.nowMs() - startedMs),
       });
-      return { sizeBytes, pieces: () => this.#pieces(thread, signal, close), close };
+      const source = isSpooled ? readAvailable(thread) : packAgain(thread, dump);
+      return { sizeBytes, pieces: () => this.#pieces(source, signal, close), close };
     } catch (error) {
       await close();
       throw this.#failureOf(error, signal);
@@ -81,9 +86,9 @@ export class Snapshots {
    * @throws StateError `corrupt`
    */
   async hash(signal: AbortSignal): Promise<number> {
-    const { thread, close } = this.#begin(undefined, signal);
+    const { thread, openDump, close } = this.#begin(undefined, signal);
     try {
-      await this.#addRows(thread);
+      await addRows(thread, await openDump());
       return await thread.sum();
     } catch (error) {
       throw this.#failureOf(error, signal);
@@ -92,7 +97,7 @@ export class Snapshots {
     }
   }
 
-  #begin(path: string | undefined, signal: AbortSignal): { thread: PackerThread; close: Snapshot["close"] } {
+  #begin(path: string | undefined, signal: AbortSignal) {
     if (this.#isClosed) throw new ReplicaError("stopped");
     if (signal.aborted) throw new AbortError();
     if (this.#open.size >= (this.#options.atOnceMax ?? 4)) throw new ReplicaError("too-many-requests");
@@ -100,32 +105,35 @@ export class Snapshots {
     this.#open.add(thread);
     const onAbort = (): void => void thread.close();
     signal.addEventListener("abort", onAbort);
+    let dump: TableDump | undefined;
+    const openDump = async (): Promise<TableDump> => {
+      dump = await this.#options.openDump(packedTables);
+      return dump;
+    };
+    const closeDump = async (): Promise<void> => {
+      const open = dump;
+      dump = undefined;
+      await open?.close();
+    };
     const close = async (): Promise<void> => {
       signal.removeEventListener("abort", onAbort);
       await thread.close();
       this.#open.delete(thread);
+      await closeDump().catch((error: unknown) => {
+        if (!this.#isClosed)
+          this.#options.logger.log("warn", "failed to close the snapshot's view of the store", {
+            error: String(error),
+          });
+      });
     };
-    return { thread, close };
+    return { thread, openDump, closeDump, close };
   }
 
-  async #addRows(thread: PackerThread): Promise<void> {
-    const dump = await this.#options.openDump(packedTables);
-    try {
-      // While one piece is packed the next is read.
-      let underWay = Promise.resolve();
-      for await (const piece of dump.chunks()) {
-        await underWay;
-        underWay = thread.addRows(piece);
-        // Awaited with the next piece. Until then nobody would hear of its failure.
-        underWay.catch(() => undefined);
-      }
-      await underWay;
-    } finally {
-      await dump.close();
-    }
-  }
-
-  async *#pieces(thread: PackerThread, signal: AbortSignal, close: Snapshot["close"]): AsyncIterable<Uint8Array> {
+  async *#pieces(
+    source: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+    close: Snapshot["close"],
+  ): AsyncIterable<Uint8Array> {
     const { clock, logger, patienceMs = 60_000 } = this.#options;
     let timer: Timer | undefined;
     const giveUp = (): void => {
@@ -133,14 +141,10 @@ export class Snapshots {
       void close();
     };
     try {
-      for (;;) {
-        const { bytes, digest } = await thread.read(pieceBytes);
+      for await (const bytes of source) {
         timer = clock.setTimer(patienceMs, giveUp);
         yield bytes;
         timer.cancel();
-        if (digest === undefined) continue;
-        yield digest;
-        return;
       }
     } catch (error) {
       throw this.#failureOf(error, signal);
@@ -155,7 +159,6 @@ export class Snapshots {
     if (!(error instanceof PackerError || error instanceof StorageError)) return error;
     if (error.code === "gone") return new ReplicaError(this.#isClosed ? "stopped" : "timed-out", error.message);
     this.#options.logger.log("error", "making a snapshot failed", { error: error.message });
-    if (error.code === "no-space") return new ReplicaError("no-space", error.message, { cause: error });
     return error.code === "corrupt" ? new StateError("corrupt", error.message) : error;
   }
 
@@ -164,4 +167,38 @@ export class Snapshots {
     this.#isClosed = true;
     await Promise.all([...this.#open].map((thread) => thread.close()));
   }
+}
+
+async function addRows(thread: PackerThread, dump: TableDump): Promise<void> {
+  // While one piece is packed the next is read.
+  let underWay = Promise.resolve();
+  for await (const piece of dump.chunks()) {
+    await underWay;
+    underWay = thread.addRows(piece);
+    // Awaited with the next piece. Until then nobody would hear of its failure.
+    underWay.catch(() => undefined);
+  }
+  await underWay;
+}
+
+/** The part of the file that the thread has ready, followed by the digest if that completes the file. */
+async function* readAvailable(thread: PackerThread): AsyncIterable<Uint8Array> {
+  for (;;) {
+    const { bytes, digest } = await thread.read(pieceBytes);
+    if (bytes.length === 0) return;
+    yield bytes;
+    if (digest === undefined) continue;
+    yield digest;
+    return;
+  }
+}
+
+/** The second pass over the rows of a snapshot that was not spooled. It advances as fast as the client reads. */
+async function* packAgain(thread: PackerThread, dump: TableDump): AsyncIterable<Uint8Array> {
+  for await (const piece of dump.chunks()) {
+    await thread.addRows(piece);
+    yield* readAvailable(thread);
+  }
+  await thread.finish();
+  yield* readAvailable(thread);
 }

@@ -7,7 +7,7 @@ import { checkAnswers, checkQuorum } from "./doctor/answering.ts";
 import { checkCertificates, endOfCertificate, readCertificate } from "./doctor/certificates.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
 import type { Patient, Surroundings } from "./doctor/patient.ts";
-import { checkAlarms, checkSpace } from "./doctor/storage.ts";
+import { checkAlarms, checkSpace, checkStorageHealth } from "./doctor/storage.ts";
 import type { Finding, Level } from "./finding.ts";
 import { connectFailureOf, tryPort } from "./port.ts";
 
@@ -19,6 +19,7 @@ const checks: readonly ((patient: Patient) => readonly Finding[])[] = [
   checkLearners,
   checkVersions,
   checkFeatureVersion,
+  checkStorageHealth,
   checkAlarms,
   checkSpace,
   checkDisks,

@@ -111,6 +111,8 @@ export const textsZh = {
   "clock.here": "与所有成员相比，本机的时钟至少偏差 {offSeconds}。",
   "clock.good": "时钟一致。响应中的时间只精确到秒，因此只能确认偏差在 {withinSeconds}以内。",
   "disk.slow": "自启动以来，{member} 的日志写入有百分之一耗时达到或超过 {p99Seconds}。正常应在 {limitSeconds}以内。",
+  "disk.full": "{member} 的磁盘已满（NOSPACE 警报）。请释放或扩充磁盘空间，或删除部分键后运行此命令。警报会自动解除。",
+  "disk.stalled": "{member} 的存储已停滞：{reason}。请检查其磁盘。",
   "disk.good": "磁盘足够快：百分之九十九的日志写入耗时不超过 {p99Seconds}。",
   "descriptors.few": "{member} 已打开 {open} 个文件和连接，上限为 {most}。",
   "descriptors.good": "没有成员缺少文件描述符。",

@@ -120,6 +120,9 @@ export const texts = {
   "clock.good": "Clocks agree, as far as answers in whole seconds can show: within {withinSeconds}.",
   "disk.slow":
     "One in a hundred writes to the log of {member} took {p99Seconds} or longer since it started. {limitSeconds} is fine.",
+  "disk.full":
+    "The disk of {member} is full (alarm NOSPACE). Free or add disk space, or delete keys and run this command. The alarm clears by itself.",
+  "disk.stalled": "The storage of {member} has stalled: {reason}. Check its disk.",
   "disk.good": "Disks are fast enough: 99 of 100 writes to a log take at most {p99Seconds}.",
   "descriptors.few": "{member} has {open} files and connections open, of {most} that it may have.",
   "descriptors.good": "No member is short of file descriptors.",

@@ -36,6 +36,8 @@ export interface Disk {
   syncFolder(path: string): Promise<void>;
   /** Bytes that may still be written to the file system that holds `path`. */
   freeBytes(path: string): number;
+  /** The size of that file system in bytes. */
+  totalBytes(path: string): number;
 }
 
 /** Whether an error of the file system says that there is no room: the disk, a quota, or a limit on the file's size. */

@@ -164,4 +164,8 @@ export const systemDisk: Disk = {
     const { bavail, bsize } = statfsSync(path);
     return bavail * bsize;
   },
+  totalBytes(path) {
+    const { blocks, bsize } = statfsSync(path);
+    return blocks * bsize;
+  },
 };

@@ -137,6 +137,11 @@ export class LogStore implements LogReader {
     return this.#pool.isShort;
   }
 
+  /** The next file cannot be made, or a write is waiting for free space. */
+  get isOutOfSpace(): boolean {
+    return this.#pool.isOutOfSpace;
+  }
+
   /**
    * Bytes of entries that surely find room. When the next file cannot be made because the disk is full, only what is
    * left of the current one remains; whoever proposes must stay within it and keep some for what frees space.

@@ -26,6 +26,7 @@ export class SegmentPool {
   #spare: DiskFile | undefined;
   #preparing: Promise<void> | undefined;
   #isShort = false;
+  #blockedWrites = 0;
   #isClosed = false;
   readonly #pauses = new Set<Deferred<void>>();
 
@@ -40,6 +41,11 @@ export class SegmentPool {
   /** The disk had no room for the next file. False while that file is still being made. */
   get isShort(): boolean {
     return this.#isShort;
+  }
+
+  /** The next file cannot be made, or a write is waiting for free space. */
+  get isOutOfSpace(): boolean {
+    return this.#isShort || this.#blockedWrites > 0;
   }
 
   /**
@@ -113,13 +119,17 @@ export class SegmentPool {
 
   /** Does `work` again and again while the disk is full, until it is done or the pool is closed. */
   async whenThereIsRoom(path: string, work: () => Promise<void>): Promise<void> {
-    for (let isWarned = false; ; isWarned = true) {
+    for (let isBlocked = false; ; isBlocked = true) {
       try {
         await work();
+        if (isBlocked) this.#blockedWrites--;
         return;
       } catch (error) {
         if (!isNoSpaceError(error) || this.#isClosed) throw error;
-        if (!isWarned) this.#options.logger.log("error", "the disk is full; the log waits for room", { path });
+        if (!isBlocked) {
+          this.#blockedWrites++;
+          this.#options.logger.log("error", "the disk is full; the log waits for room", { path });
+        }
         await this.#pause();
       }
     }

@@ -173,7 +173,7 @@ export function readMessage(reader: ByteReader): Message {
   return message as unknown as Message;
 }
 
-const requestKinds: readonly PeerRequest["kind"][] = [
+const requestKinds: readonly Exclude<PeerRequest["kind"], "health">[] = [
   "lease-renew",
   "lease-time-to-live",
   "member-promote",
@@ -182,7 +182,14 @@ const requestKinds: readonly PeerRequest["kind"][] = [
   "compaction-hash",
 ];
 
-export function writeRequest(writer: ByteWriter, request: PeerRequest): void {
+/**
+ * A health probe travels as a snapshot offer from member 0, which no member is. Builds that do not know probes respond
+ * with `done`, or with `busy` while they install a snapshot, and both are the right response to a probe.
+ */
+const healthProbe = { kind: "snapshot-offer", id: 0n } as const;
+
+export function writeRequest(writer: ByteWriter, given: PeerRequest): void {
+  const request = given.kind === "health" ? healthProbe : given;
   writer.byte(requestKinds.indexOf(request.kind));
   if ("revision" in request) writer.number(request.revision);
   else writer.id(request.id);
@@ -197,7 +204,8 @@ export function readRequest(reader: ByteReader): PeerRequest {
   }
   // Leases have signed ids, members unsigned ones.
   const isLease = kind === "lease-renew" || kind === "lease-time-to-live";
-  return { kind, id: isLease ? reader.signedId() : reader.id() };
+  const id = isLease ? reader.signedId() : reader.id();
+  return kind === healthProbe.kind && id === healthProbe.id ? { kind: "health" } : { kind, id };
 }
 
 const responseKinds: readonly PeerResponse["kind"][] = [

@@ -22,6 +22,8 @@ export interface AdmissionOptions {
   /** Entries that are committed and not applied. */
   readonly backlog: () => number;
   readonly isDiskFull: () => boolean;
+  /** Whether this member's storage has stalled while another member leads. */
+  readonly isStalledFollower: () => boolean;
   readonly raiseAlarm: (alarm: Alarm) => Promise<unknown>;
 }
 
@@ -41,7 +43,7 @@ export class Admission {
 
   /**
    * @param sizeBytes Of the command as it will be logged.
-   * @throws ReplicaError `feature-unavailable`, `too-large`, `too-many-requests`, `no-space`
+   * @throws ReplicaError `feature-unavailable`, `too-large`, `too-many-requests`, `stalled`, `no-space`
    */
   check(command: Command, sizeBytes: number): void {
     const { requestBytesMax, backlog, log, isDiskFull } = this.#options;
@@ -49,6 +51,9 @@ export class Admission {
     if (requiredFeatureVersions[command.kind] > this.#options.featureVersion())
       throw new ReplicaError("feature-unavailable");
     if (sizeBytes > requestBytesMax) throw new ReplicaError("too-large");
+    // A member in trouble must still be able to raise and clear its alarm.
+    if (command.kind === "alarm") return;
+    if (this.#options.isStalledFollower()) throw new ReplicaError("stalled");
     if (backlog() > backlogMax) throw new ReplicaError("too-many-requests");
     const room = log.roomBytes - sizeBytes;
     if (room < lastReserveBytes) throw new ReplicaError("no-space");

@@ -10,6 +10,7 @@ import { StorageError } from "../storage/backend.ts";
  * - `no-memory`: the response to a read does not fit in the memory budget.
  * - `too-large`: the command is larger than a request may be.
  * - `no-space`: the disk, or the quota, has no room.
+ * - `stalled`: this member's WAL or apply has stalled, so it could not report the outcome. Another member may.
  * - `no-room`: the disk has no room for what an operator asked for; the message says how much it takes.
  * - `defragment-failed`: defragmentation was rolled back; the message gives the cause.
  * - `other-history`: there is no leader, and a member runs that has another history of this cluster.
@@ -39,6 +40,7 @@ export type ReplicaErrorCode =
   | "no-memory"
   | "too-large"
   | "no-space"
+  | "stalled"
   | "no-room"
   | "defragment-failed"
   | "feature-unavailable"

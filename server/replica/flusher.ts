@@ -58,6 +58,11 @@ export class Flusher {
     else this.#timer ??= this.#options.clock.setTimer(flushDelayMs, () => this.#start());
   }
 
+  /** Starts a flush without waiting for it, unless one is running. */
+  flushSoon(): void {
+    this.#start();
+  }
+
   #start(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

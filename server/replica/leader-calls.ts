@@ -95,6 +95,8 @@ export class LeaderCalls {
           return { kind: "done" };
       }
     } catch (error) {
+      // Only a member that does not lead is rejected as stalled, and older builds do not know that code.
+      if (error instanceof ReplicaError && error.code === "stalled") return toFailure(new ReplicaError("not-leader"));
       return toFailure(error);
     }
   }

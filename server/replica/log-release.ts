@@ -15,6 +15,8 @@ export interface LogReleaseOptions {
   readonly storeBytes: () => number;
   /** The store has no room: nothing may take any that can be done without. */
   readonly isDiskFull: () => boolean;
+  /** The disk is nearly full: entries stay only for members that are connected and need them. */
+  readonly isLowOnSpace: () => boolean;
   readonly onFailed: (error: unknown) => void;
 }
 
@@ -41,8 +43,8 @@ export class LogRelease {
 
   #release(): void {
     if (this.#isClosed) return;
-    const { log, node, clock, logger, catchUpEntries, storeBytes, isDiskFull, onFailed } = this.#options;
-    const index = Math.max(0, this.#flushedIndex - catchUpEntries);
+    const { log, node, clock, logger, catchUpEntries, storeBytes, isDiskFull, isLowOnSpace, onFailed } = this.#options;
+    const index = Math.max(0, this.#flushedIndex - (isLowOnSpace() ? 0 : catchUpEntries));
     const straggler = node.straggler;
     const neededAfter = Math.min(index, straggler?.after ?? index);
     // A log that is longer than the store takes longer to send than a new snapshot: the writes outrun that member.

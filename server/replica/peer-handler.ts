@@ -2,6 +2,7 @@
 import type { RawNode } from "../raft/raw-node.ts";
 import type { CorruptionChecks } from "./corruption-checks.ts";
 import type { LeaderCalls } from "./leader-calls.ts";
+import type { MemberHealth } from "./member-health.ts";
 import type { MembershipChanges } from "./membership-changes.ts";
 import type { ProposalRoute } from "./proposal-route.ts";
 import type { ReadyLoop } from "./ready-loop.ts";
@@ -15,6 +16,7 @@ export interface PeerHandlerOptions {
   readonly route: ProposalRoute;
   readonly membership: MembershipChanges;
   readonly leaderCalls: LeaderCalls;
+  readonly health: MemberHealth;
   readonly checks: CorruptionChecks;
   readonly snapshotter: Snapshotter;
   readonly installer: SnapshotInstaller;
@@ -37,6 +39,7 @@ export function createPeerHandler(options: PeerHandlerOptions): PeerHandler {
       options.readyLoop.schedule();
     },
     onRequest: async (request) => {
+      if (request.kind === "health") return options.health.answerProbe();
       if (request.kind === "snapshot-offer") return snapshotter.answerOffer();
       return "revision" in request ? options.checks.answer(request) : options.leaderCalls.answer(request);
     },

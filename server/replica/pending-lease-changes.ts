@@ -1,21 +1,24 @@
 // Grants and revokes that are in the leader's log but not applied yet. A follower may already have acknowledged one of them,
 // so a renewal of that lease has to wait for apply. The renewal of any other lease does not depend on unapplied entries.
-import type { Entry } from "../raft/types.ts";
+import type { Entry, RoleState } from "../raft/types.ts";
 import { decodeEnvelope, isGrantOrRevoke } from "../state/command-codec.ts";
 
 export class PendingLeaseChanges {
   /** The index of the last such entry by lease ID, in ascending order of index. */
   readonly #indexes = new Map<bigint, number>();
+  #isLeader = false;
 
   has(id: bigint): boolean {
     return this.#indexes.has(id);
   }
 
-  clear(): void {
-    this.#indexes.clear();
+  onRoleState({ role }: RoleState): void {
+    this.#isLeader = role === "leader";
+    if (!this.#isLeader) this.#indexes.clear();
   }
 
   onAppended(entries: readonly Entry[]): void {
+    if (!this.#isLeader) return;
     for (const { kind, data, index } of entries) {
       if (kind !== "normal" || !isGrantOrRevoke(data)) continue;
       const { command } = decodeEnvelope(data);

@@ -1,5 +1,6 @@
 // What a replica is made of and set to, and the kinds of commands it takes.
 import type { Clock } from "../lib/clock.ts";
+import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
@@ -35,6 +36,9 @@ export interface ReplicaOptions {
   readonly machine: StateMachine;
   readonly backend: Backend;
   readonly log: LogStore;
+  readonly disk: Disk;
+  /** The member's directory on the data volume. */
+  readonly folder: string;
   readonly snapshots: SnapshotStore;
   /** The snapshot that the log begins with, where an earlier life did not come to install it. */
   readonly unfinished: ReceivedSnapshot | undefined;

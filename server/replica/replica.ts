@@ -16,6 +16,7 @@ import { LeaderTransfer } from "./leader-transfer.ts";
 import { Lessor } from "./lessor.ts";
 import { LogRelease } from "./log-release.ts";
 import { LoginTable } from "./login-table.ts";
+import { MemberHealth } from "./member-health.ts";
 import { MembershipChanges } from "./membership-changes.ts";
 import { withNewestSnapshot } from "./newest-snapshot.ts";
 import { OperationCounts } from "./operation-counts.ts";
@@ -24,7 +25,7 @@ import { PendingLeaseChanges } from "./pending-lease-changes.ts";
 import { ProposalRoute } from "./proposal-route.ts";
 import { type OutcomeWaiter, outcomeOf, ProposalTable } from "./proposals.ts";
 import { Proposer } from "./proposer.ts";
-import { ReadIndex } from "./read-index.ts";
+import { ReadBarriers } from "./read-barriers.ts";
 import { ReadyLoop } from "./ready-loop.ts";
 import type { InternalCommand, ReplicaOptions, WireCommand } from "./replica-options.ts";
 import { SnapshotInstaller } from "./snapshot-installer.ts";
@@ -45,6 +46,7 @@ export class Replica {
   readonly leaderTransfer: LeaderTransfer;
   readonly snapshotter: Snapshotter;
   readonly upkeep: Upkeep;
+  readonly health: MemberHealth;
   /** What the transport brings in goes here. */
   readonly peerHandler: PeerHandler;
   readonly #options: ReplicaOptions;
@@ -52,9 +54,7 @@ export class Replica {
   readonly #proposals: ProposalTable;
   readonly #route: ProposalRoute;
   readonly #proposer: Proposer;
-  readonly #readIndex: ReadIndex;
-  /** A ReadIndex that does not wait for apply. */
-  readonly #leadershipCheck: ReadIndex;
+  readonly #barriers: ReadBarriers;
   readonly #pendingLeaseChanges = new PendingLeaseChanges();
   readonly #readyLoop: ReadyLoop;
   readonly #applyLoop: ApplyLoop;
@@ -115,16 +115,15 @@ export class Replica {
       admit: (command, sizeBytes) => this.#admit(command, sizeBytes),
       route: this.#route,
     });
-    const readOptions = {
+    this.#barriers = new ReadBarriers({
       node: this.#node,
       clock,
       metrics,
       timeoutMs,
+      appliedIndex: () => machine.appliedIndex,
       leadsAlone: () => this.#leadsAlone,
       schedule: () => this.#readyLoop.schedule(),
-    };
-    this.#readIndex = new ReadIndex({ ...readOptions, appliedIndex: () => machine.appliedIndex });
-    this.#leadershipCheck = new ReadIndex({ ...readOptions, appliedIndex: () => Number.POSITIVE_INFINITY });
+    });
     this.#flusher = new Flusher({
       memoryBytesMax: options.memory?.writeBufferBytesMax,
       backend: options.backend,
@@ -135,16 +134,29 @@ export class Replica {
       onFlushed: (index) => this.#onFlushed(index),
       onFailed: (error) => this.fail(error),
     });
+    this.health = new MemberHealth({
+      ...options,
+      node: this.#node,
+      isWriteFailing: () => this.#flusher.isDiskFull || log.isOutOfSpace,
+      isApplyPaused: () => this.#flusher.isOverfull && this.#applyLoop.backlog > 0,
+      onFull: () => this.#flusher.flushSoon(),
+      transferLeadership: (to) => this.leaderTransfer.moveTo(to),
+      proposeAlarm: (alarm, isRaised) => this.proposeInternal({ kind: "alarm", alarm, isRaised }, byMembers),
+      onFailed: (error) => this.fail(error),
+    });
+    const { diskSpace } = this.health;
     this.#logRelease = new LogRelease({
       ...options,
       node: this.#node,
       logger: logger.child("replica/log-release"),
       storeBytes: () => this.#storeInUseBytes,
       isDiskFull: () => this.#flusher.isDiskFull,
+      isLowOnSpace: () => diskSpace.isFull,
       onFailed: (error) => this.fail(error),
     });
     this.upkeep = new Upkeep({
       ...options,
+      diskSpace,
       times: options.upkeepTimes ?? upkeepTimes,
       roleState: () => this.#roleState,
       storeBytes: () => this.#storeInUseBytes,
@@ -192,7 +204,8 @@ export class Replica {
       quotaBytes: options.quotaBytes,
       storeBytes: () => this.#storeInUseBytes + options.backend.memoryBytes,
       backlog: () => this.#applyLoop.backlog,
-      isDiskFull: () => this.#flusher.isDiskFull,
+      isDiskFull: () => diskSpace.isFull,
+      isStalledFollower: () => this.health.isStalledFollower,
       raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, byMembers),
     });
     this.#applyLoop = new ApplyLoop({
@@ -258,21 +271,13 @@ export class Replica {
       transport,
       clock,
       tickMs,
-      beforeReady: () => {
-        this.#readIndex.request();
-        this.#leadershipCheck.request();
-      },
+      beforeReady: () => this.#barriers.request(),
       onSnapshotMessage: (message) => this.snapshotter.send(message),
       installSnapshot: (snapshot) => this.#installer.begin(snapshot),
       onRoleState: (state) => this.#onRoleState(state),
-      onAppended: (entries) => {
-        if (this.#roleState.role === "leader") this.#pendingLeaseChanges.onAppended(entries);
-      },
+      onAppended: (entries) => this.#pendingLeaseChanges.onAppended(entries),
       onCommitted: (entries, commit) => this.#onCommitted(entries, commit),
-      onReadStates: (states) => {
-        this.#readIndex.onReadStates(states);
-        this.#leadershipCheck.onReadStates(states);
-      },
+      onReadStates: (states) => this.#barriers.onReadStates(states),
       onForwarded: (message) => this.#route.onForwarded(message),
       onRefusals: (refusals) => this.#route.onRefusals(refusals),
     });
@@ -282,6 +287,7 @@ export class Replica {
       route: this.#route,
       membership: this.#membership,
       leaderCalls: this.leaderCalls,
+      health: this.health,
       checks: this.upkeep.checks,
       snapshotter: this.snapshotter,
       installer: this.#installer,
@@ -303,6 +309,7 @@ export class Replica {
     if (this.#membership.isLoneVoter) this.#node.campaign();
     this.#readyLoop.start();
     this.upkeep.start();
+    this.health.start();
   }
 
   /** To be wired to the log: a save is durable. */
@@ -331,17 +338,18 @@ export class Replica {
 
   /**
    * Resolves once a read of this member's state is linearizable; undefined when it is right now.
-   * @throws ReplicaError `timed-out`, `stopped`; the latter also at once.
+   * @throws ReplicaError `timed-out`, `stalled`, `stopped`; the latter also at once.
    */
   readBarrier(): Promise<void> | undefined {
     this.#assertRunning();
-    return this.#readIndex.barrier();
+    if (this.health.isStalledFollower) return Promise.reject(new ReplicaError("stalled"));
+    return this.#barriers.linearizable.barrier();
   }
 
   /** Like {@link Replica.readBarrier}, but only waits for a quorum to confirm the leader, not for apply. */
   leadershipBarrier(): Promise<void> | undefined {
     this.#assertRunning();
-    return this.#leadershipCheck.barrier();
+    return this.#barriers.leadership.barrier();
   }
 
   /**
@@ -400,7 +408,7 @@ export class Replica {
     this.#roleState = state;
     this.#membership.onRoleState(state);
     this.lessor.onRoleState(state);
-    if (state.role !== "leader") this.#pendingLeaseChanges.clear();
+    this.#pendingLeaseChanges.onRoleState(state);
     this.#route.onRoleState(state);
     this.#options.onRoleState(state);
   }
@@ -421,7 +429,7 @@ export class Replica {
     this.#node.onApplied(index);
     this.lessor.onApplied(this.machine.appliedTerm);
     this.#pendingLeaseChanges.onApplied(index);
-    this.#readIndex.onApplied(index);
+    this.#barriers.onApplied(index);
     if (this.#membership.isAlone) this.#options.log.forget(index);
     this.#flusher.noteWrites();
     this.#readyLoop.schedule();
@@ -434,7 +442,7 @@ export class Replica {
     if (this.#isClosed) return;
     this.#node.onApplied(snapshot.index);
     this.#readyLoop.schedule();
-    this.#readIndex.onApplied(snapshot.index);
+    this.#barriers.onApplied(snapshot.index);
     this.upkeep.onStateReplaced();
   }
 
@@ -476,9 +484,8 @@ export class Replica {
     this.upkeep.close();
     this.#route.close();
     this.#proposals.close();
-    this.#readIndex.close();
-    this.#leadershipCheck.close();
-    await this.#options.transport.close();
+    this.#barriers.close();
+    await Promise.all([this.health.close(), this.#options.transport.close()]);
     await this.snapshotter.close();
     await this.#flusher.close();
     // Half a command must not reach the disk either: the log has it whole.

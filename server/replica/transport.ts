@@ -22,6 +22,8 @@ export type PeerRequest =
   | LeaderRequest
   /** Whether it would take a snapshot now from the member `id`. */
   | { readonly kind: "snapshot-offer"; readonly id: bigint }
+  /** Whether its storage is healthy: `done`, or `failed` with a comma-separated list of problems. */
+  | { readonly kind: "health" }
   /** Its hash of all keys at a revision. A member that has to make it first says so, and is asked again. */
   | { readonly kind: "key-hash"; readonly revision: number }
   /** The sum that it made when it compacted to a revision. */

@@ -9,6 +9,7 @@ import type { CorruptRecordError } from "../state/errors.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { type Backend, StorageError } from "../storage/backend.ts";
 import { CorruptionChecks } from "./corruption-checks.ts";
+import type { DiskSpace } from "./disk-space.ts";
 import { fromLateFlush, ReplicaError } from "./errors.ts";
 import { KeyHashes } from "./key-hashes.ts";
 import { Scrubber } from "./scrubber.ts";
@@ -36,6 +37,7 @@ export interface UpkeepOptions {
   readonly onWrites: () => void;
   /** Puts what was removed on disk. */
   readonly flush: () => Promise<void>;
+  readonly diskSpace: Pick<DiskSpace, "isFull" | "withReserve">;
   readonly raiseAlarm: (alarm: Alarm) => Promise<unknown>;
   /** Gives leadership away, if this member has it. */
   readonly handOver: () => Promise<void>;
@@ -160,9 +162,16 @@ export class Upkeep {
    *   stopping, which includes any failure after the commit point.
    */
   async defragment(): Promise<void> {
-    this.#defragmenting ??= this.#defragment().finally(() => {
-      this.#defragmenting = undefined;
-    });
+    const { diskSpace, machine } = this.#options;
+    this.#defragmenting ??= diskSpace
+      .withReserve(async () => {
+        // The copy must not include what a compaction is still removing, or it may not fit.
+        if (diskSpace.isFull) await this.waitForSweep(machine.mvcc.compactRevision).catch(ignoreFullDisk);
+        await this.#defragment();
+      })
+      .finally(() => {
+        this.#defragmenting = undefined;
+      });
     await this.#defragmenting;
   }
 
@@ -227,6 +236,11 @@ export class Upkeep {
     this.#scrubber.close();
     this.#sweeper.close();
   }
+}
+
+/** Defragmentation goes ahead after a flush that found no space, and reports how much it needs. */
+function ignoreFullDisk(error: unknown): void {
+  if (!(error instanceof ReplicaError && error.code === "timed-out")) throw error;
 }
 
 const hex = (id: bigint): string => id.toString(16);

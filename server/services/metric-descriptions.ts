@@ -109,6 +109,8 @@ export const descriptions: { readonly [name: string]: Description } = {
   quorate_memory_pools_limit_bytes: { kind: "gauge", help: "The part of the memory budget that all pools share." },
   quorate_memory_pool_used_bytes: { kind: "gauge", help: "Memory in use, by pool.", labels: ["pool"] },
   quorate_snapshot_send_failures_total: { kind: "counter", help: "Snapshots that did not reach a member." },
+  quorate_disk_free_bytes: { kind: "gauge", help: "Free space on the data volume, not counting the reserve file." },
+  quorate_storage_stalled: { kind: "gauge", help: "1 while this member's WAL or apply has stalled, otherwise 0." },
   etcd_cluster_version: {
     kind: "gauge",
     help: "The cluster's version, as label.",

@@ -82,7 +82,7 @@ export interface Backend extends TableReader {
   flush(onSeal: () => void, untilWhole?: UntilWhole): Promise<void>;
   /**
    * Flushes, and opens a view of exactly what that flush made durable, which later writes do not change.
-   * See {@link Backend.flush}.
+   * If the disk has no space for the flush, the view includes the buffered rows instead. See {@link Backend.flush}.
    * @param tables What is in it, one table after the other; all by default.
    * @throws StorageError
    */
@@ -110,7 +110,7 @@ export interface Backend extends TableReader {
 
 /** Rows of a store at one moment, in pieces of some hundred KiB that only a store's `load` understands. */
 export interface TableDump {
-  /** The pieces, to be walked once. Each is good until the next is asked for. */
+  /** The pieces, from the first one at every call; one walk at a time. Each is good until the next is asked for. */
   chunks(): AsyncIterable<Uint8Array>;
   /** Gives the view up. Twice is fine. */
   close(): Promise<void>;

@@ -2,10 +2,11 @@
 // memory to the store below. An engine's commit costs milliseconds, whatever its size; here it happens beside the
 // event loop, a few times a second, and a key that changed ten times meanwhile is written once.
 //
-// Up to two layers lie over the store: `active` takes writes, `sealed` is on its way down and does not change. A
+// Up to two layers lie over the store: `active` takes writes, `sealed` is on its way down and does not change meanwhile. A
 // layer goes only when the store shows its rows, so a read never sees a gap.
 import { assert, InvariantError } from "../lib/assert.ts";
 import type { ByteString } from "../lib/byte-string.ts";
+import type { Clock } from "../lib/clock.ts";
 import { putBytes } from "../lib/wire-put.ts";
 import {
   type Backend,
@@ -21,10 +22,13 @@ import {
 } from "./backend.ts";
 import { EmptyStretches, stretchRowsMin } from "./empty-stretches.ts";
 import { LayerTable, type LayerWalk, type MemoryMeter } from "./layer-table.ts";
+import { overlayDump } from "./overlay-dump.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 /** More rows than this, in the store or in memory, are not gone through to learn that a trail of removals left none. */
 const trailLookRowsMax = 1024;
+
+const mergeRowsPerTurn = 1000;
 
 /** Written often and looked up seldom; everything else has an index. */
 const unindexed: ReadonlySet<TableName> = new Set(["events", "history", "longHistory"]);
@@ -40,6 +44,26 @@ class Layer implements MemoryMeter {
     return this.#all.every(({ size }) => size === 0);
   }
 
+  /** Takes over the changes of the layer above it, a row per step. A row that one adds and the other removes disappears. */
+  *absorb(above: Layer): Iterable<void> {
+    for (const name of tableNames) {
+      const [rows, newer] = [this.tables[name], above.tables[name]];
+      rows.rowsAdded += newer.rowsAdded;
+      for (const walk = newer.walk("", undefined); walk.key !== undefined; walk.next()) {
+        const { key } = walk;
+        const value = newer.valueOf(walk.row);
+        const row = rows.find(key);
+        if (row !== -1 && value === undefined && rows.isNew(row)) rows.delete(key);
+        else {
+          const space =
+            row === -1 ? rows.add(key, value?.length, newer.isNew(walk.row)) : rows.change(row, key, value?.length);
+          if (value !== undefined) fill(space, value);
+        }
+        yield;
+      }
+    }
+  }
+
   /** All rows in key order, which is also the order that a B-tree takes them fastest. */
   *batch(): Iterable<Uint8Array> {
     for (const table of this.#all) yield* table.batch();
@@ -49,15 +73,20 @@ class Layer implements MemoryMeter {
 export class BufferedBackend implements Backend {
   readonly #store: TableStore;
   #active = new Layer();
+  /** Between the other two, while it is merged with a sealed layer that found no space. */
+  #merging: Layer | undefined;
   #sealed: Layer | undefined;
+  readonly #yieldToEventLoop: () => Promise<void>;
   readonly #emptyStretches = Object.fromEntries(tableNames.map((name) => [name, new EmptyStretches()])) as {
     readonly [T in TableName]: EmptyStretches;
   };
   #working: Promise<unknown> | undefined;
   #isClosed = false;
 
-  constructor(store: TableStore) {
+  /** @param clock Lets long work yield to the event loop. Without it, that work blocks. */
+  constructor(store: TableStore, clock?: Pick<Clock, "nextTurn">) {
     this.#store = store;
+    this.#yieldToEventLoop = async () => clock && new Promise<void>((resolve) => clock.nextTurn(resolve));
   }
 
   get bufferedBytes(): number {
@@ -67,6 +96,10 @@ export class BufferedBackend implements Backend {
   get(table: TableName, key: ByteString): Uint8Array | undefined {
     let rows = this.#active.tables[table];
     let row = rows.find(key);
+    if (row === -1 && this.#merging !== undefined) {
+      rows = this.#merging.tables[table];
+      row = rows.find(key);
+    }
     if (row === -1 && this.#sealed !== undefined) {
       rows = this.#sealed.tables[table];
       row = rows.find(key);
@@ -77,6 +110,10 @@ export class BufferedBackend implements Backend {
   locate(table: TableName, key: ByteString): RowSpan | undefined {
     let rows = this.#active.tables[table];
     let row = rows.find(key);
+    if (row === -1 && this.#merging !== undefined) {
+      rows = this.#merging.tables[table];
+      row = rows.find(key);
+    }
     if (row === -1 && this.#sealed !== undefined) {
       rows = this.#sealed.tables[table];
       row = rows.find(key);
@@ -187,7 +224,7 @@ export class BufferedBackend implements Backend {
   /** The layers that say anything about [from, to), newest first. */
   #layersWith(table: TableName, from: ByteString, to: ByteString | undefined): LayerTable[] {
     const found: LayerTable[] = [];
-    for (const layer of [this.#active, this.#sealed]) {
+    for (const layer of [this.#active, this.#merging, this.#sealed]) {
       const rows = layer?.tables[table];
       if (rows?.hasAny(from, to) === true) found.push(rows);
     }
@@ -198,11 +235,31 @@ export class BufferedBackend implements Backend {
     return this.#enqueue(() => this.#flushNow(onSeal, untilWhole));
   }
 
-  dump(onSeal: () => void, untilWhole?: UntilWhole, tables?: readonly TableName[]): Promise<TableDump> {
+  dump(onSeal: () => void, untilWhole?: UntilWhole, tables: readonly TableName[] = tableNames): Promise<TableDump> {
     return this.#enqueue(async () => {
-      await this.#flushNow(onSeal, untilWhole);
+      try {
+        await this.#flushNow(onSeal, untilWhole);
+      } catch (error) {
+        if (!isNoSpace(error)) throw error;
+        return this.#dumpUnflushed(onSeal, untilWhole, tables);
+      }
       return this.#store.openDump(tables);
     });
+  }
+
+  async #dumpUnflushed(
+    onSeal: () => void,
+    untilWhole: UntilWhole | undefined,
+    tables: readonly TableName[],
+  ): Promise<TableDump> {
+    for (let command = untilWhole?.(); command !== undefined; command = untilWhole?.()) await command;
+    onSeal();
+    // The bytes of a buffered row never change, so views of them are a stable copy of the layer.
+    const layers = [this.#sealed, this.#active].map((layer) =>
+      tables.flatMap((table) => [...(layer?.tables[table].batch() ?? [])]),
+    );
+    const stored = await this.#store.openDump(tables);
+    return layers.reduce((below, changes) => overlayDump(below, tables, changes), stored);
   }
 
   load(chunks: AsyncIterable<Uint8Array>, onLoaded: () => void): Promise<void> {
@@ -228,13 +285,30 @@ export class BufferedBackend implements Backend {
   }
 
   async #flushNow(onSeal: () => void, untilWhole?: UntilWhole): Promise<void> {
-    await this.#writeSealed();
+    await this.#writeSealed().catch((error: unknown) => {
+      // A batch that does not fit would never fit on its own. Merged with a compaction that removes its rows, it may.
+      if (!isNoSpace(error) || !this.#active.tables.events.hasRemovals) throw error;
+    });
     for (let wait = untilWhole?.(); wait !== undefined; wait = untilWhole?.()) await wait;
     onSeal();
-    if (this.#active.isEmpty) return;
-    this.#sealed = this.#active;
+    if (this.#active.isEmpty && this.#sealed === undefined) return;
+    const newer = this.#active;
     this.#active = new Layer();
+    if (this.#sealed === undefined) this.#sealed = newer;
+    else await this.#merge(this.#sealed, newer);
     await this.#writeSealed();
+  }
+
+  /** Replaces the sealed layer by its merge with a newer one. Reads go through both until that is complete. */
+  async #merge(older: Layer, newer: Layer): Promise<void> {
+    this.#merging = newer;
+    const merged = new Layer();
+    let rows = 0;
+    for (const layer of [older, newer]) {
+      for (const _ of merged.absorb(layer)) if (++rows % mergeRowsPerTurn === 0) await this.#yieldToEventLoop();
+    }
+    this.#merging = undefined;
+    this.#sealed = merged;
   }
 
   async #writeSealed(): Promise<void> {
@@ -249,7 +323,7 @@ export class BufferedBackend implements Backend {
 
   /** Bytes held in memory altogether, for the driver's limit on what may wait for a slow or full disk. */
   get memoryBytes(): number {
-    return this.#active.bytes + (this.#sealed?.bytes ?? 0);
+    return this.#active.bytes + (this.#merging?.bytes ?? 0) + (this.#sealed?.bytes ?? 0);
   }
 
   defragment(signal?: AbortSignal): Promise<void> {
@@ -257,8 +331,9 @@ export class BufferedBackend implements Backend {
   }
 
   rowCount(table: TableName): number {
-    const buffered = this.#active.tables[table].rowsAdded + (this.#sealed?.tables[table].rowsAdded ?? 0);
-    return this.#store.rowCount(table) + buffered;
+    let rows = this.#store.rowCount(table);
+    for (const layer of [this.#active, this.#merging, this.#sealed]) rows += layer?.tables[table].rowsAdded ?? 0;
+    return rows;
   }
 
   sizeBytes(): { readonly total: number; readonly inUse: number } {
@@ -273,6 +348,8 @@ export class BufferedBackend implements Backend {
     await this.#store.close();
   }
 }
+
+const isNoSpace = (error: unknown): boolean => error instanceof StorageError && error.code === "no-space";
 
 /** By how many rows a layer's row changes the number of those that the layers below have: 1, 0 or -1. */
 function rowsAddedBy(rows: LayerTable, row: number): number {

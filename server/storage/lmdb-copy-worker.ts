@@ -32,7 +32,9 @@ export type CopyMessage =
 /** Bounds the dirty pages in memory, and how long one fsync of the copy can delay an fsync of the WAL. */
 const transactionBytes = 8 * 2 ** 20;
 /** Free space left for the WAL, which keeps growing during the copy. */
-const reserveBytes = 64 * 2 ** 20;
+const maxReserveBytes = 64 * 2 ** 20;
+/** A small store is copied quickly, and must be defragmentable within the reserve of a full disk. */
+const reserveBytesFor = (storeBytes: number): number => Math.min(maxReserveBytes, storeBytes / 4 + 2 ** 20);
 const progressIntervalMs = 5000;
 /** Appending fills each page completely, and fails for a key that is out of order. */
 const append = { append: true };
@@ -42,7 +44,8 @@ const post = (message: CopyMessage): void => parentPort?.postMessage(message);
 const freeBytes = (): number => systemDisk.freeBytes(targetDir);
 
 function checkFreeSpace(source: LmdbEnvironment): void {
-  const required = sizeOf(source).inUse + reserveBytes;
+  const { inUse } = sizeOf(source);
+  const required = inUse + (isLegacy ? maxReserveBytes : reserveBytesFor(inUse));
   const free = freeBytes();
   if (free >= required) return;
   throw new StorageError(

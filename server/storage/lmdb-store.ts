@@ -160,8 +160,8 @@ export class LmdbStore implements TableStore {
     return {
       async *chunks() {
         let buffer = new ArrayBuffer(0);
-        for (;;) {
-          const answer = await writer.read({ kind: "dump-next", dumpId, buffer });
+        for (let isFirst = true; ; isFirst = false) {
+          const answer = await writer.read({ kind: "dump-next", dumpId, isFirst, buffer });
           if (answer.kind !== "chunk" || answer.length === 0) return;
           yield new Uint8Array(answer.buffer, 0, answer.length);
           buffer = answer.buffer;

@@ -1,7 +1,8 @@
 // The thread that writes LMDB, and reads it in bulk: batches and loads arrive in pieces and are one synced transaction
 // each, dumps are read piece by piece from a snapshot. It decides nothing: order, retries and what a failure means belong
 // to its caller (lmdb-writer.ts).
-import { statfsSync } from "node:fs";
+import { statfsSync, statSync, truncateSync } from "node:fs";
+import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../lib/assert.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
@@ -9,7 +10,7 @@ import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
 import type { StorageErrorCode } from "./backend.ts";
 import { BatchEncoder, decodeBatch } from "./batch-codec.ts";
-import { type LmdbTable, openLmdbEnvironment, synchronousCommit, toStorageError } from "./lmdb-environment.ts";
+import { type LmdbTable, openLmdbEnvironment, sizeOf, synchronousCommit, toStorageError } from "./lmdb-environment.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 export interface WriterWorkerData {
@@ -25,7 +26,7 @@ export type WriterRequest =
   | { readonly kind: "write-end"; readonly isComplete: boolean }
   | { readonly kind: "dump-open"; readonly dumpId: number; readonly tables: readonly TableName[] }
   /** The next piece, in this buffer or, where it needs more room, in a larger one. */
-  | { readonly kind: "dump-next"; readonly dumpId: number; readonly buffer: ArrayBuffer }
+  | { readonly kind: "dump-next"; readonly dumpId: number; readonly isFirst: boolean; readonly buffer: ArrayBuffer }
   | { readonly kind: "dump-close"; readonly dumpId: number };
 
 export type WriterAnswer =
@@ -119,6 +120,21 @@ if (port !== null) {
     });
   };
 
+  /**
+   * Gives back the space that a failed commit appended to the file, which is all that was left on the disk. No reader can
+   * reach a page beyond the last committed one. Returns a remark for the error message.
+   */
+  const trimFile = (): string => {
+    try {
+      const path = join(folder, "data.mdb");
+      const { total } = sizeOf({ root, tables });
+      if (statSync(path).size > total) truncateSync(path, total);
+      return "";
+    } catch (error) {
+      return `; failed to truncate the file: ${(error as Error).message}`;
+    }
+  };
+
   const carryOut = async (request: WriterRequest): Promise<BatchEncoder | undefined> => {
     switch (request.kind) {
       case "write-begin":
@@ -140,8 +156,11 @@ if (port !== null) {
           from: "",
         });
         return undefined;
-      case "dump-next":
-        return readChunk(dumps.get(request.dumpId) as Dump, request.buffer);
+      case "dump-next": {
+        const dump = dumps.get(request.dumpId) as Dump;
+        if (request.isFirst) Object.assign(dump, { at: 0, from: "" });
+        return readChunk(dump, request.buffer);
+      }
       case "dump-close":
         dumps.get(request.dumpId)?.transaction.done();
         dumps.delete(request.dumpId);
@@ -163,7 +182,8 @@ if (port !== null) {
       port.postMessage({ kind: "chunk", buffer, length } satisfies WriterAnswer, [buffer]);
     } catch (cause) {
       const { code, message } = toStorageError(cause, `${request.kind} failed`, freeBytes);
-      port.postMessage({ kind: "failed", code, message } satisfies WriterAnswer);
+      const remark = code === "no-space" && request.kind === "write-end" ? trimFile() : "";
+      port.postMessage({ kind: "failed", code, message: message + remark } satisfies WriterAnswer);
     }
   };
   port.on("message", (request: WriterRequest) => void answer(request));

@@ -162,7 +162,11 @@ export class MemoryDisk implements Disk {
   }
 
   freeBytes(): number {
-    return (this.#options.capacityBytes ?? Number.MAX_SAFE_INTEGER) - this.usedBytes;
+    return this.totalBytes() - this.usedBytes;
+  }
+
+  totalBytes(): number {
+    return this.#options.capacityBytes ?? Number.MAX_SAFE_INTEGER;
   }
 
   get usedBytes(): number {

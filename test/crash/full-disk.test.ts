@@ -152,6 +152,10 @@ test("a store that runs full in the middle of a batch says so, keeps what it had
         `${leftBytes} bytes left`,
       );
       assert.equal(String(store.get("events", "row 7")), "first");
+      assert(
+        statSync(join(folder, "store", "gen-1", "data.mdb")).size <= store.sizeBytes().total,
+        "the space is given back",
+      );
     }
     rmSync(ballast);
   }

@@ -1,9 +1,6 @@
 // A disk that runs full refuses writes by name, and nothing else: the member lives, answers reads, keeps what it
 // acknowledged, and goes on when there is room.
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
 import { DataVolume } from "./cluster/data-volume.ts";
@@ -11,14 +8,6 @@ import { DataVolume } from "./cluster/data-volume.ts";
 const sizeBytes = 192 * 1024 * 1024;
 const writesMax = 20_000;
 const value = Buffer.alloc(16 * 1024, 7);
-
-function canMount(): boolean {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-mount-"));
-  const volume = DataVolume.mountSmall(join(folder, "small"), 1024 * 1024);
-  volume?.dispose();
-  rmSync(folder, { recursive: true, force: true });
-  return volume !== undefined;
-}
 
 async function put(member: ClusterMember, number: number): Promise<string | undefined> {
   const answer = await member.wire.call("KV/Put", { key: Buffer.from(`full/${number}`), value });
@@ -41,7 +30,7 @@ async function writeUntilRefused(member: ClusterMember, from: number): Promise<{
   throw new Error(`${writesMax} writes fitted on the disk`);
 }
 
-if (canMount()) {
+if (DataVolume.canMount()) {
   test("a full disk refuses writes and nothing else, also after a restart on it", async () => {
     await using cluster = await Cluster.start({ size: 1, smallDisk: { name: "m1", sizeBytes } });
     const [member] = cluster.members as [ClusterMember];

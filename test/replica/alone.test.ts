@@ -167,8 +167,8 @@ test("a full disk below the log: writes are refused while there is still room fo
     }
     taken.push(`k${i}`);
   }
-  // Two files of 16 MiB, but for the reserve.
-  assert(taken.length >= 25 && taken.length <= 40, `${taken.length} were taken`);
+  // One file of 16 MiB. The second one is the reserve.
+  assert(taken.length >= 18 && taken.length <= 20, `${taken.length} were taken`);
   for (const key of taken.slice(0, 3))
     assert.equal((await world.value(member.delete(key))).result.kind, "delete-range");
   member.crash();
@@ -177,7 +177,7 @@ test("a full disk below the log: writes are refused while there is still room fo
   for (const key of taken.slice(3)) assert.equal((await member.read(key))?.length, 900_000, key);
   assert.equal(await world.failure(member.put("still", Buffer.alloc(900_000))), "no-space");
   member.diskFault = undefined;
-  await world.clock.advance(1100);
+  await world.until(() => member.replica.health.alarms().length === 0, 3000);
   assert.equal((await world.value(member.put("after", "x"))).result.kind, "put");
   assert.deepEqual(member.failures, []);
   await world.close();

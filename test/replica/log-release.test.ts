@@ -20,6 +20,7 @@ function warningsOf({ flushed, first, after }: { flushed: number; first: number;
     logger,
     catchUpEntries: 5000,
     storeBytes: () => 0,
+    isLowOnSpace: () => false,
     isDiskFull: () => false,
     onFailed: (error) => assert.fail(String(error)),
   });

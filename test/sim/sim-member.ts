@@ -320,7 +320,7 @@ export class SimMember {
     this.isIntroduced = true;
     if (this.isEmptied) observer.onViolation(this, "takes part, and has forgotten what it acknowledged", undefined);
     await ready.promise;
-    await this.#untilCurrent(core);
+    await this.#untilCurrent(core, life.process);
     life.isServing = true;
     const { directoryId } = core.gatekeeper.greeting;
     const attributes = { id, name: `member ${id}`, clientUrls: [], directoryId };
@@ -328,13 +328,14 @@ export class SimMember {
   }
 
   /** As server.ts does before it opens its client port. */
-  async #untilCurrent({ replica }: MemberCore): Promise<void> {
+  async #untilCurrent({ replica }: MemberCore, { clock }: SimProcess): Promise<void> {
     for (;;) {
       try {
         await replica.readBarrier();
         return;
       } catch (error) {
-        if (!(error instanceof ReplicaError) || error.code !== "timed-out") throw error;
+        if (!(error instanceof ReplicaError) || !["timed-out", "stalled"].includes(error.code)) throw error;
+        if (error.code === "stalled") await new Promise<void>((resolve) => clock.setTimer(100, resolve));
       }
     }
   }

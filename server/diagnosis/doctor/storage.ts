@@ -8,8 +8,27 @@ const littleShare = 0.8;
 const looseShare = 0.5;
 const looseBytesMin = 100 * 1024 * 1024;
 
+/** The entry of a member's `Status.errors` that starts with `prefix`, without it. */
+const problemOf = ({ status }: MemberReport, prefix: "disk full: " | "storage stalled: "): string | undefined =>
+  status?.errors.find((error) => error.startsWith(prefix))?.slice(prefix.length);
+
+export function checkStorageHealth({ report }: Patient): readonly Finding[] {
+  return report.members.flatMap((member) => {
+    const values = { member: nameOf(member) };
+    const reason = problemOf(member, "storage stalled: ");
+    const advice = `quorate compaction ${member.status?.revision} && quorate defrag --endpoints=${member.endpoint}`;
+    return [
+      ...(problemOf(member, "disk full: ") === undefined ? [] : [finding("problem", "disk.full", values, advice)]),
+      ...(reason === undefined ? [] : [finding("problem", "disk.stalled", { ...values, reason })]),
+    ];
+  });
+}
+
 export function checkAlarms({ report }: Patient): readonly Finding[] {
-  return report.alarms.map(({ memberId, alarm }) => {
+  // The alarm of a full disk has its own finding and remedy.
+  const full = report.members.filter((member) => problemOf(member, "disk full: ") !== undefined).map(({ id }) => id);
+  const alarms = report.alarms.filter(({ memberId, alarm }) => alarm !== "NOSPACE" || !full.includes(memberId));
+  return alarms.map(({ memberId, alarm }) => {
     // An alarm stays in force when its member is removed.
     const member = nameOf(report.members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" });
     return alarm === "NOSPACE"
@@ -45,7 +64,8 @@ export function checkSpace({ report }: Patient): readonly Finding[] {
     }
   }
   const isKnown = report.members.some(({ status }) => status?.quotaBytes !== undefined);
-  if (fullest > littleShare || !isKnown) return findings;
+  const hasFullDisk = report.members.some((member) => problemOf(member, "disk full: ") !== undefined);
+  if (fullest > littleShare || !isKnown || hasFullDisk) return findings;
   return [...findings, finding("good", "space.good", { percent: Math.ceil(fullest * 100) })];
 }
 

@@ -92,6 +92,8 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   ],
   "too-large": [Status.INVALID_ARGUMENT, "etcdserver: request is too large"],
   "no-space": stateStatuses["no-space"],
+  // Clients know "unhealthy cluster" as safe to retry.
+  stalled: [Status.UNAVAILABLE, "etcdserver: unhealthy cluster member: its storage has stalled"],
   "defragment-failed": [Status.INTERNAL, "etcdserver: failed to defragment"],
   "no-room": [Status.RESOURCE_EXHAUSTED, "etcdserver: the disk has no room for that"],
   // Not RESOURCE_EXHAUSTED, which tells clients that a write was not applied.

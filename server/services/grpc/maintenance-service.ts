@@ -46,7 +46,8 @@ export function createMaintenanceService(
         errors: [
           ...(raft.leader === undefined ? ["etcdserver: no leader"] : []),
           ...(options.meetsOtherHistory() ? ["another member has another history of this cluster"] : []),
-          ...replica.machine.alarms.list().map(alarmText),
+          ...replica.health.alarms().map(alarmText),
+          ...[replica.health.diskProblem, replica.health.stall].filter((problem) => problem !== undefined),
         ],
         dbSizeInUse: BigInt(size.inUse),
         isLearner: raft.confState.learners.includes(replica.memberId),
@@ -62,7 +63,7 @@ export function createMaintenanceService(
       const types = typesOf(alarm);
       if (action === AlarmRequest_AlarmAction.GET) {
         await replica.readBarrier();
-        const raised = replica.machine.alarms.list().filter(({ type }) => types.includes(type));
+        const raised = replica.health.alarms().filter(({ type }) => types.includes(type));
         return { header: header.fields(), alarms: raised.map(toAlarmMember) };
       }
       const isRaised = action === AlarmRequest_AlarmAction.ACTIVATE;

@@ -21,6 +21,9 @@ export interface HttpRoutesOptions {
 /** Bytes that a request may carry. */
 const bodyBytesMax = 64 * 1024;
 
+/** Not one of etcd's checks. It is listed only when it fails or is asked for, so that a healthy member responds like etcd. */
+const diskSpaceCheck = "disk_space";
+
 type Check = () => Promise<string | undefined>;
 
 export function createHttpRoutes(options: HttpRoutesOptions): HttpHandler {
@@ -30,7 +33,7 @@ export function createHttpRoutes(options: HttpRoutesOptions): HttpHandler {
   const checks = createChecks(options);
   const roots = ["health", "metrics", "livez", "readyz", ...(options.apiVersion === undefined ? [] : ["version"])];
   const livez = { serializable_read: checks.serializable_read };
-  const readyz = checks;
+  const readyz = { ...checks, [diskSpaceCheck]: async () => replica.health.diskProblem };
 
   async function health(query: URLSearchParams): Promise<HttpResponse> {
     const problem =
@@ -82,7 +85,9 @@ function createChecks({ replica, isStarting }: HttpRoutesOptions): {
     data_corruption: async () =>
       replica.machine.alarms.isRaised("corrupt") ? `alarm activated: ${alarmNames.corrupt}` : undefined,
     serializable_read: () => problemOf(async () => read()),
-    linearizable_read: () =>
+    // On a stalled member the read would only time out.
+    linearizable_read: async () =>
+      replica.health.stall ??
       problemOf(async () => {
         if (isStarting()) throw new Error("the member is starting and has not caught up with a quorum yet");
         await replica.readBarrier();
@@ -97,7 +102,7 @@ const alarmNames: { readonly [T in AlarmType]: string } = { "no-space": "NOSPACE
 
 /** @param excluded Names of alarms that do not count. */
 function alarmProblem(replica: Replica, excluded: readonly string[]): string | undefined {
-  const raised = replica.machine.alarms.list().find(({ type }) => !excluded.includes(alarmNames[type]));
+  const raised = replica.health.alarms().find(({ type }) => !excluded.includes(alarmNames[type]));
   return raised === undefined ? undefined : `ALARM ${alarmNames[raised.type]}`;
 }
 
@@ -135,6 +140,7 @@ async function runChecks(
     const check = checks[name];
     if (check === undefined) return notFound;
     const problem = await check();
+    if (name === diskSpaceCheck && only === undefined && problem === undefined) continue;
     hasFailed ||= problem !== undefined;
     lines.push(problem === undefined ? `[+]${name} ok` : `[-]${name} failed: ${problem}`);
   }

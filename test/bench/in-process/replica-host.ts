@@ -60,6 +60,8 @@ export async function openReplica(folder: string): Promise<ReplicaHost> {
     machine,
     backend,
     log,
+    disk: systemDisk,
+    folder,
     snapshots: new SnapshotStore(systemDisk, join(folder, "snapshots"), clock),
     unfinished: undefined,
     transport: noTransport,

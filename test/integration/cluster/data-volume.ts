@@ -1,7 +1,8 @@
 // Where a member keeps its data: a folder, or a small file system of its own in memory, which can be filled up. Mounting
 // one takes rights that not every machine gives; where it cannot be done, there is no full disk to test with.
 import { execFileSync } from "node:child_process";
-import { closeSync, mkdirSync, openSync, rmSync, statfsSync, writeSync } from "node:fs";
+import { closeSync, mkdirSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 export class DataVolume {
@@ -30,6 +31,14 @@ export class DataVolume {
       // No rights, no such program, or another operating system.
       return undefined;
     }
+  }
+
+  static canMount(): boolean {
+    const folder = mkdtempSync(join(tmpdir(), "quorate-mount-"));
+    const volume = DataVolume.mountSmall(join(folder, "small"), 1024 * 1024);
+    volume?.dispose();
+    rmSync(folder, { recursive: true, force: true });
+    return volume !== undefined;
   }
 
   /** Removes all that is in it, as when a machine comes back with a new disk. */

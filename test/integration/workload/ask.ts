@@ -14,7 +14,12 @@ const refusals: readonly { readonly text: string; readonly reason: Refusal }[] =
 ];
 
 /** Answers of a member by which it refuses before anything is proposed. */
-const definite: readonly string[] = ["too many requests", "database space exceeded", "etcdserver: no leader"];
+const definite: readonly string[] = [
+  "too many requests",
+  "database space exceeded",
+  "etcdserver: no leader",
+  "storage has stalled",
+];
 
 const sdkMethods = {
   "KV/Put": methods.kv.put,

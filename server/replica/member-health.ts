@@ -1,0 +1,217 @@
+// Watches this member's storage and acts when it is full or stalled: reports it, gives leadership to a healthier member, and
+// raises the cluster's NOSPACE alarm if the other members cannot carry on alone. See "Full and stalled disks" in DESIGN.md.
+import type { Timer } from "../lib/clock.ts";
+import type { Gauge } from "../lib/metrics.ts";
+import type { RawNode } from "../raft/raw-node.ts";
+import type { Status } from "../raft/status.ts";
+import type { Alarm } from "../state/command.ts";
+import type { StateMachine } from "../state/state-machine.ts";
+import { DiskSpace, type DiskSpaceOptions } from "./disk-space.ts";
+import { ReplicaError } from "./errors.ts";
+import { SpaceAlarm, type SpaceAlarmOptions } from "./space-alarm.ts";
+import { type Stall, StallDetector } from "./stall-detector.ts";
+import type { PeerResponse, Transport } from "./transport.ts";
+
+export interface MemberHealthOptions extends DiskSpaceOptions, Omit<SpaceAlarmOptions, "alarms"> {
+  readonly node: Pick<RawNode, "status">;
+  readonly machine: Pick<StateMachine, "alarms" | "appliedIndex">;
+  readonly transport: Pick<Transport, "call">;
+  readonly electionTimeoutMs: number;
+  /** Whether committed entries wait because the store's flush is too far behind. */
+  readonly isApplyPaused: () => boolean;
+  /** @throws ReplicaError */
+  readonly transferLeadership: (to: bigint) => Promise<void>;
+  readonly onFailed: (error: unknown) => void;
+}
+
+interface Condition {
+  readonly isFull: boolean;
+  readonly isStalled: boolean;
+}
+
+type Peer = Condition & { readonly id: bigint };
+
+const checkIntervalMs = 250;
+/** A stall lasts three election timeouts, and at least this long. Requests time out after five seconds and two elections. */
+const minStallMs = 3000;
+/** For this long after a stall, a member is not given leadership. Members that stall in turn do not pass it around. */
+const quarantineMs = 60_000;
+const probeIntervalMs = 1000;
+/** A transfer that fails holds writes for an election timeout, so the next attempt waits for this many. */
+const transferRetryElections = 5;
+
+/** Leadership moves only to a lower value. */
+const severityOf = ({ isFull, isStalled }: Condition): number => (isStalled ? 2 : Number(isFull));
+
+const stallTexts: { readonly [S in Stall]: string } = {
+  wal: "the WAL has not synced entries that the other members have committed",
+  apply: "committed entries cannot be applied until the store is flushed",
+};
+
+export class MemberHealth {
+  readonly diskSpace: DiskSpace;
+  readonly #options: MemberHealthOptions;
+  readonly #detector: StallDetector;
+  readonly #spaceAlarm: SpaceAlarm;
+  readonly #stalledGauge: Gauge;
+  #stall: Stall | undefined;
+  #isLeader = false;
+  #quarantineEndMs = Number.NEGATIVE_INFINITY;
+  /** When each task may run next; infinite while it runs. */
+  readonly #nextRunMs = { transfer: 0, alarm: 0 };
+  #lastTransferee: bigint | undefined;
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(options: MemberHealthOptions) {
+    const logger = options.logger.child("replica/member-health");
+    this.#options = { ...options, logger };
+    this.diskSpace = new DiskSpace(this.#options);
+    this.#spaceAlarm = new SpaceAlarm({ ...this.#options, alarms: options.machine.alarms });
+    this.#detector = new StallDetector(Math.max(minStallMs, 3 * options.electionTimeoutMs) / checkIntervalMs);
+    this.#stalledGauge = options.metrics.gauge("quorate_storage_stalled");
+    this.#stalledGauge.set(0);
+  }
+
+  /** A sentence that says how storage has stalled; undefined if it has not. */
+  get stall(): string | undefined {
+    return this.#stall === undefined ? undefined : `storage stalled: ${stallTexts[this.#stall]}`;
+  }
+
+  /** Whether requests that need apply are rejected, so that clients try another member instead of timing out. */
+  get isStalledFollower(): boolean {
+    return this.#stall !== undefined && !this.#isLeader;
+  }
+
+  /** A sentence that says that the disk is full; undefined if it is not. */
+  get diskProblem(): string | undefined {
+    return this.diskSpace.isFull ? "disk full: this member rejects requests that add data" : undefined;
+  }
+
+  /** The cluster's alarms, and NOSPACE for this member while its disk is full, replicated or not. */
+  alarms(): readonly Alarm[] {
+    const { alarms } = this.#options.machine;
+    const { alarm } = this.#spaceAlarm;
+    return this.diskSpace.isFull && !alarms.has(alarm) ? [...alarms.list(), alarm] : alarms.list();
+  }
+
+  /** The response to another member's health probe. */
+  answerProbe(): PeerResponse {
+    const { clock, isApplyPaused } = this.#options;
+    const isStalled = isApplyPaused() || clock.nowMs() < this.#quarantineEndMs;
+    const problems = [...(this.diskSpace.isFull ? ["no-space"] : []), ...(isStalled ? ["stalled"] : [])];
+    return problems.length === 0 ? { kind: "done" } : { kind: "failed", code: problems.join() };
+  }
+
+  start(): void {
+    this.#check();
+  }
+
+  #check(): void {
+    const { clock, node, machine, isApplyPaused } = this.#options;
+    if (this.#isClosed) return;
+    this.#timer = clock.setTimer(checkIntervalMs, () => this.#check());
+    const status = node.status();
+    this.#isLeader = status.role === "leader";
+    this.diskSpace.check();
+    this.#setStall(this.#detector.check({ ...status, applied: machine.appliedIndex, isApplyPaused: isApplyPaused() }));
+    const { isFull } = this.diskSpace;
+    if (this.#isLeader && (isFull || this.#stall !== undefined))
+      this.#run("transfer", () => this.#transferLeadership(status));
+    if (status.leader !== undefined && (isFull || this.#spaceAlarm.mayBeRaised))
+      this.#run("alarm", () => this.#updateAlarm(status));
+  }
+
+  #setStall(stall: Stall | undefined): void {
+    const { clock, logger } = this.#options;
+    if (stall !== undefined) this.#quarantineEndMs = clock.nowMs() + quarantineMs;
+    if (stall === this.#stall) return;
+    this.#stall = stall;
+    this.#stalledGauge.set(stall === undefined ? 0 : 1);
+    if (stall === undefined) logger.log("info", "storage is making progress again");
+    else logger.log("error", `${this.stall}; check the disk`);
+  }
+
+  /** Runs a task unless it is running or ran a moment ago. The next check retries it if it is still needed. */
+  #run(task: "transfer" | "alarm", work: () => Promise<void>): void {
+    const { clock, logger, electionTimeoutMs, onFailed } = this.#options;
+    if (clock.nowMs() < this.#nextRunMs[task]) return;
+    this.#nextRunMs[task] = Number.POSITIVE_INFINITY;
+    const runAgainIn = (delayMs: number): void => {
+      this.#nextRunMs[task] = clock.nowMs() + delayMs;
+    };
+    work().then(
+      () => runAgainIn(probeIntervalMs),
+      (error: unknown) => {
+        if (this.#isClosed) return;
+        if (!(error instanceof ReplicaError)) return onFailed(error);
+        const action = task === "transfer" ? "transfer leadership" : "update the NOSPACE alarm";
+        logger.log("warn", `failed to ${action}: ${error.message}; retrying`);
+        runAgainIn(task === "transfer" ? transferRetryElections * electionTimeoutMs : probeIntervalMs);
+      },
+    );
+  }
+
+  async #transferLeadership(status: Status): Promise<void> {
+    const { logger, node, transferLeadership } = this.#options;
+    const peers = await this.#probeVoters(status);
+    const { role, progress } = node.status();
+    if (this.#isClosed || role !== "leader") return;
+    const own = { isFull: this.diskSpace.isFull, isStalled: this.#stall !== undefined };
+    // A member that cannot write its WAL cannot vote. If its vote is needed, a transfer leaves the cluster without a leader.
+    const canVote = !own.isFull && this.#stall === "apply";
+    if (!canVote && !isQuorum(peers, status)) return;
+    const matchOf = (peer: Peer): number => progress.find(({ id }) => id === peer.id)?.match ?? 0;
+    const wasTried = (peer: Peer): number => Number(peer.id === this.#lastTransferee);
+    const [target] = peers
+      .filter((peer) => severityOf(peer) < severityOf(own))
+      .sort((a, b) => wasTried(a) - wasTried(b) || severityOf(a) - severityOf(b) || matchOf(b) - matchOf(a));
+    if (target === undefined) return;
+    logger.log("warn", "transferring leadership to a healthier member", {
+      reason: this.stall ?? this.diskProblem ?? "",
+      transferee: target.id.toString(16),
+    });
+    this.#lastTransferee = target.id;
+    await transferLeadership(target.id);
+    this.#lastTransferee = undefined;
+  }
+
+  /** The replicated alarm stops writes everywhere. One full disk must not do that to a cluster that can tolerate a failure. */
+  async #updateAlarm(status: Status): Promise<void> {
+    const peers = this.diskSpace.isFull ? await this.#probeVoters(status) : [];
+    if (this.#isClosed) return;
+    const withSpace = peers.filter(({ isFull }) => !isFull);
+    if (this.diskSpace.isFull && !isQuorum(withSpace, status)) await this.#spaceAlarm.raise();
+    else await this.#spaceAlarm.clear();
+  }
+
+  /** The other voters that respond within an election timeout. */
+  async #probeVoters({ id: ownId, confState }: Status): Promise<readonly Peer[]> {
+    const { clock, transport, electionTimeoutMs } = this.#options;
+    const peers: Peer[] = [];
+    const probe = async (id: bigint): Promise<void> => {
+      try {
+        const response = await transport.call(id, { kind: "health" });
+        const problems = response.kind === "failed" ? response.code.split(",") : [];
+        peers.push({ id, isFull: problems.includes("no-space"), isStalled: problems.some((p) => p !== "no-space") });
+      } catch (error) {
+        if (!(error instanceof ReplicaError)) throw error;
+      }
+    };
+    let timer: Timer | undefined;
+    const timeout = new Promise<void>((resolve) => {
+      timer = clock.setTimer(electionTimeoutMs, resolve);
+    });
+    await Promise.race([Promise.all(confState.voters.filter((id) => id !== ownId).map(probe)), timeout]);
+    timer?.cancel();
+    return [...peers];
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    await this.diskSpace.close();
+  }
+}
+
+const isQuorum = (peers: readonly Peer[], { confState }: Status): boolean => peers.length > confState.voters.length / 2;
