@@ -79,7 +79,7 @@ export class MemberMemory {
     };
     this.replica = {
       raft: {
-        uncommittedBytesMax: share(1 / 4, 64 * mebibyte),
+        uncommittedBytesMax: share(1 / 8, 64 * mebibyte),
         applyingBytesMax: share(1 / 16, 64 * mebibyte),
         inflightBytesMax: share(1 / 16, 16 * mebibyte),
       },

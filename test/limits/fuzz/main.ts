@@ -1,4 +1,4 @@
-// Searches for the unauthenticated requests that cost a member the most: `npm run fuzz:cost -- [REQUESTS] [SEED]`.
+// Searches for the unauthenticated requests that cost a member the most: `npm run fuzz:cost -- [SECONDS] [SEED]`.
 //
 // A real member runs with auth enabled and a 256 MiB budget. For each way of reaching it, the fuzzer keeps the request that
 // took the most CPU time on the event loop and the one that grew anonymous RSS the most, and mutates them. It fails if a
@@ -10,7 +10,7 @@ import { createRandom } from "../../../server/lib/random.ts";
 import { budgetBytes, enableAuth, startLimited } from "../limited-member.ts";
 import { anonymousRssBytes, eventLoopCpuMs, mebibyte, peakAnonymousRssBytes } from "../process-usage.ts";
 import { RawGrpc } from "../raw-grpc.ts";
-import { type FuzzRequest, mutate, type Plan, randomPlan, requestOf } from "./requests.ts";
+import { type FuzzRequest, initialPlans, mutate, type Plan, randomPlan, requestOf } from "./requests.ts";
 
 const maxCpuMs = 50;
 /** Some streams, such as a health watch, never respond further. */
@@ -22,9 +22,9 @@ interface Cost {
   readonly grownBytes: number;
 }
 
-const count = Number(process.argv[2] ?? 3000);
+const seconds = Number(process.argv[2] ?? 120);
 const seed = Number(process.argv[3] ?? Math.floor(Math.random() * 2 ** 31));
-console.log(`fuzzing with ${count} requests from seed ${seed}`);
+console.log(`fuzzing for ${seconds} s from seed ${seed}`);
 const random = createRandom(seed);
 const cleanups: (() => unknown)[] = [];
 const [member] = await startLimited({ after: (cleanup) => cleanups.push(cleanup) });
@@ -36,6 +36,8 @@ async function measure(plan: Plan, { path, headers, body }: FuzzRequest): Promis
   const [beforeMs, beforeBytes] = [eventLoopCpuMs(pid), anonymousRssBytes(pid)];
   const stream = client.session.request({ ":method": "POST", ":path": path, ...headers }, { endStream: false });
   await new Promise((resolve) => {
+    // The member may stop reading a stream, so that the request is never written completely.
+    stream.setTimeout(20 * idleMs, () => resolve(undefined));
     stream.on("error", resolve).on("end", resolve).on("close", resolve).resume();
     stream.end(body, () => stream.setTimeout(idleMs, () => resolve(undefined)));
   });
@@ -50,12 +52,16 @@ async function measure(plan: Plan, { path, headers, body }: FuzzRequest): Promis
 const slowest = new Map<string, Cost>();
 const largest = new Map<string, Cost>();
 let slowestSampleMs = 0;
+let requests = 0;
 
 async function search(): Promise<void> {
-  for (let done = 0; done < count; done++) {
+  const endMs = performance.now() + seconds * 1000;
+  for (; performance.now() < endMs; requests++) {
     const parents = [...slowest.values(), ...largest.values()];
-    const isFresh = done < count / 10 || random.below(3) === 0;
-    const plan = isFresh ? randomPlan(random) : mutate(random, parents[random.below(parents.length)]!.plan);
+    const isFresh = requests < 100 || random.below(3) === 0;
+    const plan =
+      initialPlans[requests] ??
+      (isFresh ? randomPlan(random) : mutate(random, parents[random.below(parents.length)]!.plan));
     const request = requestOf(plan);
     const first = await measure(plan, request);
     slowestSampleMs = Math.max(slowestSampleMs, first.cpuMs);
@@ -77,7 +83,7 @@ try {
     const grown = Math.round((largest.get(carrier)?.grownBytes ?? 0) / mebibyte);
     console.log(`${carrier}: at most ${cpuMs.toFixed(1)} ms and ${grown} MiB; slowest: ${JSON.stringify(plan)}`);
   }
-  console.log(`slowest single sample: ${slowestSampleMs.toFixed(1)} ms`);
+  console.log(`${requests} requests; slowest single sample: ${slowestSampleMs.toFixed(1)} ms`);
   console.log(`peak anonymous RSS: ${Math.round(peakBytes / mebibyte)} MiB`);
   assert(peakBytes <= budgetBytes, "the member exceeded its memory budget");
   assert(

@@ -4,7 +4,7 @@ import { gzipSync } from "node:zlib";
 import { type FieldShape, messageShapes, methodShapes } from "../../../proto/gen/shapes.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { methodAt } from "../../../server/services/gateway/gateway-paths.ts";
-import { field, frame } from "../raw-grpc.ts";
+import { frame } from "../raw-grpc.ts";
 
 const carriers = ["grpc", "grpc-gzip", "grpc-stream", "gateway", "gateway-text", "v2", "headers"] as const;
 const counts = [1, 2, 8, 30, 42, 64, 127, 1000, 4000, 30_000, 120_000, 1_000_000];
@@ -61,6 +61,26 @@ const gatewayPaths = new Map(
     .map((name) => [methodAt(`/v3/${name}`)!, `/v3/${name}`]),
 );
 
+/** Txns just below the field limit, which random plans rarely reach: nested puts, and a list of comparisons. */
+export const initialPlans: readonly Plan[] = [
+  [
+    [1, 32],
+    [3, 1],
+    [1, 32],
+    [3, 1],
+    [1, 40],
+    [1, 1],
+  ],
+  [[0, 64_000]],
+].map((levels) => ({
+  carrier: "grpc",
+  path: "/etcdserverpb.KV/Txn",
+  levels: levels.map(([choice, count]) => ({ choice: choice!, count: count! })),
+  filler: "a",
+  length: 8,
+  hasToken: false,
+}));
+
 export function randomPlan(random: Random): Plan {
   return {
     carrier: pick(random, carriers),
@@ -97,6 +117,9 @@ interface Encoding {
   message(shape: FieldShape, items: readonly string[]): string;
 }
 
+const varint = (value: number): string =>
+  value < 128 ? String.fromCharCode(value) : String.fromCharCode((value & 127) | 128) + varint(value >>> 7);
+
 const isText = ({ type }: FieldShape): boolean => type === "bytes" || type === "string";
 
 const protobuf: Encoding = {
@@ -104,7 +127,7 @@ const protobuf: Encoding = {
   message: (shape, items) => {
     const isDelimited = isText(shape) || shape.isRepeated || shape.type in messageShapes;
     if (!isDelimited) return items.map((item) => String.fromCharCode(shape.number * 8) + item).join("");
-    return items.map((item) => field(shape.number, Buffer.from(item, "latin1")).toString("latin1")).join("");
+    return items.map((item) => varint(shape.number * 8 + 2) + varint(item.length) + item).join("");
   },
 };
 
@@ -117,6 +140,7 @@ const json: Encoding = {
 function encode(plan: Plan, encoding: Encoding, type: string): string {
   let bytesLeft = maxRequestBytes;
   let serial = 0;
+  const filled = fill(plan.filler, plan.length);
   const build = (messageType: string, depth: number): string => {
     const shapes = messageShapes[messageType] ?? [];
     if (shapes.length === 0 || depth > 200) return encoding === json ? "{}" : "";
@@ -129,10 +153,7 @@ function encode(plan: Plan, encoding: Encoding, type: string): string {
       if (shape.type in messageShapes) items.push(build(shape.type, depth + 1));
       else {
         // Distinct keys with a common prefix are the most expensive to sort.
-        const content =
-          plan.length === 0
-            ? ""
-            : fill(plan.filler, Math.min(plan.length, bytesLeft + 64)) + ((serial++ * 7919) % 1_000_003);
+        const content = plan.length === 0 ? "" : filled.slice(0, bytesLeft + 64) + ((serial++ * 7919) % 1_000_003);
         items.push(encoding.scalar(shape, content));
         bytesLeft -= items.at(-1)!.length;
       }
