@@ -1,9 +1,9 @@
 // Asks a running cluster who belongs to it, before this member is a part of it.
-import type { ConnectionOptions } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 import { dial } from "./dial.ts";
+import type { PeerClientTls } from "./peer-tls.ts";
 import { unversioned } from "./peer-versions.ts";
 
 const roundsMax = 10;
@@ -13,7 +13,7 @@ const timeoutMs = 2000;
 /** What the first member that answers says; undefined when none does after several rounds. */
 export async function askCluster(
   peerUrls: readonly string[],
-  options: { readonly clock: Clock; readonly logger: Logger; readonly tls?: () => ConnectionOptions },
+  options: { readonly clock: Clock; readonly logger: Logger; readonly tls?: () => PeerClientTls },
 ): Promise<
   { readonly clusterId: bigint; readonly members: readonly Member[]; readonly featureVersion: number } | undefined
 > {

@@ -1,16 +1,17 @@
 // Makes a connection to another member: to one of its URLs, with TLS where the URL says so, greeting included.
 import { connect as connectTcp, type Socket } from "node:net";
-import { type ConnectionOptions, connect as connectTls } from "node:tls";
+import { connect as connectTls } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 import { decodeHelloAnswer, encodeHello, type Hello, type HelloAnswer, helloBytesMax } from "./hello.ts";
 import { readLine } from "./line-reader.ts";
+import type { PeerClientTls } from "./peer-tls.ts";
 
 export interface DialOptions {
   readonly clock: Clock;
   /** For `https` and `unixs` URLs; asked for anew each time, since certificates change. */
-  readonly tls?: () => ConnectionOptions;
+  readonly tls?: () => PeerClientTls;
   readonly timeoutMs: number;
 }
 
@@ -43,5 +44,10 @@ function open(url: string, options: DialOptions): Socket {
   if (!isTls) return connectTcp(common);
   if (options.tls === undefined) throw new PeerProtocolError(`${url} needs TLS, which is not configured for peers`);
   const serverName = target.kind === "tcp" && !/^[\d.:]+$/.test(target.host) ? { servername: target.host } : {};
-  return connectTls({ ...common, ...serverName, ...options.tls() });
+  const { verify, ...tls } = options.tls();
+  const socket = connectTls({ ...common, ...serverName, ...tls });
+  return socket.once("secureConnect", () => {
+    const fault = verify?.(socket);
+    if (fault !== undefined) socket.destroy(fault);
+  });
 }

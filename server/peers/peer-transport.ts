@@ -1,5 +1,4 @@
 // The replica's transport over sockets: one link to each other member.
-import type { ConnectionOptions } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
@@ -10,6 +9,7 @@ import { ReplicaError } from "../replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../replica/transport.ts";
 import type { Gatekeeper } from "./gatekeeper.ts";
 import { PeerLink } from "./peer-link.ts";
+import type { PeerClientTls } from "./peer-tls.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 import { sendSnapshot } from "./snapshot-stream.ts";
 
@@ -21,7 +21,7 @@ export interface PeerTransportOptions {
   readonly logger: Logger;
   readonly metrics: Metrics;
   /** For `https` URLs of other members. */
-  readonly tls?: () => ConnectionOptions;
+  readonly tls?: () => PeerClientTls;
   /** Where this member is found, as the others are to be told. */
   readonly ownPeerUrls: () => readonly string[];
   readonly gatekeeper: Gatekeeper;

@@ -7,8 +7,10 @@ import { type TestContext, test } from "node:test";
 import { type ConnectionOptions, connect as connectTls, createServer } from "node:tls";
 import { connect } from "../../sdk/index.ts";
 import { readCertificate } from "../../server/diagnosis/doctor/certificates.ts";
+import { systemClock } from "../../server/lib/system-clock.ts";
 import { fetchPage } from "../../server/lib/system-fetch-page.ts";
-import { encodeHello } from "../../server/peers/hello.ts";
+import { dial } from "../../server/peers/dial.ts";
+import { encodeHello, encodeRefusal, type Hello } from "../../server/peers/hello.ts";
 import { peerClientTls } from "../../server/peers/peer-tls.ts";
 import { unversioned } from "../../server/peers/peer-versions.ts";
 import { derTag } from "../../server/transport/tls/der.ts";
@@ -51,21 +53,21 @@ async function askClientPort(url: string, client: ConnectionOptions): Promise<st
   return status === 200 ? "accepted" : body;
 }
 
+const membersHello: Hello = {
+  purpose: "members",
+  clusterId: 0n,
+  from: 0n,
+  to: 0n,
+  peerUrls: [],
+  directoryId: 0n,
+  historyId: 0n,
+  versions: unversioned,
+};
+
 /** The peer port's verdict. An accepted caller is sent the member list. */
 async function askPeerPort(url: string, client: ConnectionOptions): Promise<string> {
   const socket = connectTls({ host: hosts[0], port: Number(new URL(url).port), ...client, rejectUnauthorized: false });
-  socket.write(
-    encodeHello({
-      purpose: "members",
-      clusterId: 0n,
-      from: 0n,
-      to: 0n,
-      peerUrls: [],
-      directoryId: 0n,
-      historyId: 0n,
-      versions: unversioned,
-    }),
-  );
+  socket.write(encodeHello(membersHello));
   let response = "";
   for await (const chunk of socket) response += chunk;
   return response.includes('"members"') ? "accepted" : response;
@@ -115,17 +117,23 @@ test("a CRL revokes intermediate CAs and matches issuers by decoded name, on the
 
   await t.test("a member does not connect to a revoked peer", async (t) => {
     const dialTo = async (peer: ReturnType<typeof presenting>): Promise<string> => {
-      const server = createServer(peer, (socket) => socket.on("error", () => undefined).end());
+      const server = createServer(peer, (socket) => socket.on("error", () => undefined).end(encodeRefusal("accepted")));
       t.after(() => void server.close());
       await new Promise<void>((resolve) => server.listen(0, hosts[0], resolve));
       const { port } = server.address() as { port: number };
-      const socket = connectTls({ host: hosts[0], port, ...peerClientTls({ ...own, trustedCaFile: caFile, crlFile }) });
-      return new Promise<string>((resolve) => {
-        socket.on("secureConnect", () => resolve("accepted")).on("error", ({ message }) => resolve(message));
-      }).finally(() => socket.destroy());
+      const tls = () => peerClientTls({ ...own, trustedCaFile: caFile, crlFile });
+      return dial(`https://${hosts[0]}:${port}`, membersHello, { clock: systemClock, timeoutMs: 30_000, tls }).then(
+        ({ socket }) => {
+          socket.destroy();
+          return "accepted";
+        },
+        ({ message }: Error) => message,
+      );
     };
     assert.equal(await dialTo(presenting(good.issue({ hosts }), good)), "accepted");
     assert.match(await dialTo(presenting(revoked.issue({ hosts }), revoked)), /is revoked/);
+    assert.match(await dialTo(presenting(revoked.issue({ hosts }), expiredNamesake, revoked)), /is revoked/);
+    assert.match(await dialTo(presenting(revokedInFile.issue({ hosts }))), /is revoked/);
   });
 });
 

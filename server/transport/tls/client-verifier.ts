@@ -68,10 +68,10 @@ function isFor(certificate: X509Certificate, host: string): boolean {
 }
 
 /**
- * Every certificate that the client sent, in its order. `getPeerCertificate(true)` would not do: it links certificates by
+ * Every certificate that the other side sent, in its order. `getPeerCertificate(true)` would not do: it links certificates by
  * name, so an unrelated certificate of the same name hides the CA that the handshake was verified with.
  */
-function presentedCertificates(socket: TLSSocket): X509Certificate[] {
+export function presentedCertificates(socket: TLSSocket): X509Certificate[] {
   const chain: X509Certificate[] = [];
   for (let next = socket.getPeerX509Certificate(); next !== undefined; next = next.issuerCertificate) chain.push(next);
   return chain;
