@@ -88,7 +88,7 @@ export function isTokenRefused(failure: CallFailure): boolean {
 
 /** True when the call provably changed nothing and another member may well take it. */
 export function isUnprocessed(failure: CallFailure): boolean {
-  const rejections = ["rpc not supported for learner", "its storage has stalled"];
+  const rejections = ["rpc not supported for learner", "unhealthy cluster member"];
   return failure.progress === "unsent" || rejections.some((text) => failure.message.includes(text));
 }
 
@@ -130,7 +130,7 @@ export function toClientError(failure: CallFailure, kind: CallKind, endpoint: st
   }
   const { code, retryable = false } = codeOf(failure);
   if (outcome === "unknown" && code !== "DEADLINE_EXCEEDED") {
-    return new IndeterminateError(`the member cannot say whether the write happened: ${message}`, details);
+    return new IndeterminateError(`the write has no confirmed result: ${message}`, details);
   }
   if (/user name is empty/.test(message)) {
     const advice = "give `credentials: { name, password }` to `connect`";

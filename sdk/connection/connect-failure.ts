@@ -57,7 +57,9 @@ function explainPlain(code: string): string | undefined {
   if (code.startsWith("ERR_HTTP2")) return `it does not answer in HTTP/2: ${advice}`;
   // A proxy does that whose member is away, and a member that ends.
   const isClosed = code === closedEarly || code === "ECONNRESET" || code === "EPIPE";
-  return isClosed ? `it closed the connection without an answer, so the member may be away; ${advice}` : undefined;
+  return isClosed
+    ? `it closed the connection without an answer, so the member may be down, or starting and waiting for a quorum; ${advice}`
+    : undefined;
 }
 
 const closedEarly = "CLOSED_EARLY";

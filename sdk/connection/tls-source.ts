@@ -50,7 +50,9 @@ export function checkTls(options: TlsOptions): void {
   }
   const authorities = [options.ca ?? []].flat();
   if (authorities.some((pem) => !Buffer.from(pem).includes("-----BEGIN "))) {
-    throw new InvalidArgumentError("tls.ca: expected certificates in PEM, found something else");
+    throw new InvalidArgumentError(
+      "tls.ca: expected certificates in PEM, found something else; give a path as tls.caFile",
+    );
   }
   try {
     createSecureContext(secureContextOptions(options));

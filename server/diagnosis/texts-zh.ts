@@ -84,7 +84,8 @@ export const textsZh = {
   "member.unstarted": "位于 {urls} 的成员 {id} 已加入集群，但从未启动。它按无响应的成员计算。",
   "member.answers": "有响应的成员：{count}/{count}，最慢的在 {slowestSeconds}内响应。",
   "member.elsewhere": "{member} 公布的地址是 {url}，但从本机无法通过该地址访问：{reason}。",
-  "quorum.lost": "有响应的投票成员：{alive}/{voters}。至少需要 {needed} 个才能写入：请重新启动其他成员。",
+  "quorum.lost":
+    "有响应的投票成员：{alive}/{voters}。至少需要 {needed} 个才能写入：请重新启动其他成员。如果它们已永久丢失，请参阅 docs/operations/recovery.md。",
   "quorum.hidden": "从本机可访问的投票成员：{alive}/{voters}。既然存在领导者，其他成员应在运行，只是本机无法访问。",
   "quorum.bare": "有响应的投票成员：{alive}/{voters}。若再有一个故障，将无法写入。",
   "quorum.single": "集群只有一个投票成员。它不可用时，任何人都无法读写。",
@@ -103,7 +104,7 @@ export const textsZh = {
   "version.mixed": "成员运行的版本不同：{versions}。请完成升级。",
   "version.features": "集群的功能版本为 {version}。",
   "version.held":
-    "集群的功能版本因 {members} 保持在 {version}，因此仍可回滚。要完成升级，请在每个成员上运行新版本，且不使用 --max-feature-version。",
+    "集群的功能版本因 {members} 保持在 {version}。要完成升级，请在每个成员上运行新版本，且不使用 --max-feature-version。",
   "version.same": "所有成员都运行版本 {version}。",
 
   // --- the doctor: machines ---
@@ -111,7 +112,8 @@ export const textsZh = {
   "clock.here": "与所有成员相比，本机的时钟至少偏差 {offSeconds}。",
   "clock.good": "时钟一致。响应中的时间只精确到秒，因此只能确认偏差在 {withinSeconds}以内。",
   "disk.slow": "自启动以来，{member} 的日志写入有百分之一耗时达到或超过 {p99Seconds}。正常应在 {limitSeconds}以内。",
-  "disk.full": "{member} 的磁盘已满（NOSPACE 警报）。请释放或扩充磁盘空间，或删除部分键后运行此命令。警报会自动解除。",
+  "disk.full":
+    "{member} 的磁盘已满（NOSPACE 警报）。请释放或扩充磁盘空间，或运行此命令。如果先删除了键，请重新运行 doctor 以获取新的修订号。警报会自动解除。",
   "disk.stalled": "{member} 的存储已停滞：{reason}。请检查其磁盘。",
   "disk.good": "磁盘足够快：百分之九十九的日志写入耗时不超过 {p99Seconds}。",
   "descriptors.few": "{member} 已打开 {open} 个文件和连接，上限为 {most}。",

@@ -79,7 +79,7 @@ export const texts = {
   // --- the doctor: who answers ---
   "endpoint.dead": "{endpoint} does not answer: {reason}.",
   "endpoint.leaderless":
-    "The member at {endpoint} runs and knows of no leader: it is cut off, or too few of the others run. Start them again.",
+    "The member at {endpoint} runs and knows of no leader: it is cut off, or too few of the others run. Start them again. If they are lost permanently, see docs/operations/recovery.md.",
   "cluster.silent": "No member can be asked for the list of members: {reason}",
   "member.dead": "{member} does not answer at {endpoint}: {reason}.",
   "member.closed": "{member} answers, but does not tell its status: {reason}",
@@ -91,7 +91,7 @@ export const texts = {
   "member.answers": "Members that answer: {count} of {count}, the slowest within {slowestSeconds}.",
   "member.elsewhere": "{member} advertises {url}, where it cannot be reached from here: {reason}.",
   "quorum.lost":
-    "Voting members that answer: {alive} of {voters}. It takes {needed} of them to write anything: start the others again.",
+    "Voting members that answer: {alive} of {voters}. It takes {needed} of them to write anything: start the others again. If they are lost permanently, see docs/operations/recovery.md.",
   "quorum.hidden":
     "Voting members that answer here: {alive} of {voters}. The others run, since there is a leader, but not where this machine can reach them.",
   "quorum.bare": "Voting members that answer: {alive} of {voters}. If one more fails, nothing can be written.",
@@ -111,7 +111,7 @@ export const texts = {
   "version.mixed": "Members run different versions: {versions}. Finish the upgrade.",
   "version.features": "The cluster is at feature version {version}.",
   "version.held":
-    "The cluster is held at feature version {version} by {members}, so a rollback is still possible. To finish the upgrade, run the new release on every member without --max-feature-version.",
+    "The cluster is held at feature version {version} by {members}. To finish the upgrade, run the new release on every member without --max-feature-version.",
   "version.same": "All run version {version}.",
 
   // --- the doctor: machines ---
@@ -121,7 +121,7 @@ export const texts = {
   "disk.slow":
     "One in a hundred writes to the log of {member} took {p99Seconds} or longer since it started. {limitSeconds} is fine.",
   "disk.full":
-    "The disk of {member} is full (alarm NOSPACE). Free or add disk space, or delete keys and run this command. The alarm clears by itself.",
+    "The disk of {member} is full (alarm NOSPACE). Free or add disk space, or run this command. If you delete keys first, run doctor again to get their revision. The alarm clears by itself.",
   "disk.stalled": "The storage of {member} has stalled: {reason}. Check its disk.",
   "disk.good": "Disks are fast enough: 99 of 100 writes to a log take at most {p99Seconds}.",
   "descriptors.few": "{member} has {open} files and connections open, of {most} that it may have.",

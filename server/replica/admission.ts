@@ -6,6 +6,7 @@ import type { Alarm, Command } from "../state/command.ts";
 import { requiredFeatureVersions } from "../state/feature-version.ts";
 import { addsToStore } from "../state/guards.ts";
 import { ReplicaError } from "./errors.ts";
+import type { MemberHealth } from "./member-health.ts";
 
 export interface AdmissionOptions {
   readonly memberId: bigint;
@@ -22,8 +23,7 @@ export interface AdmissionOptions {
   /** Entries that are committed and not applied. */
   readonly backlog: () => number;
   readonly isDiskFull: () => boolean;
-  /** Whether this member's storage has stalled while another member leads. */
-  readonly isStalledFollower: () => boolean;
+  readonly health: Pick<MemberHealth, "isStalledFollower" | "canOthersWrite">;
   readonly raiseAlarm: (alarm: Alarm) => Promise<unknown>;
 }
 
@@ -43,21 +43,21 @@ export class Admission {
 
   /**
    * @param sizeBytes Of the command as it will be logged.
-   * @throws ReplicaError `feature-unavailable`, `too-large`, `too-many-requests`, `stalled`, `no-space`
+   * @throws ReplicaError `feature-unavailable`, `too-large`, `too-many-requests`, `stalled`, `disk-full`, `no-space`
    */
   check(command: Command, sizeBytes: number): void {
-    const { requestBytesMax, backlog, log, isDiskFull } = this.#options;
+    const { requestBytesMax, backlog, log, isDiskFull, health } = this.#options;
     // The entry that raised the version is committed, so it precedes this command in the log.
     if (requiredFeatureVersions[command.kind] > this.#options.featureVersion())
       throw new ReplicaError("feature-unavailable");
     if (sizeBytes > requestBytesMax) throw new ReplicaError("too-large");
     // A member in trouble must still be able to raise and clear its alarm.
     if (command.kind === "alarm") return;
-    if (this.#options.isStalledFollower()) throw new ReplicaError("stalled");
+    if (health.isStalledFollower) throw new ReplicaError("stalled");
     if (backlog() > backlogMax) throw new ReplicaError("too-many-requests");
     const room = log.roomBytes - sizeBytes;
-    if (room < lastReserveBytes) throw new ReplicaError("no-space");
-    if ((room < reserveBytes || isDiskFull()) && addsToStore(command)) throw new ReplicaError("no-space");
+    if (room < lastReserveBytes || ((room < reserveBytes || isDiskFull()) && addsToStore(command)))
+      throw new ReplicaError(health.canOthersWrite ? "disk-full" : "no-space");
   }
 
   /**

@@ -11,6 +11,7 @@ import { StorageError } from "../storage/backend.ts";
  * - `too-large`: the command is larger than a request may be.
  * - `no-space`: the disk, or the quota, has no room.
  * - `stalled`: this member's WAL or apply has stalled, so it could not report the outcome. Another member may.
+ * - `disk-full`: this member's disk is full, but another member can take the request.
  * - `no-room`: the disk has no room for what an operator asked for; the message says how much it takes.
  * - `defragment-failed`: defragmentation was rolled back; the message gives the cause.
  * - `other-history`: there is no leader, and a member runs that has another history of this cluster.
@@ -41,6 +42,7 @@ export type ReplicaErrorCode =
   | "too-large"
   | "no-space"
   | "stalled"
+  | "disk-full"
   | "no-room"
   | "defragment-failed"
   | "feature-unavailable"

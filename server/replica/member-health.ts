@@ -56,6 +56,7 @@ export class MemberHealth {
   readonly #stalledGauge: Gauge;
   #stall: Stall | undefined;
   #isLeader = false;
+  #canOthersWrite = false;
   #quarantineEndMs = Number.NEGATIVE_INFINITY;
   /** When each task may run next; infinite while it runs. */
   readonly #nextRunMs = { transfer: 0, alarm: 0 };
@@ -81,6 +82,11 @@ export class MemberHealth {
   /** Whether requests that need apply are rejected, so that clients try another member instead of timing out. */
   get isStalledFollower(): boolean {
     return this.#stall !== undefined && !this.#isLeader;
+  }
+
+  /** Whether this member's disk is full while the others are a quorum with free space, as of the last probe. */
+  get canOthersWrite(): boolean {
+    return this.diskSpace.isFull && this.#canOthersWrite;
   }
 
   /** A sentence that says that the disk is full; undefined if it is not. */
@@ -181,7 +187,8 @@ export class MemberHealth {
     const peers = this.diskSpace.isFull ? await this.#probeVoters(status) : [];
     if (this.#isClosed) return;
     const withSpace = peers.filter(({ isFull }) => !isFull);
-    if (this.diskSpace.isFull && !isQuorum(withSpace, status)) await this.#spaceAlarm.raise();
+    this.#canOthersWrite = isQuorum(withSpace, status);
+    if (this.diskSpace.isFull && !this.#canOthersWrite) await this.#spaceAlarm.raise();
     else await this.#spaceAlarm.clear();
   }
 

@@ -205,7 +205,7 @@ export class Replica {
       storeBytes: () => this.#storeInUseBytes + options.backend.memoryBytes,
       backlog: () => this.#applyLoop.backlog,
       isDiskFull: () => diskSpace.isFull,
-      isStalledFollower: () => this.health.isStalledFollower,
+      health: this.health,
       raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, byMembers),
     });
     this.#applyLoop = new ApplyLoop({

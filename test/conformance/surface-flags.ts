@@ -58,6 +58,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     "max-feature-version",
     inFile("upgrade/feature-versions", "campaign-test")("rolling upgrade, rollback within the window"),
   ],
+  ["memory-budget-bytes", inFile("limits/budget")("large responses stay within the budget")],
   ["max-learners", inFile("services/learner")("a learner serves its status")],
   ["discovery-srv discovery-srv-name", inFile("cli/discovery")("SRV records name the members")],
   ["discovery-endpoints discovery-token", inFile("cli/discovery")("members meet in the keys of a cluster that runs")],

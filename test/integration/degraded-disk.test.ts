@@ -108,6 +108,19 @@ if (DataVolume.canMount()) {
     assert.deepEqual(cluster.unexpectedEnds, []);
   });
 
+  test("a client moves on from a member whose disk is full while the others have space", async () => {
+    await using cluster = await Cluster.start({ size: 3, hasNetwork: false, smallDisk });
+    const member = await prepare(cluster);
+    await using both = await connectTo(member, cluster.member("m2"));
+    await using only = await connectTo(member);
+    await until("the member sends clients elsewhere", async () => {
+      member.volume.fill(0);
+      const [result] = await Promise.allSettled([only.kv.put("k", "v")]);
+      return result.status === "rejected" && result.reason.message.includes("its disk is full; use another endpoint");
+    });
+    for (let count = 0; count < 4; count++) await both.kv.put("k", "through any member");
+  });
+
   test("a member that filled its own disk raises the alarm, and recovers by delete, compact and defrag", async () => {
     await using cluster = await Cluster.start({ size: 1, smallDisk });
     const member = await prepare(cluster);

@@ -40,7 +40,7 @@ function scene() {
     storeBytes: () => now.storeBytes,
     backlog: () => now.backlog,
     isDiskFull: () => now.isDiskFull,
-    isStalledFollower: () => false,
+    health: { isStalledFollower: false, canOthersWrite: false },
     raiseAlarm: async (alarm) => {
       now.alarms++;
       await undefined;

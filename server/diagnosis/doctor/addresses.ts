@@ -1,6 +1,6 @@
 // Whether the addresses that members tell others lead to them.
 import { type Finding, finding } from "../finding.ts";
-import { hostOf, isLoopback, nameOf, type Patient } from "./patient.ts";
+import { examplePeerUrl, hostOf, isLoopback, nameOf, type Patient } from "./patient.ts";
 
 export function checkAddresses({ report, peerPorts }: Patient): readonly Finding[] {
   const { members } = report;
@@ -13,7 +13,7 @@ export function checkAddresses({ report, peerPorts }: Patient): readonly Finding
     const name = nameOf(member);
     const { endpoint, clientUrls, peerUrls } = member;
     for (const url of peerUrls.filter((candidate) => isSpread && isLoopback(candidate))) {
-      const advice = `quorate member update ${member.id} --peer-urls=http://HOST:2380`;
+      const advice = `quorate member update ${member.id} --peer-urls=${examplePeerUrl(report)}`;
       findings.push(finding("problem", "peer.loopback", { member: name, url }, advice));
     }
     // Whoever was reached from elsewhere, or has members elsewhere, has clients elsewhere.

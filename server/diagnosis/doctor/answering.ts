@@ -1,7 +1,7 @@
 // Who answers, and whether enough of them do.
 import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
-import { isLoginFailure, isLoopback, nameOf, nextStep, type Patient } from "./patient.ts";
+import { examplePeerUrl, isLoginFailure, isLoopback, nameOf, nextStep, type Patient } from "./patient.ts";
 
 /** Whether a member has ever started: until then nobody knows its name or where it listens. */
 const hasStarted = ({ name, clientUrls, endpoint }: MemberReport): boolean =>
@@ -97,7 +97,7 @@ export function checkQuorum({ report }: Patient): readonly Finding[] {
     const spareNow = voters.length - needed;
     const values = { voters: voters.length, spare: spareNow + 1, spareNow };
     findings.push(
-      finding("note", "quorum.even", values, "quorate member add NAME --peer-urls=http://HOST:2380 --learner"),
+      finding("note", "quorum.even", values, `quorate member add NAME --peer-urls=${examplePeerUrl(report)} --learner`),
     );
   }
   return findings;

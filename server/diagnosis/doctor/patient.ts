@@ -43,6 +43,10 @@ export const hostOf = (url: string): string | undefined => {
   return target !== undefined && "host" in target ? target.host : undefined;
 };
 
+/** A placeholder for a peer URL, with the scheme that the cluster uses. */
+export const examplePeerUrl = ({ members }: ClusterReport): string =>
+  `${members.some(({ peerUrls }) => peerUrls.some((url) => url.startsWith("https:"))) ? "https" : "http"}://HOST:2380`;
+
 export const isLoopback = (url: string): boolean => {
   const host = hostOf(url);
   return host !== undefined && /^(localhost|127\.\d+\.\d+\.\d+|::1|0\.0\.0\.0|::)$/.test(host);

@@ -94,6 +94,7 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   "no-space": stateStatuses["no-space"],
   // Clients know "unhealthy cluster" as safe to retry.
   stalled: [Status.UNAVAILABLE, "etcdserver: unhealthy cluster member: its storage has stalled"],
+  "disk-full": [Status.UNAVAILABLE, "etcdserver: unhealthy cluster member: its disk is full; use another endpoint"],
   "defragment-failed": [Status.INTERNAL, "etcdserver: failed to defragment"],
   "no-room": [Status.RESOURCE_EXHAUSTED, "etcdserver: the disk has no room for that"],
   // Not RESOURCE_EXHAUSTED, which tells clients that a write was not applied.
