@@ -10,7 +10,7 @@ import type { Backend } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { KeyInterval } from "../key-range.ts";
 import { checkKeyRow, encodeKeyRow } from "../key-row.ts";
-import { type KeySpace, pieceBytes } from "../mvcc/key-space.ts";
+import { clamp, type KeySpace, pieceBytes } from "../mvcc/key-space.ts";
 import type { Pace, Steps } from "../pace.ts";
 import { sortInSteps } from "../sort-in-steps.ts";
 
@@ -138,8 +138,8 @@ export class LeaseStore {
       for (const interval of intervals) {
         const rest = restOf(interval, start);
         if (rest === undefined) continue;
-        const to = rest.to === undefined ? end : location + rest.to;
-        if (this.#backend.first("leaseKeys", location + rest.from, to) !== undefined) return true;
+        const to = rest.to === undefined ? end : location + clamp(rest.to);
+        if (this.#backend.first("leaseKeys", location + clamp(rest.from), to) !== undefined) return true;
       }
       // Long keys stand behind the short ones, by the number of what they begin with.
       const next = this.#backend.first("leaseKeys", end, `${lease}\xff\xff\xff\xff\xff\xff\xff`);

@@ -211,7 +211,7 @@ function readPrefixNumber(tableKey: ByteString, row: Uint8Array): number {
 }
 
 /** A bound longer than any rest, as the bound that parts the rests in the same place. */
-function clamp(bound: ByteString): ByteString {
+export function clamp(bound: ByteString): ByteString {
   return bound.length > pieceBytes ? `${bound.slice(0, pieceBytes)}\0` : bound;
 }
 
