@@ -72,6 +72,10 @@ test("a leader whose WAL hangs reports it and transfers leadership, and clients 
   const member = await prepare(cluster);
   await using other = await connectTo(cluster.member("m2"));
   await using both = await connectTo(member, cluster.member("m2"));
+  const endpoints = [member.endpoint, cluster.member("m2").endpoint];
+  await using watcher = await connect({ endpoints, credentials, balance: "ordered", deadline: "30s" });
+  await using watch = watcher.watch("watched");
+  await watch.ready;
   process.kill(member.process.pid, "SIGUSR2");
   await other.kv.put("k", "v");
   await untilReplaced(member, other);
@@ -80,6 +84,14 @@ test("a leader whose WAL hangs reports it and transfers leadership, and clients 
   assert.match(await get(member, "/health"), /^503 .*storage stalled/);
   assert.match(await get(member, "/livez"), /^200/);
   for (let count = 0; count < 4; count++) await both.kv.put("k", "through any member");
+  await other.kv.put("watched", "v");
+  let hasEvent = false;
+  const reading = (async () => {
+    for await (const { events } of watch) hasEvent ||= events.length > 0;
+  })();
+  await until("the watch has moved to a member that applies entries", () => hasEvent);
+  await watch.close();
+  await reading;
 
   process.kill(member.process.pid, "SIGUSR2");
   await untilStatus(member, "/readyz", 200);

@@ -81,7 +81,10 @@ export function createServices(options: ServicesOptions): OfferedService[] {
     access,
     logger: options.logger,
     clock,
-    hasLeader: () => replica.roleState.leader !== undefined,
+    // A stalled follower delivers no events, like a partitioned one. It still forwards lease renewals.
+    hasLeader: (path) =>
+      replica.roleState.leader !== undefined &&
+      (!replica.health.isStalledFollower || path === "/etcdserverpb.Lease/LeaseKeepAlive"),
     isLearner: () => replica.isLearner,
     onDamaged: (error) => replica.upkeep.reportDamage(error),
     electionTimeoutMs: options.electionTimeoutMs,

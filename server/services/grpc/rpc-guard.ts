@@ -18,7 +18,8 @@ export interface RpcGuardOptions {
   readonly access: Access;
   readonly logger: Logger;
   readonly clock: Clock;
-  readonly hasLeader: () => boolean;
+  /** Whether a call to `path` that requires a leader can be served. */
+  readonly hasLeader: (path: string) => boolean;
   readonly isLearner: () => boolean;
   /** Told of every damaged row that a request met. */
   readonly onDamaged: (error: CorruptRecordError) => void;
@@ -91,7 +92,7 @@ export class RpcGuard {
   /** Refuses what this member cannot answer in the role it has. The usual case costs two look-ups. */
   #admit(path: string, context: CallContext): void {
     const { hasLeader, isLearner } = this.#options;
-    if (!hasLeader() && wantsLeader(context)) throw new ReplicaError("no-leader");
+    if (!hasLeader(path) && wantsLeader(context)) throw new ReplicaError("no-leader");
     if (isLearner() && !learnerPaths.has(path)) throw new ReplicaError("not-for-learners");
   }
 
@@ -99,13 +100,16 @@ export class RpcGuard {
    * A context whose signal also ends when the cluster has been without a leader for three elections, for clients that
    * asked for it: their stream would otherwise hang on a member that is cut off.
    */
-  #withLeader(context: CallContext): { readonly context: CallContext; readonly stop: () => void; hasLost(): boolean } {
+  #withLeader(
+    path: string,
+    context: CallContext,
+  ): { readonly context: CallContext; readonly stop: () => void; hasLost(): boolean } {
     if (!wantsLeader(context)) return { context, stop: () => undefined, hasLost: () => false };
     const { clock, hasLeader, electionTimeoutMs } = this.#options;
     const lost = new AbortController();
     let missed = 0;
     const check = (): void => {
-      missed = hasLeader() ? 0 : missed + 1;
+      missed = hasLeader(path) ? 0 : missed + 1;
       if (missed >= 3) lost.abort();
       else timer = clock.setTimer(electionTimeoutMs, check);
     };
@@ -206,7 +210,7 @@ export class RpcGuard {
     const { access } = this.#options;
     const rule = accessRuleOf(path);
     return (request, context) => {
-      const watched = this.#withLeader(context);
+      const watched = this.#withLeader(path, context);
       const translate = (error: unknown): unknown =>
         this.#translate(watched.hasLost() ? new ReplicaError("no-leader") : error);
       try {
