@@ -246,6 +246,8 @@ async function buildMember(
     logger: logger.child("defragmentation"),
   });
   const connections = shareConnections({ max: descriptorsMax(), inUse: descriptorsInUse() });
+  const listenerTls = openTls(peerTls);
+  if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
   const listener = await openPeerListener(config, identity, core, {
     connectionsMax: connections.peers,
     onCaller: (caller) => transport?.meet(caller),
@@ -253,7 +255,7 @@ async function buildMember(
     clock,
     logger,
     metrics,
-    ...openTls(peerTls),
+    ...listenerTls,
   });
   parts.add(() => listener.close());
 

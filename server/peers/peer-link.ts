@@ -135,6 +135,11 @@ export class PeerLink {
     return answer.promise.finally(() => timer.cancel());
   }
 
+  /** Closes the connection, if there is one. The link then dials again. */
+  reconnect(reason: Error): void {
+    if (this.#state.kind === "connected") this.#state.socket.close(reason);
+  }
+
   /** A connection of its own for something else than messages. */
   open(purpose: HelloPurpose): Promise<Dialled> {
     return this.#dial(purpose, this.#url);

@@ -125,6 +125,11 @@ export class PeerTransport implements Transport {
     return this.#links.get(id)?.connectedMs;
   }
 
+  /** Dials every peer again, which checks its certificate against the current CRL. */
+  reconnect(): void {
+    for (const link of this.#links.values()) link.reconnect(new Error("the peer TLS files were reloaded"));
+  }
+
   /** See {@link PeerLink.maxFeatureVersion}. */
   maxFeatureVersionOf(id: bigint): number | undefined {
     return this.#links.get(id)?.maxFeatureVersion;

@@ -182,6 +182,21 @@ test("the user is the last common name, in any string type; partial wildcards ma
   });
 });
 
+test("a reloaded CRL closes the connection that a member has dialled to the revoked peer", async (t) => {
+  const pki = createPki(t);
+  const root = pki.authority("root");
+  const own = [root.issue({ hosts }), root.issue({ hosts })] as const;
+  const crlFile = concatenate(pki, "peers.crl", [root.revoke([])]);
+  const [first] = await startCluster(t, {
+    size: 2,
+    clientScheme: "http",
+    peerScheme: "https",
+    args: (i) => [...tlsFlags("peer-", own[i]!, root.certFile), ...(i === 0 ? ["--peer-crl-file", crlFile] : [])],
+  });
+  concatenate(pki, "peers.crl", [root.revoke([own[1].serial])]);
+  await until("the member rejects the peer", () => /a member cannot be reached.*is revoked/.test(first!.log));
+});
+
 test("a CA file that holds only an intermediate CA works for clients, peers, the SDK and diagnostics", async (t) => {
   const pki = createPki(t);
   const root = pki.authority("root");
