@@ -59,7 +59,10 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
     memberPromote: guard.unary(path("MemberPromote"), async ({ ID }) => {
       await replica.leaderCalls.promoteMember(ID);
       // The leader has applied it; this member may be a moment behind.
-      await replica.readBarrier();
+      await replica.readBarrier()?.catch((cause: unknown) => {
+        // "stalled" tells clients that nothing was done.
+        throw cause instanceof ReplicaError && cause.code === "stalled" ? new ReplicaError("timed-out") : cause;
+      });
       return { header: fields(), members: members() };
     }),
   };
