@@ -74,7 +74,7 @@ test("rolling upgrade, rollback within the window, and a final upgrade, under wr
     await cluster.replace(0, { ...nextBuild, args: held });
     assert.match(await doctor(first), /Members run different versions: .*99\.0\.0/);
     for (const i of [1, 2]) await cluster.replace(i, nextBuild);
-    assert.match(await doctor(first), new RegExp(`held at feature version ${current} by m1,`));
+    assert.match(await doctor(first), new RegExp(`held at feature version ${current} by m1\\.`));
     for (const spec of cluster.specs) await assert.rejects(writeNewEntryKind(spec), unavailable);
 
     for (const i of [2, 1, 0]) await cluster.replace(i, {});
