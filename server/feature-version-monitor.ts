@@ -1,6 +1,5 @@
 // Raises the cluster feature version once every member supports a higher one, and records it in the data directory.
 import type { Clock } from "./lib/clock.ts";
-import { isNoSpaceError } from "./lib/disk.ts";
 import type { Logger } from "./lib/logger.ts";
 import { pause } from "./lib/pause.ts";
 import { ReplicaError } from "./replica/errors.ts";
@@ -80,7 +79,8 @@ export class FeatureVersionMonitor {
       try {
         await record(version);
       } catch (error) {
-        if (!isNoSpaceError(error)) throw error;
+        // A file system error is no reason to stop: without the record, an older build stops when it loads the state.
+        if ((error as NodeJS.ErrnoException).code === undefined) throw error;
         logger.log("warn", "failed to record the feature version; retrying", { error: String(error) });
         return;
       }
