@@ -175,7 +175,7 @@ async function addRows(thread: PackerThread, dump: TableDump): Promise<void> {
   for await (const piece of dump.chunks()) {
     await underWay;
     underWay = thread.addRows(piece);
-    // Awaited with the next piece. Until then nobody would hear of its failure.
+    // The promise is awaited with the next chunk; a rejection before then must not count as unhandled.
     underWay.catch(() => undefined);
   }
   await underWay;

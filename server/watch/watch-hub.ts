@@ -211,7 +211,7 @@ export class WatchHub {
     }
   }
 
-  /** Watchers that hear of any of these events, with the positions of those they hear of, unless that is too much for one turn. */
+  /** Watchers that match any of these events, with the positions of their matches, unless that is too much work for one turn. */
   #concernedBy(events: readonly Event[]): Map<Watcher, number[]> | "too-many" {
     const concerned = new Map<Watcher, number[]>();
     let looks = 0;

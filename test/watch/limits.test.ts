@@ -83,7 +83,7 @@ test("many clients that do not read hold little together, and miss nothing", () 
   assert.equal(scene.hub.counts.queuedBytes, 0);
 });
 
-test("watchers of a wide revision that does not fit at once get it whole, in several passes", () => {
+test("watchers receive all of a revision that exceeds the memory limit, in several passes", () => {
   const scene = new Scene({ revisionBytesMax: 500_000 });
   for (let i = 0; i < 2000; i++) scene.put(`k/${i}`, "v");
   const streams = Array.from({ length: 40 }, (_, index) => {

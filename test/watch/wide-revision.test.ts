@@ -28,7 +28,7 @@ async function setUp(build: URL) {
   const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);
   const { mvcc } = machine;
   let index = 0;
-  /** While set, batches are collected here instead of reaching the hub, as they are behind a wide deletion. */
+  /** While set, batches are collected here instead of reaching the hub, as they are during an incremental delete. */
   let delayed: EventBatch[] | undefined;
   const apply = (command: Parameters<typeof machine.apply>[2]) => {
     const { events } = machine.apply(++index, 1, command);
