@@ -18,6 +18,6 @@ plugins:
       - removeEnumPrefix=false
       - unrecognizedEnum=true
       - snakeToCamel=keys
-  - local: [node, shapes-plugin.mjs]
+  - local: [node, descriptors-plugin.mjs]
     out: gen
     strategy: all

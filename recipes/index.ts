@@ -11,7 +11,7 @@ export type {
   ConfigOrigin,
   ConfigRejection,
 } from "./config/config-options.ts";
-export { Selection, type SelectionEvents } from "./config/config-selection.ts";
+export { Selection, type SelectionEvents } from "./config/config-slice.ts";
 export {
   type ClusterKeys,
   type ConfigSource,
@@ -33,6 +33,15 @@ export type {
   ResolutionDiagnostics,
 } from "./diagnostics.ts";
 export {
+  Election,
+  type ElectionInspection,
+  type ElectionOptions,
+  Elections,
+  type Leader,
+  Leadership,
+} from "./election/election.ts";
+export { type LeaderChange, LeaderWatch } from "./election/leader-watch.ts";
+export {
   LeadershipLostError,
   LockLostError,
   type OwnershipKind,
@@ -47,6 +56,9 @@ export {
 export { Group, type GroupOptions } from "./group/group.ts";
 export { type GroupEvents, type GroupMember, GroupMemberList, type MembersChange } from "./group/member-list.ts";
 export { type JoinOptions, Membership, type MembershipEvents, type MembershipState } from "./group/membership.ts";
+export { type HolderInfo, type LockContender, parseHolder } from "./internal/ownership/contenders.ts";
+export { Ownership, type OwnershipState, type ReleaseResult } from "./internal/ownership/ownership.ts";
+export type { WaitOptions } from "./internal/waiting.ts";
 export { type OnceContext, once } from "./jobs/once.ts";
 export {
   Schedule,
@@ -64,26 +76,15 @@ export {
   type SingletonState,
   singleton,
 } from "./jobs/singleton.ts";
-export { type HolderInfo, type LockContender, parseHolder } from "./ownership/contenders.ts";
-export {
-  Election,
-  type ElectionInspection,
-  type ElectionOptions,
-  Elections,
-  type Leader,
-  Leadership,
-} from "./ownership/election.ts";
-export { type LeaderChange, LeaderWatch } from "./ownership/leader-watch.ts";
-export { HeldLock, Lockable } from "./ownership/lockable.ts";
-export { Locks, type LocksOptions } from "./ownership/locks.ts";
-export { acquireAll, HeldLocks, runWithAll } from "./ownership/multi-lock.ts";
-export { type LockInspection, Mutex, type MutexOptions } from "./ownership/mutex.ts";
-export { Ownership, type OwnershipState, type ReleaseResult } from "./ownership/ownership.ts";
-export { ReadWriteLock, type ReadWriteLockInspection } from "./ownership/read-write-lock.ts";
-export { Semaphore, type SemaphoreInspection, type SemaphoreOptions } from "./ownership/semaphore.ts";
+export { HeldLock, Lockable } from "./lock/lockable.ts";
+export { Locks, type LocksOptions } from "./lock/locks.ts";
+export { acquireAll, HeldLocks, runWithAll } from "./lock/multi-lock.ts";
+export { type LockInspection, Mutex, type MutexOptions } from "./lock/mutex.ts";
+export { ReadWriteLock, type ReadWriteLockInspection } from "./lock/read-write-lock.ts";
+export { Semaphore, type SemaphoreInspection, type SemaphoreOptions } from "./lock/semaphore.ts";
 export { Consumer, type ConsumerEvents, type ConsumerOptions } from "./queue/consumer.ts";
+export type { PoisonItem, PoisonList } from "./queue/dead-letter-queue.ts";
 export { QueueItem } from "./queue/item.ts";
-export type { PoisonItem, PoisonList } from "./queue/poison-list.ts";
 export { type AddOptions, Queue, type QueueInspection, type QueueOptions } from "./queue/queue.ts";
 export {
   Catalogue,
@@ -91,15 +92,15 @@ export {
   type CatalogueEvents,
   type CatalogueOptions,
   type ServicesOptions,
-} from "./registry/catalogue.ts";
-export { type Ending, type EndOptions, endOnSignal, type StoppableServer } from "./registry/end-on-signal.ts";
+} from "./registry/catalog.ts";
+export type { InstanceName, OrderResult } from "./registry/drain.ts";
 export type { Endpoint } from "./registry/endpoint.ts";
+export { type Ending, type EndOptions, endOnSignal, type StoppableServer } from "./registry/graceful-shutdown.ts";
 export { type GrpcModule, type GrpcResolverOptions, registerGrpcResolver } from "./registry/grpc-resolver.ts";
 export type { HealthCheck } from "./registry/health-probe.ts";
 export type { InstanceInspection } from "./registry/inspection.ts";
 export type { ServiceTouch } from "./registry/instances-by-service.ts";
-export type { Nearness } from "./registry/nearness.ts";
-export type { InstanceName, OrderResult } from "./registry/order.ts";
+export type { Nearness } from "./registry/locality.ts";
 export {
   type Candidate,
   type FailureBackoff,
@@ -140,4 +141,3 @@ export { Topic, type TopicOptions } from "./topic/topic.ts";
 export { type ReadOptions as TopicReadOptions, type TopicMessage, TopicReader } from "./topic/topic-reader.ts";
 export { Counter, type ValueOptions } from "./values/counter.ts";
 export { type SharedState, SharedValue, type SharedValueOptions } from "./values/shared-value.ts";
-export type { WaitOptions } from "./waiting.ts";

@@ -1,17 +1,16 @@
 // The client: builds the parts, connects, keeps the state that a user sees, closes everything again.
 import { EventEmitter } from "node:events";
 import { MaintenanceDefinition, StatusResponse } from "../proto/gen/etcdserverpb/rpc.ts";
-import { timerMsMax } from "./abort.ts";
 import { Auth } from "./admin/auth.ts";
 import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { Raw } from "./admin/raw.ts";
-import { Caller, deadlineMs } from "./call/caller.ts";
 import { agreedHeader, Guards, isBehind } from "./call/guards.ts";
-import { Hold } from "./call/hold.ts";
 import { authMethods } from "./call/methods.ts";
+import { Hold } from "./call/process-ref.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
+import { Caller, deadlineMs } from "./call/unary-invoker.ts";
 import type { Connection } from "./connection/connection.ts";
 import type { MemberIdentity } from "./connection/endpoint.ts";
 import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
@@ -19,6 +18,7 @@ import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
 import { ClientError, type GuardError, InvalidArgumentError } from "./errors.ts";
+import { timerMsMax } from "./internal/abort.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";

@@ -103,7 +103,7 @@ export {
 } from "./keys/op.ts";
 export type { OpResults, Txn, TxnResult } from "./keys/txn.ts";
 export type { CollectionOptions, Keyspace } from "./keyspace.ts";
-export { createHonestSignal, type HonestSignal } from "./lease/honest-signal.ts";
+export { createHonestSignal, type HonestSignal } from "./lease/deadline-signal.ts";
 export type { GrantOptions, LeaseGrant, LeaseInfo, Leases, OpenLeaseOptions } from "./lease/lease.ts";
 export { formatLeaseId, type LeaseHandle, type LeaseState } from "./lease/lease-handle.ts";
 export type { Logger, LogMethod } from "./logger.ts";

@@ -1,5 +1,5 @@
 // How often and how fast the SDK tries again: backoff with jitter, and a budget that keeps retries a small share of the
-// traffic. What may be tried again at all is decided in caller.ts.
+// traffic. What may be tried again at all is decided in unary-invoker.ts.
 
 export interface Backoff {
   readonly firstMs: number;

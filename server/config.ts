@@ -1,8 +1,8 @@
 // What a member is started with, once flags, environment and file have been read and checked (cli/). Everything here
 // is resolved: no defaults are left to fill in, no text to parse.
-import type { AutoCompaction } from "./replica/auto-compactor.ts";
-import type { UpkeepTimes } from "./replica/upkeep-times.ts";
-import type { TokenSettings } from "./services/access/open-tokens.ts";
+import type { AutoCompaction } from "./replica/maintenance/auto-compactor.ts";
+import type { UpkeepTimes } from "./replica/maintenance/maintenance-intervals.ts";
+import type { TokenSettings } from "./services/auth/open-tokens.ts";
 import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";
 import type { TlsOptions, TlsRules } from "./transport/tls/tls-context.ts";

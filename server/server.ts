@@ -2,40 +2,42 @@
 // Everything is wired here and nowhere else.
 import { randomBytes, randomInt } from "node:crypto";
 import { Snapshots } from "./backup/snapshots.ts";
-import { certificatesOf } from "./certificates.ts";
-import { createClientSite } from "./client-site.ts";
+import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
+import { overtakenSettings } from "./bootstrap/ignored-bootstrap-flags.ts";
+import { publish } from "./bootstrap/publish.ts";
 import type { MemberConfig, TlsConfig } from "./config.ts";
-import { shareConnections } from "./connection-shares.ts";
-import { defragmentAtStart } from "./defragmentation.ts";
-import { FeatureVersionMonitor } from "./feature-version-monitor.ts";
-import type { Ground } from "./ground.ts";
-import { emptiedError, type Identity, loadIdentity, recordFeatureVersion, StartError } from "./identity.ts";
+import { emptiedError, type Identity, loadIdentity, recordFeatureVersion, StartError } from "./datadir/identity.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
-import { createCalmLogger } from "./lib/calm-logger.ts";
 import type { Clock } from "./lib/clock.ts";
 import { createDeferred } from "./lib/deferred.ts";
 import { type Logger, LogLevelDial } from "./lib/logger.ts";
 import { createRandom } from "./lib/random.ts";
+import { createCalmLogger } from "./lib/sampled-logger.ts";
 import { stayAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, descriptorsMax } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
-import { type MemberCore, openMemberCore } from "./member-core.ts";
-import { MemberMemory } from "./member-memory.ts";
-import { describeMember, describeMemory } from "./member-metrics.ts";
-import { OpenParts } from "./open-parts.ts";
-import { overtakenSettings } from "./overtaken-settings.ts";
+import { certificatesOf } from "./member/certificates.ts";
+import { createClientSite } from "./member/client-http-handler.ts";
+import { shareConnections } from "./member/connection-limits.ts";
+import { type MemberCore, openMemberCore } from "./member/core.ts";
+import { OpenParts } from "./member/disposable-stack.ts";
+import type { Ground } from "./member/env.ts";
+import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
+import { MemberMemory } from "./member/memory.ts";
+import { describeMember, describeMemory } from "./member/metrics.ts";
 import { askCluster } from "./peers/ask-cluster.ts";
-import { EmptiedError } from "./peers/gatekeeper.ts";
 import { PeerListener, type PeerListenerOptions } from "./peers/peer-listener.ts";
 import { peerClientTls } from "./peers/peer-tls.ts";
 import { PeerTransport } from "./peers/peer-transport.ts";
+import { EmptiedError } from "./peers/peer-verifier.ts";
 import { PeerVersions } from "./peers/peer-versions.ts";
-import { publish } from "./publish.ts";
 import type { RoleState } from "./raft/types.ts";
-import { AutoCompactor } from "./replica/auto-compactor.ts";
 import { ReplicaError } from "./replica/errors.ts";
+import { AutoCompactor } from "./replica/maintenance/auto-compactor.ts";
 import type { Replica } from "./replica/replica.ts";
-import { type Accounts, openAccounts } from "./services/access/open-accounts.ts";
+import { type Accounts, openAccounts } from "./services/auth/open-accounts.ts";
+import { Departures } from "./services/concurrency/waiter-cleanup.ts";
+import { WaitingCalls } from "./services/concurrency/waiting-calls.ts";
 import { createDebugPages } from "./services/debug/debug-pages.ts";
 import { Profiles } from "./services/debug/profiles.ts";
 import { debugVariables } from "./services/debug/variables.ts";
@@ -43,11 +45,9 @@ import { ServingState } from "./services/grpc/health-service.ts";
 import { createServices, grpcOverheadBytes } from "./services/grpc/register.ts";
 import { createHttpRoutes } from "./services/http/routes.ts";
 import { PrometheusMetrics } from "./services/metrics.ts";
-import { Departures } from "./services/ownership/departures.ts";
-import { WaitingCalls } from "./services/ownership/waiting-calls.ts";
 import { byMembers } from "./state/auth/auth-command.ts";
 import { acceptedFeatureVersions } from "./state/feature-version.ts";
-import { FrontDoor } from "./transport/front-door.ts";
+import { FrontDoor } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
 import { reportSlowCalls } from "./transport/grpc/slow-calls.ts";
 import { GrpcServer } from "./transport/grpc-server.ts";
@@ -104,7 +104,7 @@ const removedText = "this member was removed from its cluster for good, and cann
  */
 export async function startMember(config: MemberConfig, options: StartOptions): Promise<Member> {
   // Only now: on another ground there is no use for LMDB.
-  const { machineGround } = await import("./machine-ground.ts");
+  const { machineGround } = await import("./member/system-env.ts");
   return startMemberOn(machineGround, config, options);
 }
 

@@ -1,9 +1,8 @@
 // A barrier: one key that holds everybody up until it is gone. The layout is that of etcd's Go recipes.
 import { randomUUID } from "node:crypto";
 import { type Client, compare, op } from "../../sdk/index.ts";
-import { checkedName, lenientText } from "../ownership/contenders.ts";
-import { untilDeparted } from "../ownership/departures.ts";
-import { type SessionChoice, sessionsOf } from "../session/session-source.ts";
+import { checkedName, lenientText } from "../internal/ownership/contenders.ts";
+import { untilDeparted } from "../internal/ownership/wait-delete.ts";
 import {
   disconnection,
   type Patience,
@@ -13,7 +12,8 @@ import {
   untilTold,
   type WaitOptions,
   waitForCluster,
-} from "../waiting.ts";
+} from "../internal/waiting.ts";
+import { type SessionChoice, sessionsOf } from "../session/session-source.ts";
 
 export interface HoldOptions extends WaitOptions {
   /**

@@ -3,14 +3,12 @@
 //   <name>/ready                      put when the last one has come; what counts is a put newer than one's own key
 import { bytes, type Client, CompactedError, compare, type KeyInfo, op } from "../../sdk/index.ts";
 import { RecipeError } from "../errors.ts";
-import { type Acquired, acquire, type Claim } from "../ownership/acquire.ts";
-import { checkedName, describeHolder, isSessionKey, uniquePart } from "../ownership/contenders.ts";
-import { untilDeparted } from "../ownership/departures.ts";
-import type { MutexOptions } from "../ownership/mutex.ts";
-import { Ownership } from "../ownership/ownership.ts";
-import { persist } from "../ownership/persist.ts";
-import type { QueueEntry } from "../ownership/queue-entry.ts";
-import { type Sessions, sessionsOf } from "../session/session-source.ts";
+import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
+import { checkedName, describeHolder, isSessionKey, uniquePart } from "../internal/ownership/contenders.ts";
+import { Ownership } from "../internal/ownership/ownership.ts";
+import type { QueueEntry } from "../internal/ownership/queue-entry.ts";
+import { persist } from "../internal/ownership/session-retry.ts";
+import { untilDeparted } from "../internal/ownership/wait-delete.ts";
 import {
   disconnection,
   followSignals,
@@ -20,7 +18,9 @@ import {
   untilTold,
   type WaitOptions,
   waitForCluster,
-} from "../waiting.ts";
+} from "../internal/waiting.ts";
+import type { MutexOptions } from "../lock/mutex.ts";
+import { type Sessions, sessionsOf } from "../session/session-source.ts";
 
 export interface DoubleBarrierOptions extends MutexOptions {
   /** How many have to come before all may begin, 100 at most. All who use the name have to say the same. */

@@ -1,7 +1,7 @@
 // Where configuration comes from. Sources are given in a list; each may override those before it.
 import { readFile } from "node:fs/promises";
 import { bytes, type Client, InvalidArgumentError, type Key, type WatchBatch } from "../../sdk/index.ts";
-import { disconnection, pauseMs, sleep } from "../waiting.ts";
+import { disconnection, pauseMs, sleep } from "../internal/waiting.ts";
 import { type ConfigTree, isTree, type Path, problemOf } from "./config-tree.ts";
 import { parseJson, parseValue } from "./config-value.ts";
 

@@ -6,13 +6,12 @@ import { inspect } from "node:util";
 import type { Duration, Logger, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
-import { LatestQueue } from "../latest-queue.ts";
-import { surface } from "../surface.ts";
-import { mayPass, Patience, untilAborted, type WaitOptions, whileWaiting } from "../waiting.ts";
+import { LatestQueue } from "../internal/latest-queue.ts";
+import { surface } from "../internal/safe-emit.ts";
+import { mayPass, Patience, untilAborted, type WaitOptions, whileWaiting } from "../internal/waiting.ts";
 import { ConfigError } from "./config-error.ts";
-import { ConfigJudge, type Slot } from "./config-judge.ts";
 import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";
-import { Selection } from "./config-selection.ts";
+import { Selection } from "./config-slice.ts";
 import type { LiveFeed, LiveSource, SourceState, StaticSource } from "./config-sources.ts";
 import {
   type DeepReadonly,
@@ -24,6 +23,7 @@ import {
   pathText,
   valueAt,
 } from "./config-tree.ts";
+import { ConfigJudge, type Slot } from "./config-validator.ts";
 import { loadLastGood, type SavedConfig, saveLastGood } from "./last-good.ts";
 
 /** Time that the cluster has to answer before a program starts with something else. */

@@ -1,6 +1,6 @@
 // The last good configuration on disk, for starts while the cluster cannot be reached or says something unusable. Only
 // what came from the cluster is kept: the other sources are there when the program starts.
-import { readOwnFile, writeOwnFile } from "../own-file.ts";
+import { readOwnFile, writeOwnFile } from "../internal/atomic-file.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
 
 /** What one live source said. */

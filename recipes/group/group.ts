@@ -7,9 +7,9 @@ import {
   type StandardSchema,
   validate,
 } from "../../sdk/index.ts";
-import { checkedName } from "../ownership/contenders.ts";
+import { checkedName } from "../internal/ownership/contenders.ts";
+import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionChoice, type Sessions, sessionsOf } from "../session/session-source.ts";
-import type { WaitOptions } from "../waiting.ts";
 import { GroupMemberList } from "./member-list.ts";
 import { type MemberRecord, memberCodec } from "./member-record.ts";
 import { type JoinOptions, Membership } from "./membership.ts";

@@ -1,10 +1,10 @@
 // Who is in a group, kept up to date.
 import { EventEmitter } from "node:events";
 import type { Client, ClientError, Codec, KeyValue, WatchBatch } from "../../sdk/index.ts";
-import { FollowedRange } from "../followed-range.ts";
-import { LiveValue } from "../live-value.ts";
-import { surface } from "../surface.ts";
-import type { WaitOptions } from "../waiting.ts";
+import { FollowedRange } from "../internal/list-watch.ts";
+import { LiveValue } from "../internal/live-value.ts";
+import { surface } from "../internal/safe-emit.ts";
+import type { WaitOptions } from "../internal/waiting.ts";
 import type { MemberRecord } from "./member-record.ts";
 
 export interface GroupMember<T = unknown> {

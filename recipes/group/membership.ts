@@ -3,12 +3,12 @@
 import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import type { Client } from "../../sdk/index.ts";
-import type { Authorship } from "../registry/kept-key.ts";
+import { surface } from "../internal/safe-emit.ts";
+import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import type { Authorship } from "../registry/leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "../registry/presence.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
-import { surface } from "../surface.ts";
-import { type WaitOptions, waitForCluster } from "../waiting.ts";
 import { type Author, checkedMemberId, encodeMember, readMember } from "./member-record.ts";
 
 export interface JoinOptions<T = unknown> {

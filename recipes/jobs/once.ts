@@ -2,11 +2,19 @@
 //   <name>   JSON: who did it and when. While it is there, nobody does it again
 import { type Client, compare, type Op, op, type Txn } from "../../sdk/index.ts";
 import { RecipeError } from "../errors.ts";
-import { describeHolder, lenientText } from "../ownership/contenders.ts";
-import type { HeldLock } from "../ownership/lockable.ts";
-import { Mutex, type MutexOptions } from "../ownership/mutex.ts";
-import { runOwning } from "../ownership/run-owning.ts";
-import { mayPass, pauseMs, silenceOf, sleep, untilRead, type WaitOptions, waitForCluster } from "../waiting.ts";
+import { describeHolder, lenientText } from "../internal/ownership/contenders.ts";
+import { runOwning } from "../internal/ownership/run-owning.ts";
+import {
+  mayPass,
+  pauseMs,
+  silenceOf,
+  sleep,
+  untilRead,
+  type WaitOptions,
+  waitForCluster,
+} from "../internal/waiting.ts";
+import type { HeldLock } from "../lock/lockable.ts";
+import { Mutex, type MutexOptions } from "../lock/mutex.ts";
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 

@@ -6,11 +6,11 @@ import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
 import { type Client, op } from "../../sdk/index.ts";
+import type { Leadership } from "../election/election.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
-import { lenientText } from "../ownership/contenders.ts";
-import type { Leadership } from "../ownership/election.ts";
-import { surface, tellOrWarn } from "../surface.ts";
-import { Patience, sleep, untilAnswered, untilRead } from "../waiting.ts";
+import { lenientText } from "../internal/ownership/contenders.ts";
+import { surface, tellOrWarn } from "../internal/safe-emit.ts";
+import { Patience, sleep, untilAnswered, untilRead } from "../internal/waiting.ts";
 import { Singleton, type SingletonContext, type SingletonOptions, type SingletonState } from "./singleton.ts";
 
 export interface ScheduleOptions extends SingletonOptions {

@@ -2,13 +2,13 @@
 // stops, dies or is cut off, the next begins.
 import { EventEmitter } from "node:events";
 import { type Client, ClosedError, createHonestSignal, type Duration, toMs } from "../../sdk/index.ts";
+import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
-import { describeHolder } from "../ownership/contenders.ts";
-import { Election, type ElectionOptions, type Leadership } from "../ownership/election.ts";
+import { describeHolder } from "../internal/ownership/contenders.ts";
+import { surface, tellOrWarn } from "../internal/safe-emit.ts";
+import { monotonicMs, sleep, whileWaiting } from "../internal/waiting.ts";
 import { Session } from "../session/session.ts";
 import type { SessionChoice } from "../session/session-source.ts";
-import { surface, tellOrWarn } from "../surface.ts";
-import { monotonicMs, sleep, whileWaiting } from "../waiting.ts";
 
 /**
  * - `waiting`: another instance runs it, or nobody can be asked;

@@ -2,8 +2,8 @@
 import { EventEmitter, setMaxListeners } from "node:events";
 import { ClosedError } from "../../sdk/index.ts";
 import { LockLostError, reasonOf, SessionLostError } from "../errors.ts";
-import { tellOrWarn } from "../surface.ts";
-import { pauseMs, sleep } from "../waiting.ts";
+import { tellOrWarn } from "../internal/safe-emit.ts";
+import { pauseMs, sleep } from "../internal/waiting.ts";
 import type { QueueItem } from "./item.ts";
 
 export interface ConsumerOptions {

@@ -1,8 +1,8 @@
 // An item that somebody has taken from a queue and works at. It is theirs until they say how it went, or their session ends.
 import { bytes, type Client, type Compare, compare, type Op, op, type Txn } from "../../sdk/index.ts";
 import { LockLostError, RecipeError, reasonOf } from "../errors.ts";
+import { mayPass, pauseMs, sleep } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
-import { mayPass, pauseMs, sleep } from "../waiting.ts";
 import { dueAtOnce, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
 
 /** What an item needs to know of the queue it came from. */

@@ -7,7 +7,7 @@
 //   __<name>//claims/<record>         who that is, leased: when it goes alone, the item is given to somebody else
 //   __<name>//poison/<record>         an item that failed too often
 //   __<name>//reasons/<id>            what an item failed of last
-//   __<name>//writers/...             see values/exact-writer.ts
+//   __<name>//writers/...             see values/idempotent-writer.ts
 // A record is `<priority>-<failures>-<id>`. The two slashes keep apart what belongs to a queue whose name goes on after this one's.
 import { createHash } from "node:crypto";
 import type { KeyInfo, KeyRange, KeyValue } from "../../sdk/index.ts";

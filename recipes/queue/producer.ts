@@ -2,9 +2,9 @@
 
 import { randomUUID } from "node:crypto";
 import { bytes, type Client, compare, type Op, op } from "../../sdk/index.ts";
+import { Patience, pauseMs, sleep, untilRead, whileWaiting } from "../internal/waiting.ts";
 import type { Sessions } from "../session/session-source.ts";
-import { ExactWriter } from "../values/exact-writer.ts";
-import { Patience, pauseMs, sleep, untilRead, whileWaiting } from "../waiting.ts";
+import { ExactWriter } from "../values/idempotent-writer.ts";
 import type { QueueLayout } from "./layout.ts";
 
 export interface NewItem {

@@ -12,14 +12,21 @@ import {
   toMs,
 } from "../../sdk/index.ts";
 import { reasonOf } from "../errors.ts";
-import { checkedName } from "../ownership/contenders.ts";
+import { checkedName } from "../internal/ownership/contenders.ts";
+import {
+  disconnection,
+  type Patience,
+  silenceOf,
+  untilRead,
+  type WaitOptions,
+  waitForCluster,
+} from "../internal/waiting.ts";
 import { type SessionChoice, sessionsOf } from "../session/session-source.ts";
-import { disconnection, type Patience, silenceOf, untilRead, type WaitOptions, waitForCluster } from "../waiting.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";
-import { Feeder } from "./feeder.ts";
+import { PoisonList } from "./dead-letter-queue.ts";
+import { Feeder } from "./fetcher.ts";
 import { type Claimed, type ItemHome, QueueItem } from "./item.ts";
 import { priorityDefault, priorityMax, QueueLayout } from "./layout.ts";
-import { PoisonList } from "./poison-list.ts";
 import { Producer } from "./producer.ts";
 
 export interface QueueOptions<T> {

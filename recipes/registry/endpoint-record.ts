@@ -28,7 +28,7 @@ export interface Instance {
    * it looks like any endpoint, for that moment.
    */
   readonly state: "listed" | "leaving";
-  /** Another hand has written this, and asks its process for something. See `order.ts`. */
+  /** Another hand has written this, and asks its process for something. See `drain.ts`. */
   readonly ask?: InstanceOrder;
   /** When it registered, by the clock of its machine. */
   readonly since: Date | undefined;

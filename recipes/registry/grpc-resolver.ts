@@ -4,10 +4,10 @@
 //
 // grpc-js calls its resolver API experimental and changed it in 1.14: until then a listener was an object with two
 // methods, since then it is one function that takes a result or an error. Both are spoken here.
-import { disconnection } from "../waiting.ts";
+import { disconnection } from "../internal/waiting.ts";
 import type { Endpoint } from "./endpoint.ts";
 import { repeatByWeight } from "./grpc-weights.ts";
-import { byNearness, type Nearness } from "./nearness.ts";
+import { byNearness, type Nearness } from "./locality.ts";
 import type { Registry } from "./registry.ts";
 import { type ResolveOptions, type Resolver, savedAfterMs } from "./resolver.ts";
 

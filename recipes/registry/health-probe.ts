@@ -1,6 +1,6 @@
 // Asks an instance's own check again and again, and says when its answer has changed for good.
 import { type Duration, toMs } from "../../sdk/index.ts";
-import { followSignals, sleep, timerMsMax } from "../waiting.ts";
+import { followSignals, sleep, timerMsMax } from "../internal/waiting.ts";
 
 export interface HealthCheck {
   /** Returns or resolves for "use me", throws or returns `false` for "do not". */

@@ -1,6 +1,6 @@
 // One look at the stored instances of a service: what resolvers make of them, and what else is known.
 import type { Client, LeaseInfo, ListResult } from "../../sdk/index.ts";
-import { Patience, untilRead, type WaitOptions, whileWaiting } from "../waiting.ts";
+import { Patience, untilRead, type WaitOptions, whileWaiting } from "../internal/waiting.ts";
 import { checkedService, type EndpointRecord, isInstanceOf, maybeEndpoint, servicePrefix } from "./endpoint-record.ts";
 
 /** A registered process. Several may share an address; resolvers show those as one endpoint. */

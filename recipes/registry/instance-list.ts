@@ -1,7 +1,7 @@
 // What the store has of a service, followed by a watch: read at one revision and followed from the next. It knows records
 // and keys; what of it is shown, and for how long, is the resolver's.
 import type { Client, ClientError, Codec, InvalidEvent, KeyValue, WatchBatch } from "../../sdk/index.ts";
-import { FollowedRange } from "../followed-range.ts";
+import { FollowedRange } from "../internal/list-watch.ts";
 import { type EndpointRecord, isInstanceOf, placeKeyOf, readEndpoint, servicePrefix } from "./endpoint-record.ts";
 
 export type StoredInstance<M> = Pick<

@@ -2,9 +2,9 @@
 // joins a kept key with the session that the key is under, and with what its owner wants to hear: is it there or not, and why.
 import type { Client } from "../../sdk/index.ts";
 import { reasonOf, UnconfirmedError } from "../errors.ts";
+import { disconnection, followSignals, settleMs, timeLimit } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
-import { disconnection, followSignals, settleMs, timeLimit } from "../waiting.ts";
-import { KeptKey, type KeptKeyOptions } from "./kept-key.ts";
+import { KeptKey, type KeptKeyOptions } from "./leased-key-reconciler.ts";
 
 /** What became of taking something off its list. */
 export type RemovalResult =

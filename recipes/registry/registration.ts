@@ -5,10 +5,10 @@ import { EventEmitter } from "node:events";
 import { type Client, type Duration, toMs } from "../../sdk/index.ts";
 import { registrationChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
+import { surface } from "../internal/safe-emit.ts";
+import { sleep, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
-import { surface } from "../surface.ts";
-import { sleep, type WaitOptions, waitForCluster } from "../waiting.ts";
 import { advertisedAddress } from "./address.ts";
 import {
   checkedId,
@@ -22,7 +22,7 @@ import {
   sharedKey,
 } from "./endpoint-record.ts";
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
-import type { Authorship, KeptKey } from "./kept-key.ts";
+import type { Authorship, KeptKey } from "./leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "./presence.ts";
 
 export interface RegisterOptions {
@@ -299,7 +299,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     return instance.epoch === epoch && instance.version === version ? "this" : "earlier";
   }
 
-  /** Somebody asks from outside, see `order.ts`. The state tells what became of it. */
+  /** Somebody asks from outside, see `drain.ts`. The state tells what became of it. */
   #follow(order: InstanceOrder | undefined): void {
     if (order === undefined || this.#presence.end !== undefined) return;
     if (order === "drain") void this.drain();

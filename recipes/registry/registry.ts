@@ -1,11 +1,11 @@
 // Where services are found: instances register, clients resolve. The layout is that of Go's naming/endpoints, so Go's
 // gRPC resolver sees what we register and we see what Go registers.
 import type { Client, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
+import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionChoice, type Sessions, sessionsOf } from "../session/session-source.ts";
-import type { WaitOptions } from "../waiting.ts";
-import { Catalogue, type CatalogueOptions, type ServicesOptions } from "./catalogue.ts";
+import { Catalogue, type CatalogueOptions, type ServicesOptions } from "./catalog.ts";
+import { askToDrain, askToResume, type InstanceName, type OrderResult } from "./drain.ts";
 import { type InstanceInspection, inspectInstances } from "./inspection.ts";
-import { askToDrain, askToResume, type InstanceName, type OrderResult } from "./order.ts";
 import { type RegisterOptions, Registration } from "./registration.ts";
 import { type ResolveOptions, Resolver } from "./resolver.ts";
 import { ServiceList } from "./service-list.ts";

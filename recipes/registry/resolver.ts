@@ -12,15 +12,15 @@ import {
 } from "../../sdk/index.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../diagnostics.ts";
 import { RecipeError, reasonOf, WaitTimeoutError } from "../errors.ts";
-import { LiveValue } from "../live-value.ts";
-import { surface } from "../surface.ts";
-import { disconnection, monotonicMs, timerMsMax, type WaitOptions } from "../waiting.ts";
+import { LiveValue } from "../internal/live-value.ts";
+import { surface } from "../internal/safe-emit.ts";
+import { disconnection, monotonicMs, timerMsMax, type WaitOptions } from "../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "./endpoint.ts";
+import { ListFile } from "./endpoint-cache.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "./endpoint-record.ts";
 import { InstanceList, type InstanceState } from "./instance-list.ts";
-import { type Nearness, nearest } from "./nearness.ts";
+import { type Nearness, nearest } from "./locality.ts";
 import { type Candidate, type FailureBackoff, FailureLedger, type PickStrategy, roundRobin } from "./pick.ts";
-import { ListFile } from "./saved-list.ts";
 
 /**
  * What to show when the last instances have gone without a farewell, which may mean that they died or be the aftermath of an

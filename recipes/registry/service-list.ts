@@ -1,10 +1,10 @@
 // Which services there are, and how many instances each has.
 import { EventEmitter } from "node:events";
 import type { Client, ClientError } from "../../sdk/index.ts";
-import { LiveValue } from "../live-value.ts";
-import { surface } from "../surface.ts";
-import type { WaitOptions } from "../waiting.ts";
-import { Catalogue, type CatalogueChange, type ServicesOptions } from "./catalogue.ts";
+import { LiveValue } from "../internal/live-value.ts";
+import { surface } from "../internal/safe-emit.ts";
+import type { WaitOptions } from "../internal/waiting.ts";
+import { Catalogue, type CatalogueChange, type ServicesOptions } from "./catalog.ts";
 
 /** A service that has instances. */
 export interface ServiceSummary {

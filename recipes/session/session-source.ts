@@ -2,7 +2,7 @@
 // not replaced under what was built on it; the next thing to be built gets a new one.
 import { inspect } from "node:util";
 import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
-import { mayPass, pauseMs, sleep, untilAborted } from "../waiting.ts";
+import { mayPass, pauseMs, sleep, untilAborted } from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 
 type OnTrouble = (error: unknown) => void;

@@ -12,8 +12,8 @@ import {
   type LeaseState,
 } from "../../sdk/index.ts";
 import { SessionLostError } from "../errors.ts";
-import { surface } from "../surface.ts";
-import { mayPass, pauseMs, sleep } from "../waiting.ts";
+import { surface } from "../internal/safe-emit.ts";
+import { mayPass, pauseMs, sleep } from "../internal/waiting.ts";
 
 /**
  * - `held`: the last keepalive was answered in time;

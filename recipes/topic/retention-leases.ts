@@ -1,7 +1,7 @@
 // Leases that messages are published under. They are not renewed: what hangs on them shall go. One serves all who publish
 // within a quarter of the time that messages stay, whatever the topic, so messages stay up to a quarter longer.
 import type { Client } from "../../sdk/index.ts";
-import { monotonicMs, type Patience, untilAborted, untilAnswered } from "../waiting.ts";
+import { monotonicMs, type Patience, untilAborted, untilAnswered } from "../internal/waiting.ts";
 
 interface Opened {
   readonly leaseId: bigint;

@@ -2,8 +2,8 @@
 // watches, and lists again whenever the watch could have missed something.
 import { bytes, type Client, type Codec, type KeyValue, op, type Watch } from "../../sdk/index.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
-import { lenientText } from "../ownership/contenders.ts";
-import { mayPass, Patience, pauseMs, sleep, untilRead, whileWaiting } from "../waiting.ts";
+import { lenientText } from "../internal/ownership/contenders.ts";
+import { mayPass, Patience, pauseMs, sleep, untilRead, whileWaiting } from "../internal/waiting.ts";
 
 export interface ReadOptions {
   /**

@@ -13,8 +13,8 @@ import {
   string,
   toMs,
 } from "../../sdk/index.ts";
-import { checkedName, uniquePart } from "../ownership/contenders.ts";
-import { type Patience, silenceOf, untilAnswered, type WaitOptions, waitForCluster } from "../waiting.ts";
+import { checkedName, uniquePart } from "../internal/ownership/contenders.ts";
+import { type Patience, silenceOf, untilAnswered, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { RetentionLeases } from "./retention-leases.ts";
 import { messagesPrefix, type ReadOptions, TopicReader } from "./topic-reader.ts";
 

@@ -1,10 +1,10 @@
 // A value that many read, follow and change.
 import { type Client, type Codec, decodeValue, encodeValue, type KeyValue, string } from "../../sdk/index.ts";
-import { LatestQueue } from "../latest-queue.ts";
+import { LatestQueue } from "../internal/latest-queue.ts";
+import { mayPass, type Patience, pauseMs, sleep, type WaitOptions } from "../internal/waiting.ts";
 import { sessionsOf } from "../session/session-source.ts";
-import { mayPass, type Patience, pauseMs, sleep, type WaitOptions } from "../waiting.ts";
+import { ExactCell } from "./atomic-value.ts";
 import type { ValueOptions } from "./counter.ts";
-import { ExactCell } from "./exact-cell.ts";
 
 export interface SharedValueOptions<T> extends ValueOptions {
   /** How the value is stored. Default: as text. */

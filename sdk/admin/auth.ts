@@ -1,7 +1,7 @@
 // Users, roles and permissions.
 import { Permission_Type } from "../../proto/gen/authpb/auth.ts";
-import type { Caller } from "../call/caller.ts";
 import { authMethods } from "../call/methods.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
 import type { CallOptions } from "../options.ts";

@@ -1,7 +1,7 @@
 // The cluster's members.
 import type { ResponseHeader, Member as WireMember } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Caller } from "../call/caller.ts";
 import { clusterMethods } from "../call/methods.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";
 

@@ -5,8 +5,8 @@ import {
   AlarmType,
   DowngradeRequest_DowngradeAction,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Caller } from "../call/caller.ts";
 import { maintenanceMethods } from "../call/methods.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";
 import { streamOf } from "./server-stream.ts";

@@ -1,7 +1,6 @@
 // Calls in etcd's own messages, for tools that show or pass on exactly what a member said. They go the same way as all
 // others: a member is picked, time is bounded, reads are repeated, a cluster that is not ours is refused.
 import type { LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { type Caller, deadlineMs } from "../call/caller.ts";
 import {
   type AnswerWithHeader,
   authMethods,
@@ -13,6 +12,7 @@ import {
   watchMethod,
 } from "../call/methods.ts";
 import { isTransient, isUnprocessed, toClientError } from "../call/server-errors.ts";
+import { type Caller, deadlineMs } from "../call/unary-invoker.ts";
 import type { StreamHandlers } from "../connection/call.ts";
 import type { Metadata, StreamCall, UnaryOptions } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";

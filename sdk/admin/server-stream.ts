@@ -1,9 +1,10 @@
 // Answers that come in many messages, as an async iterator that pulls: a slow reader slows the server down.
-import { createDeferred, type Deferred, onAbort } from "../abort.ts";
-import type { Caller } from "../call/caller.ts";
+
 import type { Method } from "../call/methods.ts";
 import { abortError, toClientError } from "../call/server-errors.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
+import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import type { CallOptions } from "../options.ts";
 
 /** Messages that wait for the reader before the stream is paused. */

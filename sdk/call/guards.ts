@@ -4,10 +4,10 @@
 // An older revision alone proves nothing, since a member may lag behind the others: it is asked what its cluster agrees
 // on. Only a member that has that from its cluster, and still is behind, has another store.
 import { type ResponseHeader, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { monotonicMs, sleep } from "../abort.ts";
 import type { Connection, UnaryOptions } from "../connection/connection.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { GuardError, type Outcome } from "../errors.ts";
+import { monotonicMs, sleep } from "../internal/abort.ts";
 import { kvMethods } from "./methods.ts";
 import { isTransient, isUnprocessed } from "./server-errors.ts";
 

@@ -1,11 +1,12 @@
 // The token that user and password are exchanged for. Fetched once for all calls, and again when a member refuses it.
-import { createDeferred, monotonicMs, onAbort, sleep } from "../abort.ts";
+
 import { ClientError, DeadlineError } from "../errors.ts";
+import { createDeferred, monotonicMs, onAbort, sleep } from "../internal/abort.ts";
 import type { Logger } from "../logger.ts";
 import type { CallOptions, Credentials } from "../options.ts";
-import { type Caller, deadlineMs, type TokenSource } from "./caller.ts";
 import { authMethods } from "./methods.ts";
 import { abortError } from "./server-errors.ts";
+import { type Caller, deadlineMs, type TokenSource } from "./unary-invoker.ts";
 
 const timeoutsBeforeRenewal = 2;
 /** A login costs a Raft entry and a bcrypt check, and the timeouts may be caused by overload. */

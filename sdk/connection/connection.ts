@@ -12,7 +12,7 @@ import {
 } from "node:http2";
 import type { Socket } from "node:net";
 import { setImmediate as afterReading } from "node:timers/promises";
-import { monotonicMs, onAbort, timerMsMax } from "../abort.ts";
+import { monotonicMs, onAbort, timerMsMax } from "../internal/abort.ts";
 import type { TlsSource } from "../options.ts";
 import type { Address } from "./address.ts";
 import { Call, type StreamHandlers } from "./call.ts";
@@ -115,7 +115,7 @@ export class Connection {
     const tls = address.isTls ? await currentTls(address, options, signal) : undefined;
     return new Promise((resolve, reject) => {
       const socket = openSocket(address, tls);
-      // Nothing keeps the process alive by itself; whoever waits for an answer holds it (hold.ts).
+      // Nothing keeps the process alive by itself; whoever waits for an answer holds it (process-ref.ts).
       socket.unref();
       const session = connectHttp2(`${address.isTls ? "https" : "http"}://${address.authority}`, {
         createConnection: () => socket,

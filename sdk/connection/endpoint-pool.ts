@@ -1,7 +1,8 @@
 // Which member the next call goes to. Remembers who failed, connects to another one when the current one is lost, and
 // races connection attempts so that a silent member delays nobody for long. Retries of calls are not its business.
-import { createDeferred, type Deferred, monotonicMs, onAbort, sleep } from "../abort.ts";
+
 import { type GuardError, InvalidArgumentError } from "../errors.ts";
+import { createDeferred, type Deferred, monotonicMs, onAbort, sleep } from "../internal/abort.ts";
 import type { Balance } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
 import type { Connection, ConnectionOptions } from "./connection.ts";

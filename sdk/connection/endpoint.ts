@@ -1,7 +1,8 @@
 // One member as this client knows it: its address, the connection to it when there is one, and how it has behaved.
-import { monotonicMs, onAbort, sleep } from "../abort.ts";
+
 import { connectionChannel } from "../diagnostics.ts";
 import { GuardError } from "../errors.ts";
+import { monotonicMs, onAbort, sleep } from "../internal/abort.ts";
 import { backoffMs } from "../retry.ts";
 import type { Address } from "./address.ts";
 import { Connection, type ConnectionOptions } from "./connection.ts";

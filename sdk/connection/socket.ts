@@ -1,7 +1,7 @@
 // The socket below a connection: plain or TLS, to a host or to a path.
 import { connect as connectTcp, type Socket } from "node:net";
 import { checkServerIdentity, connect as connectTls } from "node:tls";
-import { onAbort, sleep } from "../abort.ts";
+import { onAbort, sleep } from "../internal/abort.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 import type { Address } from "./address.ts";
 import { CallFailure, grpcStatus } from "./grpc-status.ts";

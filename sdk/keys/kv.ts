@@ -1,11 +1,11 @@
 // Reading and writing keys.
 
-import { monotonicMs, sleep } from "../abort.ts";
-import type { Caller } from "../call/caller.ts";
-import { deadlineMs } from "../call/caller.ts";
 import { kvMethods } from "../call/methods.ts";
 import { abortError } from "../call/server-errors.ts";
+import type { Caller } from "../call/unary-invoker.ts";
+import { deadlineMs } from "../call/unary-invoker.ts";
 import { CompactedError, ContentionError, DeadlineError, InvalidArgumentError } from "../errors.ts";
+import { monotonicMs, sleep } from "../internal/abort.ts";
 import type { CallOptions } from "../options.ts";
 import { backoffMs } from "../retry.ts";
 import { type Codec, encodeValue, string } from "./codec.ts";

@@ -1,8 +1,8 @@
 // Reads a range of any size in pages, all at one revision. Uses plain Range requests, so it works on every server.
 import type { RangeResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
-import type { Caller } from "../call/caller.ts";
 import { kvMethods } from "../call/methods.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import type { CallOptions } from "../options.ts";
 import { type KeyOrRange, keyAfter, toWireRange, type WireRange } from "./keys.ts";
 import { type OpContext, rangeRequest } from "./op.ts";

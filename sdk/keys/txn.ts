@@ -7,8 +7,8 @@ import type {
   TxnResponse,
   Compare as WireCompare,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import type { Caller } from "../call/caller.ts";
 import { kvMethods } from "../call/methods.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import { ClientError, InvalidArgumentError } from "../errors.ts";
 import type { CallOptions } from "../options.ts";
 import type { Compare } from "./compare.ts";

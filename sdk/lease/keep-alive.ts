@@ -6,20 +6,20 @@
 // Made for thousands of leases: one timer for all, keepalives in batches, and no step that an answer takes looks at more
 // than its own lease. What looks at all of them happens when a stream opens or fails.
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { monotonicMs, onAbort, sleep, timerMsMax } from "../abort.ts";
-import type { Caller } from "../call/caller.ts";
 import { leaseMethods } from "../call/methods.ts";
 import { isTokenRefused, isTransient } from "../call/server-errors.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import type { StreamCall } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { ClientError, GuardError } from "../errors.ts";
+import { monotonicMs, onAbort, sleep, timerMsMax } from "../internal/abort.ts";
 import type { Logger } from "../logger.ts";
 import { backoffMs } from "../retry.ts";
-import { Agenda } from "./agenda.ts";
+import { nextDueMs } from "./keep-alive-interval.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
-import { nextDueMs } from "./pace.ts";
+import { Agenda } from "./timer-queue.ts";
 
 interface Kept {
   readonly lease: LeaseHandle;

@@ -1,11 +1,12 @@
 // One lease that is kept alive, as its holder sees it. Its clock is honest: it counts from when the last answered
 // keepalive was SENT, on the monotonic clock, and ends a margin before the server's can. The server's own count starts
 // when it receives the keepalive, which is later, so whoever stops at this deadline stops before the server lets go.
-import { monotonicMs } from "../abort.ts";
+
 import { leaseChannel } from "../diagnostics.ts";
 import { LeaseLostError, type LeaseLostReason } from "../errors.ts";
+import { monotonicMs } from "../internal/abort.ts";
 import type { CallOptions } from "../options.ts";
-import { createHonestSignal, type HonestSignal } from "./honest-signal.ts";
+import { createHonestSignal, type HonestSignal } from "./deadline-signal.ts";
 
 /**
  * - `held`: the last keepalive was answered in time;

@@ -1,13 +1,13 @@
 // Leases: what the server knows of them, and handles that keep them alive.
 import { randomBytes } from "node:crypto";
-import { monotonicMs } from "../abort.ts";
-import { type Caller, deadlineMs } from "../call/caller.ts";
 import { leaseMethods } from "../call/methods.ts";
 import { toClientError } from "../call/server-errors.ts";
+import { type Caller, deadlineMs } from "../call/unary-invoker.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, toMs, toWholeSeconds } from "../duration.ts";
 import { ClientError, type GuardError, InvalidArgumentError } from "../errors.ts";
+import { monotonicMs } from "../internal/abort.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
 import type { Logger } from "../logger.ts";

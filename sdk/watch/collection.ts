@@ -1,6 +1,6 @@
 // A live view of a range: what is there now, kept up to date by a watch, readable like a map without waiting.
 import { EventEmitter } from "node:events";
-import type { Hold } from "../call/hold.ts";
+import type { Hold } from "../call/process-ref.ts";
 import { closedError } from "../call/server-errors.ts";
 import type { ClientError, CodecError } from "../errors.ts";
 import type { KeyValue } from "../keys/key-value.ts";

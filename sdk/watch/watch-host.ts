@@ -1,4 +1,4 @@
-import type { Caller } from "../call/caller.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import type { OpContext } from "../keys/op.ts";
 import type { Logger } from "../logger.ts";
 import type { WatchMux } from "./watch-mux.ts";

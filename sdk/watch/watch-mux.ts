@@ -8,14 +8,14 @@ import {
   WatchResponse,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Event } from "../../proto/gen/mvccpb/kv.ts";
-import { monotonicMs, sleep } from "../abort.ts";
-import type { Caller } from "../call/caller.ts";
 import { watchMethod } from "../call/methods.ts";
 import { isTokenRefused, isTransient, toClientError } from "../call/server-errors.ts";
+import type { Caller } from "../call/unary-invoker.ts";
 import type { StreamCall } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import { ClientError, GuardError } from "../errors.ts";
+import { monotonicMs, sleep } from "../internal/abort.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { Logger } from "../logger.ts";
 import { backoffMs } from "../retry.ts";

@@ -4,7 +4,6 @@
 import type { WatchCreateRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { WatchCreateRequest_FilterType } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
-import { createDeferred, type Deferred, monotonicMs, onAbort, sleep } from "../abort.ts";
 import { abortError, closedError } from "../call/server-errors.ts";
 import { watchChannel } from "../diagnostics.ts";
 import {
@@ -14,6 +13,7 @@ import {
   InvalidArgumentError,
   WatchOverflowError,
 } from "../errors.ts";
+import { createDeferred, type Deferred, monotonicMs, onAbort, sleep } from "../internal/abort.ts";
 import { type Codec, string } from "../keys/codec.ts";
 import type { Header } from "../keys/key-value.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";

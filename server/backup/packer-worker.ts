@@ -4,14 +4,14 @@ import { createHash } from "node:crypto";
 import { closeSync, openSync, readSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
-import { EtcdFileWriter } from "../etcd-file/file-writer.ts";
-import { pageBytesDefault } from "../etcd-file/page-layout.ts";
-import { BucketSums } from "../etcd-file/sums.ts";
+import { EtcdFileWriter } from "../bbolt/file-writer.ts";
+import { BucketSums } from "../bbolt/hashes.ts";
+import { pageBytesDefault } from "../bbolt/page-layout.ts";
 import { assert } from "../lib/assert.ts";
 import { isNoSpaceError } from "../lib/disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
 import { CorruptRecordError } from "../state/errors.ts";
-import { StorePacker } from "./store-packer.ts";
+import { StorePacker } from "./snapshot-export.ts";
 
 export interface PackerWorkerData {
   /** Where the file is while it has a name. Undefined: there is none, and all that is asked for is the sum. */

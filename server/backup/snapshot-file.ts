@@ -1,6 +1,6 @@
 // A snapshot that somebody hands us: is it whole, and if not, where is it not?
 import { createHash } from "node:crypto";
-import { DamagedFileError, EtcdFileReader, type ReadableFile } from "../etcd-file/file-reader.ts";
+import { DamagedFileError, EtcdFileReader, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { Clock } from "../lib/clock.ts";
 
 const digestBytes = 32;

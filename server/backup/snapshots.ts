@@ -11,7 +11,7 @@ import { StateError } from "../state/errors.ts";
 import { StorageError, type TableDump } from "../storage/backend.ts";
 import type { TableName } from "../storage/tables.ts";
 import { PackerError, PackerThread } from "./packer-thread.ts";
-import { packedTables } from "./store-packer.ts";
+import { packedTables } from "./snapshot-export.ts";
 
 export interface SnapshotsOptions {
   /** A view of these tables, between two commands. */

@@ -1,6 +1,6 @@
 // The output of `--version`.
 import { arch, platform } from "node:process";
-import { currentFormat } from "../identity.ts";
+import { currentFormat } from "../datadir/identity.ts";
 import { supportedFeatureVersions } from "../state/feature-version.ts";
 import { gitSha, productVersion } from "../version.ts";
 

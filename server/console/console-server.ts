@@ -6,11 +6,11 @@ import type { AddressInfo } from "node:net";
 import type { Client, TlsSource } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
+import { type Identity, Visitors } from "./auth.ts";
 import { HealthWatch } from "./health/health-watch.ts";
-import { Answering } from "./http/answering.ts";
 import { Assets } from "./http/assets.ts";
 import { type HostNames, strangeHost } from "./http/request-guard.ts";
-import { type Identity, Visitors } from "./visitors.ts";
+import { Answering } from "./http/request-handler.ts";
 
 export interface ConsoleOptions {
   /** A client of the cluster that says so who it is. */

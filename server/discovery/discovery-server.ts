@@ -12,8 +12,8 @@ import { SkyDnsZone } from "./dns/skydns-zone.ts";
 import { Upstream, type UpstreamServer } from "./dns/upstream.ts";
 import { DiscoveryHttp } from "./http/discovery-http.ts";
 import type { MetricsPage } from "./http/pages.ts";
-import type { LossRules } from "./loss-guard.ts";
 import { RegistryView } from "./registry-view.ts";
+import type { LossRules } from "./self-preservation.ts";
 
 export interface Address {
   readonly host: string;

@@ -4,7 +4,7 @@ import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { type Instance, toInstance } from "./instance.ts";
-import { LossGuard, type LossRules } from "./loss-guard.ts";
+import { LossGuard, type LossRules } from "./self-preservation.ts";
 
 export interface RegistryViewOptions {
   /** Only services whose names begin with this. */

@@ -2,7 +2,7 @@
 // each way, so that a person with a terminal can see what a port is.
 import type { Member } from "../state/cluster/member-codec.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
-import type { Refusal } from "./gatekeeper.ts";
+import type { Refusal } from "./peer-verifier.ts";
 import { unversioned, type VersionReport } from "./peer-versions.ts";
 
 export const helloBytesMax = 16 * 1024;

@@ -11,9 +11,9 @@ import type { PeerRequest, PeerResponse } from "../replica/transport.ts";
 import { ByteReader, PeerProtocolError } from "./byte-buffer.ts";
 import { type Dialled, type DialOptions, dial } from "./dial.ts";
 import { FramedSocket } from "./framed-socket.ts";
-import type { Gatekeeper } from "./gatekeeper.ts";
 import type { HelloPurpose } from "./hello.ts";
 import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
+import type { Gatekeeper } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 
 export interface PeerLinkOptions extends DialOptions {

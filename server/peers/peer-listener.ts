@@ -15,11 +15,11 @@ import { createTlsAcceptor } from "../transport/tls/tls-acceptor.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import { ByteReader } from "./byte-buffer.ts";
 import { FramedSocket } from "./framed-socket.ts";
-import type { Gatekeeper } from "./gatekeeper.ts";
 import { decodeHello, encodeHelloAnswer, encodeRefusal, type Hello, type HelloAnswer, helloBytesMax } from "./hello.ts";
-import { endWith } from "./last-word.ts";
 import { readLine } from "./line-reader.ts";
+import { endWith } from "./lingering-close.ts";
 import { readMessage, readRequest, writeResponse } from "./message-codec.ts";
+import type { Gatekeeper } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 import { receiveSnapshot } from "./snapshot-stream.ts";
 

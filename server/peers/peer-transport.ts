@@ -3,13 +3,13 @@ import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
-import type { SnapshotFile } from "../log/snapshot-store.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../replica/transport.ts";
-import type { Gatekeeper } from "./gatekeeper.ts";
+import type { SnapshotFile } from "../wal/snapshot-store.ts";
 import { PeerLink } from "./peer-link.ts";
 import type { PeerClientTls } from "./peer-tls.ts";
+import type { Gatekeeper } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 import { sendSnapshot } from "./snapshot-stream.ts";
 

@@ -4,12 +4,12 @@
 //   the answer:          one line, "stored" or why not
 import type { Socket } from "node:net";
 import type { Clock } from "../lib/clock.ts";
-import type { SnapshotFile, SnapshotWriter } from "../log/snapshot-store.ts";
 import type { SnapshotMessage } from "../raft/message.ts";
+import type { SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
 import { ByteReader, ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 import type { Dialled } from "./dial.ts";
-import { endWith } from "./last-word.ts";
 import { readLine } from "./line-reader.ts";
+import { endWith } from "./lingering-close.ts";
 import { readMessage, writeMessage } from "./message-codec.ts";
 
 const pieceBytes = 128 * 1024;

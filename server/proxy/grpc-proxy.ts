@@ -5,7 +5,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { PageTls } from "../lib/system-fetch-page.ts";
 import { PrometheusMetrics } from "../services/metrics.ts";
-import { FrontDoor } from "../transport/front-door.ts";
+import { FrontDoor } from "../transport/connection-mux.ts";
 import { createCallMetrics } from "../transport/grpc/call-metrics.ts";
 import { GrpcServer } from "../transport/grpc-server.ts";
 import type { KeepaliveOptions } from "../transport/http2/keepalive.ts";

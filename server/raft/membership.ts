@@ -3,10 +3,10 @@
 import { assert } from "../lib/assert.ts";
 import { type ConfChange, changeConfiguration, isJoint, leavesJoint, membersOf } from "./conf-change.ts";
 import { decodeConfChange, encodeConfChange } from "./conf-change-codec.ts";
-import { heirOf } from "./heir.ts";
 import type { ProposalRefusal } from "./message.ts";
 import type { Leadership, RaftState } from "./raft-state.ts";
 import { advanceCommit, confirmReads, sendAppends } from "./replication.ts";
+import { heirOf } from "./transferee.ts";
 import { type ConfState, type Entry, noBytes } from "./types.ts";
 
 const leaveJointChange: ConfChange = { transition: "auto", steps: [], context: noBytes };

@@ -2,8 +2,8 @@
 // the cursors commit, handed-out and applied. Knows no roles and no quorums.
 import { assert } from "../lib/assert.ts";
 import type { LogGap, LogReader } from "./log-reader.ts";
+import { SaveLedger } from "./pending-saves.ts";
 import type { Save } from "./ready.ts";
-import { SaveLedger } from "./save-ledger.ts";
 import { type Entry, type EntryId, entrySizeBytes, type HardState, type MemberId, type SnapshotMeta } from "./types.ts";
 import { Unstable } from "./unstable.ts";
 

@@ -5,7 +5,7 @@ import type { Random } from "../lib/random.ts";
 import { type RaftConfig, type RaftOptions, resolveOptions } from "./config.ts";
 import { ForwardLedger, ForwardQueue } from "./forwarding.ts";
 import type { Message } from "./message.ts";
-import { queuePromise } from "./promises.ts";
+import { queuePromise } from "./messages-after-append.ts";
 import { RaftLog } from "./raft-log.ts";
 import { LocalReads, ReadQueue } from "./read-only.ts";
 import { Tracker } from "./tracker.ts";

@@ -4,7 +4,6 @@ import { assertSafeInteger } from "../lib/assert.ts";
 import type { ConfChange } from "./conf-change.ts";
 import { encodeConfChange } from "./conf-change-codec.ts";
 import type { RaftConfig } from "./config.ts";
-import { heirOf } from "./heir.ts";
 import { Inflights } from "./inflights.ts";
 import { applyConfChange } from "./membership.ts";
 import type { Message, Proposal, ProposalRefusal } from "./message.ts";
@@ -23,6 +22,7 @@ import {
 import { type Status, statusOf } from "./status.ts";
 import { type CampaignRefusal, campaign } from "./step-candidate.ts";
 import { proposeAsLeader, type TransferRefusal, transferLeader } from "./step-leader.ts";
+import { heirOf } from "./transferee.ts";
 import { type ConfState, type Entry, entrySizeBytes, type HardState, type MemberId, type RoleState } from "./types.ts";
 
 export type ProposeOutcome =

@@ -1,6 +1,5 @@
 // What a leader does with proposals, with answers from its members, and with time.
 import { assert } from "../lib/assert.ts";
-import { canTakeOver } from "./heir.ts";
 import { maybeLeaveJoint, maybeResign, refuseConfChange } from "./membership.ts";
 import type {
   AppendAcceptedMessage,
@@ -14,6 +13,7 @@ import type {
 import type { Progress } from "./progress.ts";
 import type { Leadership, RaftState } from "./raft-state.ts";
 import { advanceCommit, awaitCommit, confirmReads, hasCommittedInTerm, sendHeartbeats } from "./replication.ts";
+import { canTakeOver } from "./transferee.ts";
 import { entryOverheadBytes, type MemberId } from "./types.ts";
 
 /** Takes a proposal into the log. Returns the index it got, or why it was refused. */

@@ -10,11 +10,11 @@ import { type Entry, entrySizeBytes } from "../raft/types.ts";
 import type { ProposalId } from "../state/command-codec.ts";
 import type { AppliedBatch } from "../state/mvcc/events.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
-import { StepSize } from "../state/pace.ts";
 import type { StateMachine } from "../state/state-machine.ts";
+import { StepSize } from "../state/work-budget.ts";
 import { ReplicaError } from "./errors.ts";
-import type { ProposalTable } from "./proposals.ts";
-import type { ReplicaMemory } from "./replica-options.ts";
+import type { ReplicaMemory } from "./options.ts";
+import type { ProposalTable } from "./proposals/table.ts";
 
 export interface ApplyLoopOptions {
   readonly machine: StateMachine;

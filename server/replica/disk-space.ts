@@ -6,8 +6,8 @@ import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Gauge, Metrics } from "../lib/metrics.ts";
-import { ReserveFile } from "../log/reserve-file.ts";
 import type { Backend } from "../storage/backend.ts";
+import { ReserveFile } from "../wal/reserve-file.ts";
 
 export interface DiskSpaceOptions {
   readonly disk: Disk;

@@ -1,13 +1,13 @@
 // Dispatches messages, requests and connection events from other members to the parts of the replica.
 import type { RawNode } from "../raft/raw-node.ts";
-import type { CorruptionChecks } from "./corruption-checks.ts";
-import type { LeaderCalls } from "./leader-calls.ts";
+import type { LeaderCalls } from "./leader-forwarder.ts";
+import type { CorruptionChecks } from "./maintenance/corruption-checks.ts";
 import type { MemberHealth } from "./member-health.ts";
-import type { MembershipChanges } from "./membership-changes.ts";
-import type { ProposalRoute } from "./proposal-route.ts";
+import type { MembershipChanges } from "./membership/changes.ts";
+import type { ProposalRoute } from "./proposals/route.ts";
 import type { ReadyLoop } from "./ready-loop.ts";
-import type { SnapshotInstaller } from "./snapshot-installer.ts";
-import type { Snapshotter } from "./snapshotter.ts";
+import type { SnapshotInstaller } from "./snapshot/snapshot-installer.ts";
+import type { Snapshotter } from "./snapshot/snapshotter.ts";
 import type { PeerHandler } from "./transport.ts";
 
 export interface PeerHandlerOptions {

@@ -2,12 +2,12 @@
 // leave at once leaves at once; what promises durability leaves after the save it depends on; committed entries go to
 // the apply loop. One turn of the event loop's requests become one save.
 import type { Clock, Timer } from "../lib/clock.ts";
-import type { LogStore } from "../log/log-store.ts";
 import type { Message, ProposeMessage, SnapshotMessage } from "../raft/message.ts";
-import { queuePromise } from "../raft/promises.ts";
+import { queuePromise } from "../raft/messages-after-append.ts";
 import type { RawNode } from "../raft/raw-node.ts";
 import type { ForwardRefusal, ReadState, Save } from "../raft/ready.ts";
 import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
+import type { LogStore } from "../wal/log-store.ts";
 import type { Transport } from "./transport.ts";
 
 export interface ReadyLoopOptions {

@@ -1,8 +1,9 @@
 // How members reach each other, as the replica sees it: messages that may get lost, questions that get an answer or
 // fail, and snapshots that arrive whole or not at all. peers/ does it over sockets, the simulator in memory, and a
 // member without others needs none.
-import type { SnapshotFile, SnapshotWriter } from "../log/snapshot-store.ts";
+
 import type { Message, SnapshotMessage } from "../raft/message.ts";
+import type { SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
 import type { ReplicaErrorCode } from "./errors.ts";
 
 /** Where a member listens for the others. */

@@ -3,8 +3,8 @@ import { Metadata, ServerError } from "nice-grpc-common";
 import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { HttpRequest } from "../transport/http/http-handler.ts";
 import type { TransportLimits } from "../transport/limits.ts";
-import { ResponseRoom, type ServerRoom } from "../transport/response-room.ts";
-import type { Access } from "./access/access.ts";
+import { ResponseRoom, type ServerRoom } from "../transport/send-quota.ts";
+import type { Access } from "./auth/access.ts";
 import { wireStatusOf } from "./grpc/errors.ts";
 import type { LocalCaller } from "./local-calls.ts";
 

@@ -9,7 +9,7 @@ import { EncodedMessage } from "../transport/grpc/encoded-message.ts";
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
 import { abortKindOf, type GrpcStatus, statusCode, statusOfError } from "../transport/grpc/grpc-status.ts";
 import { undecodableRequest } from "../transport/grpc/request-faults.ts";
-import type { ClientRoom } from "../transport/response-room.ts";
+import type { ClientRoom } from "../transport/send-quota.ts";
 import type { OfferedService } from "./grpc/offered-service.ts";
 
 /** On whose behalf a call is made. */

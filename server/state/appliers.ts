@@ -10,12 +10,12 @@ import type { AlarmTable } from "./cluster/alarm-table.ts";
 import type { MemberTable } from "./cluster/member-table.ts";
 import type { Command, MembershipCommand, TxnOperation } from "./command.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
+import { WideDeletion } from "./incremental-delete.ts";
 import { leaseTtlSecondsMax } from "./lease/lease-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
-import type { Pace, Steps } from "./pace.ts";
-import { WideDeletion } from "./wide-deletion.ts";
+import type { Pace, Steps } from "./work-budget.ts";
 
 /** The part of `StateMachine` that appliers use; its members are documented there. */
 interface ApplyState extends TxnState {

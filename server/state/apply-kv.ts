@@ -9,7 +9,7 @@ import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { DeleteRangeResult, PutResult } from "./outcome.ts";
-import type { Pace, Steps } from "./pace.ts";
+import type { Pace, Steps } from "./work-budget.ts";
 
 /** What commands work on. */
 export interface KeyValueState {

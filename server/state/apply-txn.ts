@@ -11,8 +11,8 @@ import type { KeyInterval } from "./key-range.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { OperationResult, TxnResult } from "./outcome.ts";
-import type { Pace, Steps } from "./pace.ts";
 import { RangeRead, type RangeResult } from "./range-read.ts";
+import type { Pace, Steps } from "./work-budget.ts";
 
 /** A txn with its branch chosen, and those of the txns inside it. */
 export interface TxnPath {

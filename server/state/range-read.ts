@@ -4,14 +4,14 @@
 import type { ByteString } from "../lib/byte-string.ts";
 import type { RangeOperation } from "./command.ts";
 import { StateReplacedError } from "./errors.ts";
-import { FirstRows } from "./first-rows.ts";
+import { SteppedRead } from "./incremental-read.ts";
 import { encodeKeyValue } from "./mvcc/key-value.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
-import type { Pace, Steps } from "./pace.ts";
 import { SortedRange } from "./sorted-range.ts";
-import { SteppedRead } from "./stepped-read.ts";
+import { FirstRows } from "./top-n.ts";
+import type { Pace, Steps } from "./work-budget.ts";
 
 export interface RangeResult {
   /** Blocks are made of the fields of a RangeResponse. */

@@ -21,7 +21,7 @@ import { checkPrefixRow } from "./mvcc/key-space.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { decodeEventRow, decodeVersionRow, type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
 import { eventKeyOf, type Revision, revisionOfEventKey } from "./mvcc/revision.ts";
-import type { Pace, Steps } from "./pace.ts";
+import type { Pace, Steps } from "./work-budget.ts";
 
 /** Checks a row; without one, what is there to say when the table is at its end. */
 type RowCheck = (row: Row | undefined) => void;

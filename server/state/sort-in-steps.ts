@@ -1,6 +1,6 @@
 // Sorts more than one turn of the event loop has time for: runs are sorted natively, then merged pair by pair. What is
 // sorted are numbers of rows, in memory that the garbage collector does not look into.
-import type { Pace, Steps } from "./pace.ts";
+import type { Pace, Steps } from "./work-budget.ts";
 
 const runLength = 512;
 /** Comparing and moving an item costs a fraction of reading a row. */

@@ -2,16 +2,16 @@
 // and are sorted by their numbers: a hundred thousand objects that live until the answer is sent would keep the garbage
 // collector busy for longer than a turn may take. Of a range that is cut, no more is kept than might be in the answer.
 import { readUint48 } from "../lib/wire-get.ts";
+import { RowBlocks } from "../storage/arena.ts";
 import type { RowSpan } from "../storage/backend.ts";
-import { RowBlocks } from "../storage/row-blocks.ts";
 import type { RangeOperation } from "./command.ts";
-import { sortNumberOf } from "./first-rows.ts";
 import { decodeKeyValue, encodeKeyValue, valueWithin } from "./mvcc/key-value.ts";
 import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
-import type { Pace, Steps } from "./pace.ts";
 import { orderInSteps } from "./sort-in-steps.ts";
+import { sortNumberOf } from "./top-n.ts";
+import type { Pace, Steps } from "./work-budget.ts";
 
 /** Rows beyond twice the limit that are collected before those that have no chance are left out. */
 const spareRows = 2000;

@@ -7,7 +7,7 @@ import { type Applier, appliers, type Begun, done, failureOf } from "./appliers.
 import { checkTxnPath, chooseTxnPath, runTxnPath } from "./apply-txn.ts";
 import type { Author } from "./auth/auth-command.ts";
 import { AuthStore } from "./auth/auth-store.ts";
-import { checkAuthor, dependsOnLeaseKeys } from "./auth/rights.ts";
+import { checkAuthor, dependsOnLeaseKeys } from "./auth/authorize.ts";
 import { AlarmTable } from "./cluster/alarm-table.ts";
 import type { Member } from "./cluster/member-codec.ts";
 import { MemberTable } from "./cluster/member-table.ts";
@@ -15,6 +15,8 @@ import type { Command, RangeOperation, TxnOperation } from "./command.ts";
 import { StateError } from "./errors.ts";
 import { checkApplicable } from "./feature-version.ts";
 import { checkAlarms } from "./guards.ts";
+import { WideDeletion } from "./incremental-delete.ts";
+import { SteppedRead } from "./incremental-read.ts";
 import { readLeaseKeys } from "./lease/lease-keys-read.ts";
 import { LeaseStore } from "./lease/lease-store.ts";
 import {
@@ -34,10 +36,8 @@ import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult, TxnResult } from "./outcome.ts";
-import { Pace, type Steps } from "./pace.ts";
 import { RangeRead, type RangeReadOptions } from "./range-read.ts";
-import { SteppedRead } from "./stepped-read.ts";
-import { WideDeletion } from "./wide-deletion.ts";
+import { Pace, type Steps } from "./work-budget.ts";
 
 /**
  * How a command stands that is not over:

@@ -20,8 +20,8 @@ import {
   type TableStore,
   type UntilWhole,
 } from "./backend.ts";
-import { EmptyStretches, stretchRowsMin } from "./empty-stretches.ts";
-import { LayerTable, type LayerWalk, type MemoryMeter } from "./layer-table.ts";
+import { EmptyStretches, stretchRowsMin } from "./deleted-ranges.ts";
+import { LayerTable, type LayerWalk, type MemoryMeter } from "./memtable.ts";
 import { overlayDump } from "./overlay-dump.ts";
 import { type TableName, tableNames } from "./tables.ts";
 

@@ -1,7 +1,7 @@
 // What a member for tests is started with: a cluster of its own, with the defaults of `quorate start` where a client could
 // notice.
 import { apiVersionDefault, type MemberConfig, quotaBytesDefault } from "../config.ts";
-import { upkeepTimes } from "../replica/upkeep-times.ts";
+import { upkeepTimes } from "../replica/maintenance/maintenance-intervals.ts";
 import { defaultKeepalive } from "../transport/http2/keepalive.ts";
 import { defaultLimits } from "../transport/limits.ts";
 

@@ -1,14 +1,14 @@
 // A member for tests, with a hand on everything that the world does to one.
 import { type Duration, toMs } from "../../sdk/index.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
-import { encodeCompactionRequest } from "../replica/auto-compactor.ts";
+import { encodeCompactionRequest } from "../replica/maintenance/auto-compactor.ts";
 import type { Replica } from "../replica/replica.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
 import { byMembers } from "../state/auth/auth-command.ts";
-import { Gate } from "./gate.ts";
+import { Gate } from "./fault-proxy.ts";
 import { MemberClock } from "./member-clock.ts";
 import { memberConfigOf, type TestSettings } from "./member-config.ts";
-import { MemoryGround } from "./memory-ground.ts";
+import { MemoryGround } from "./memory-env.ts";
 
 export interface TestServerOptions {
   /** Gets what the server logs. Default: nobody does. */

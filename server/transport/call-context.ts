@@ -1,7 +1,7 @@
 // What a handler sees of its call: nice-grpc's CallContext and a few members more, which services may use where they
 // are there. Also who called, as far as the connection knows.
 import type { CallContext } from "nice-grpc-common";
-import type { ClientRoom } from "./response-room.ts";
+import type { ClientRoom } from "./send-quota.ts";
 
 /** Whose certificate the client showed, if the listener asked for one and it was trusted. */
 export interface ClientCertificate {

@@ -29,7 +29,7 @@ import { defaultKeepalive, type KeepaliveOptions } from "./http2/keepalive.ts";
 import { completeLimits, guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { SlabPool } from "./output-buffer.ts";
 import { createPools, type TransportPools } from "./pools.ts";
-import { ResponseRoom } from "./response-room.ts";
+import { ResponseRoom } from "./send-quota.ts";
 
 export interface GrpcServerOptions {
   /** Those that differ from the defaults of limits.ts. */

@@ -1,7 +1,7 @@
 // The memory that all connections of a server share.
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import type { TransportLimits } from "./limits.ts";
-import { ServerRoom } from "./response-room.ts";
+import { ServerRoom } from "./send-quota.ts";
 
 export interface TransportPools {
   /** Parts of messages, and messages that no handler has taken yet. */

@@ -5,6 +5,7 @@ import { assert } from "../lib/assert.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
 import type { Event, EventBatch } from "../state/mvcc/events.ts";
+import { type WatcherGroup, WideReplay } from "./chunked-replay.ts";
 import {
   type Offer,
   QueueMemory,
@@ -16,7 +17,6 @@ import {
 } from "./watch-stream.ts";
 import { WatchedBatch, type WatchSource } from "./watched-batch.ts";
 import { sizeOfWatcher, WatcherIndex } from "./watcher-index.ts";
-import { type WatcherGroup, WideReplay } from "./wide-replay.ts";
 
 export interface WatchCreate extends WatcherOptions {
   /** First revision to report; 0 for the next one. */

@@ -1,6 +1,6 @@
 // The comparison: every row at every shape, one server after the other, interleaved and repeated, never two under load
 // at once. Prints medians with the runs' range, ratios, and what each ratio should be.
-import type { Contender } from "./contender.ts";
+
 import { Progress } from "./lib/progress.ts";
 import { inOrderOfRun } from "./lib/run-order.ts";
 import { formatShape, type Shape } from "./lib/shape.ts";
@@ -8,6 +8,7 @@ import { type Spread, spreadOf } from "./lib/statistics.ts";
 import { type Column, formatCount, formatRatio, formatShort, formatTable } from "./lib/text-table.ts";
 import { type Generator, generatorOf, type Measurement, type MeasureOptions, measure } from "./measure.ts";
 import type { Row } from "./rows.ts";
+import type { Contender } from "./target.ts";
 
 export interface CompareOptions extends MeasureOptions {
   /** One or two; ratios are the first's to the second's. */

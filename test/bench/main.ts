@@ -4,7 +4,6 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../support/paths.ts";
 import { type ComparedRow, compare, comparisonNotes, comparisonToJson, formatComparison } from "./compare.ts";
-import { type Contender, etcdContender, quorateContender } from "./contender.ts";
 import { discoveryUsage, runDiscovery } from "./discovery/discovery.ts";
 import { growthUsage, runGrowth } from "./growth/growth.ts";
 import { hasH2load } from "./h2load.ts";
@@ -14,11 +13,12 @@ import { benchStartUp, formatStartUp } from "./in-process/start-up.ts";
 import { leasesUsage, runLeases } from "./leases/leases.ts";
 import { formatMachineFacts, type MachineFacts, readMachineFacts } from "./lib/machine.ts";
 import { locksUsage, runLocks } from "./locks/locks.ts";
-import { runNeighbours } from "./neighbours/neighbours.ts";
-import { neighboursUsage } from "./neighbours/options.ts";
+import { runNeighbours } from "./noisy-neighbor/neighbours.ts";
+import { neighboursUsage } from "./noisy-neighbor/options.ts";
 import { type BenchOptions, type InProcessPart, parseOptions, UsageError, usage } from "./options.ts";
 import { profileRow } from "./profile/profile-row.ts";
 import type { Row } from "./rows.ts";
+import { type Contender, etcdContender, quorateContender } from "./target.ts";
 
 async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "neighbours") return runNeighbours(args.slice(1));

@@ -1,7 +1,6 @@
 // One measurement: a fresh server, what the row needs in it, a warm-up, then the load, with what the server used
 // meanwhile. Refuses to report a load whose answers were not all what they should be.
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Contender, RunningContender } from "./contender.ts";
 import { hasH2load, runH2load } from "./h2load.ts";
 import { Histogram } from "./lib/histogram.ts";
 import { machineCpuSeconds } from "./lib/process-usage.ts";
@@ -11,6 +10,7 @@ import type { Shape } from "./lib/shape.ts";
 import { LoadRun } from "./load/load-run.ts";
 import type { Work } from "./load/load-spec.ts";
 import { fillWork, type Row } from "./rows.ts";
+import { type Contender, RunningContender } from "./target.ts";
 
 export type Generator = "h2load" | "own";
 

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { formatShape } from "./lib/shape.ts";
-import { neighbourRows } from "./neighbours/large-requests.ts";
-import { neighboursUsage, parseNeighbourOptions } from "./neighbours/options.ts";
+import { neighbourRows } from "./noisy-neighbor/large-requests.ts";
+import { neighboursUsage, parseNeighbourOptions } from "./noisy-neighbor/options.ts";
 import { parseOptions, UsageError } from "./options.ts";
 import { rows } from "./rows.ts";
 

@@ -8,8 +8,8 @@ import { describe, type TestContext, test } from "node:test";
 import { cluster, loadConfig, Mutex, openSession, Registry, Topic } from "../../recipes/index.ts";
 import { type Client, type ClientError, type ClientOptions, connect, type StandardSchema } from "../../sdk/index.ts";
 import { Mirror } from "../../server/cli/mirror/mirror.ts";
-import { goValue, startDiscovery } from "../discovery/http-support.ts";
 import { fastArgs, fastClient, patient, until } from "../sdk/harness.ts";
+import { goValue, startDiscovery } from "../server/discovery/http-support.ts";
 import { isEtcdOnly, type Target, targets } from "../support/server-under-test.ts";
 
 const bump = ["--bump-revision=1000000", "--mark-compacted"];

@@ -46,7 +46,7 @@ openTelemetry.trace.setGlobalTracerProvider(
 openTelemetry.context.setGlobalContextManager(new Contexts());
 
 test("the guide's page names every metric and every channel, with its labels", async () => {
-  const page = readFileSync(join(repositoryRoot, "recipes", "guide", "observing.md"), "utf8");
+  const page = readFileSync(join(repositoryRoot, "docs/guide/monitoring.md"), "utf8");
   const rows = [...page.matchAll(/^\| `(quorate[^`]+)` \|(?: | (.*?) )\|/gm)].map(([, name = "", labels = ""]) => [
     name,
     labels,

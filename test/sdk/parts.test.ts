@@ -11,8 +11,8 @@ import { CallFailure, grpcStatus, type Progress } from "../../sdk/connection/grp
 import { toMs, toWholeSeconds } from "../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../sdk/errors.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../sdk/keys/keys.ts";
-import { Agenda } from "../../sdk/lease/agenda.ts";
-import { nextDueMs } from "../../sdk/lease/pace.ts";
+import { nextDueMs } from "../../sdk/lease/keep-alive-interval.ts";
+import { Agenda } from "../../sdk/lease/timer-queue.ts";
 import { backoffMs, RetryBudget } from "../../sdk/retry.ts";
 import { repositoryRoot } from "../support/paths.ts";
 

@@ -1,6 +1,6 @@
 // Runs a test that needs an empty store against our in-memory member and against a real etcd, if there is one.
 import { type TestContext, test } from "node:test";
-import { Gate } from "../../server/testing/gate.ts";
+import { Gate } from "../../server/testing/fault-proxy.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { fastArgs } from "../sdk/harness.ts";
 import { isEtcdOnly, type Target, targets } from "./server-under-test.ts";

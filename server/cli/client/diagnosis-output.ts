@@ -1,6 +1,6 @@
 // How `doctor` and `explain` print: sentences on a terminal, JSON elsewhere, and advice that can be typed as it stands.
-import type { Finding } from "../../diagnosis/index.ts";
-import { shellWord } from "../../lib/shell-word.ts";
+import type { Finding } from "../../diagnostics/index.ts";
+import { shellWord } from "../../lib/shell-quote.ts";
 import type { Answer } from "../printers/answer.ts";
 import { findingsText } from "../printers/findings.ts";
 import { createPrinter } from "../printers/printer.ts";

@@ -1,5 +1,5 @@
 // `doctor`: looks at every member of a cluster and says what is wrong, what soon will be, and what to type.
-import { examine } from "../../diagnosis/index.ts";
+import { examine } from "../../diagnostics/index.ts";
 import { SilentExit } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";

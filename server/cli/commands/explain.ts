@@ -1,6 +1,6 @@
 // `explain lock|election|queue|service|lease|key`: who holds it, who waits, what was before, and what to type.
 import { ClientError } from "../../../sdk/index.ts";
-import { explain, type Kind } from "../../diagnosis/index.ts";
+import { explain, type Kind } from "../../diagnostics/index.ts";
 import type { CommandModule } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";

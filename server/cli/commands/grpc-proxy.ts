@@ -2,9 +2,9 @@
 import { X509Certificate } from "node:crypto";
 import { mkdirSync, readFileSync } from "node:fs";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
-import { certificatesOf } from "../../certificates.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { systemClock } from "../../lib/system-clock.ts";
+import { certificatesOf } from "../../member/certificates.ts";
 import { GrpcProxy } from "../../proxy/grpc-proxy.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import { TlsContext } from "../../transport/tls/tls-context.ts";

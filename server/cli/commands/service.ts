@@ -10,7 +10,7 @@ import type { Answer } from "../printers/answer.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { readCheck } from "../service/checks.ts";
 import { startProgram } from "../service/program.ts";
-import { StopOrders } from "../service/stop-orders.ts";
+import { StopOrders } from "../service/signals.ts";
 
 export const list = {
   async run(context: CommandContext): Promise<void> {

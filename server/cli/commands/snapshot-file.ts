@@ -1,7 +1,7 @@
 // `snapshot status`, `snapshot restore` and `hashkv`: what can be done with a snapshot without any member.
 import { statSync } from "node:fs";
-import { DamagedFileError, EtcdFileReader } from "../../etcd-file/file-reader.ts";
-import { keyValueHashOf, statusOf } from "../../etcd-file/sums.ts";
+import { DamagedFileError, EtcdFileReader } from "../../bbolt/file-reader.ts";
+import { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { openForReading } from "../../lib/system-read-file.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
@@ -38,7 +38,7 @@ export const restore = {
       throw new CommandError("--mark-compacted required if --bump-revision > 0, and disallowed otherwise");
     }
     const member = await memberOf(context);
-    const { RestoreError, restoreMember } = await import("../../restore.ts");
+    const { RestoreError, restoreMember } = await import("../../bootstrap/restore.ts");
     using stop = onStop();
     const megabytes = sizeOf(path) / 1_000_000;
     const progress = showProgress(context.io.errors, Math.ceil(megabytes), "MB");

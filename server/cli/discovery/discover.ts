@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { MemberConfig } from "../../config.ts";
-import { StartError } from "../../identity.ts";
+import { StartError } from "../../datadir/identity.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { clusterOf } from "../serve/initial-cluster.ts";
 import { clusterFromRegistry } from "./registry.ts";

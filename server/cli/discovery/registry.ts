@@ -6,7 +6,7 @@
 import { readFileSync } from "node:fs";
 import { AuthError, type Client, ClientError, type ClientOptions, connect } from "../../../sdk/index.ts";
 import type { MemberConfig } from "../../config.ts";
-import { StartError } from "../../identity.ts";
+import { StartError } from "../../datadir/identity.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { memberIdOf } from "../../state/cluster/member-id.ts";

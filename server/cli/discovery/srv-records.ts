@@ -2,7 +2,7 @@
 // `_etcd-server._tcp.DOMAIN` for the others.
 import { lookup, resolveSrv } from "node:dns/promises";
 import type { MemberConfig } from "../../config.ts";
-import { StartError } from "../../identity.ts";
+import { StartError } from "../../datadir/identity.ts";
 import type { SrvDiscovery } from "./settings.ts";
 
 type Cluster = MemberConfig["initialCluster"];

@@ -1,7 +1,7 @@
 // Reads a range of any size in key order. Compactions and interruptions do not end it: what is left is then read at a
 // newer revision, and each key says at which one it was read.
 import { bytes, type Client, ClientError } from "../../../sdk/index.ts";
-import { type Persistence, persist } from "./persistence.ts";
+import { type Persistence, persist } from "./retry.ts";
 
 export interface ScannedKey {
   readonly key: Uint8Array;

@@ -1,7 +1,7 @@
 // Writes to a mirror's destination: in the source's order, joined into transactions, again and again until they are done.
 // A transaction holds whole revisions where they fit, so that the destination goes through states that the source had.
 import { type Client, methods, type wire } from "../../../sdk/index.ts";
-import { type Persistence, persist } from "./persistence.ts";
+import { type Persistence, persist } from "./retry.ts";
 
 /** A key that was written, or deleted where there is no value. */
 export interface Change {

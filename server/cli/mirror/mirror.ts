@@ -4,7 +4,7 @@ import { bytes, type Client, ClientError, prefixEnd, type WatchEvent } from "../
 import { CommandError } from "../client/command-error.ts";
 import { type ByteRange, longScan, type ScannedKey } from "./long-scan.ts";
 import { type Change, MirrorWriter } from "./mirror-writer.ts";
-import type { Persistence } from "./persistence.ts";
+import type { Persistence } from "./retry.ts";
 
 export interface MirrorOptions {
   readonly source: Client;

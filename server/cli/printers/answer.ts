@@ -1,7 +1,7 @@
 // What commands print: a member's answers in etcd's own messages, and what commands make of several of them.
 import type { InstanceInspection, ServiceSummary } from "../../../recipes/index.ts";
 import type { Method, wire } from "../../../sdk/index.ts";
-import type { Explanation, Finding } from "../../diagnosis/index.ts";
+import type { Explanation, Finding } from "../../diagnostics/index.ts";
 
 /** An answer that says no more than that it was done. */
 export interface Done {

@@ -1,5 +1,5 @@
 // Findings as people read them: one line each, and below it what to type.
-import type { Finding, Level } from "../../diagnosis/index.ts";
+import type { Finding, Level } from "../../diagnostics/index.ts";
 
 /** A sign for each level, so that nothing hangs on colours alone. */
 const signs: { readonly [level in Level]: string } = { problem: "✖", warning: "!", note: "·", good: "✔" };

@@ -1,5 +1,5 @@
 // What --auto-compaction-mode and --auto-compaction-retention mean together.
-import type { AutoCompaction } from "../../replica/auto-compactor.ts";
+import type { AutoCompaction } from "../../replica/maintenance/auto-compactor.ts";
 import { parseDurationMs, parseInteger } from "./flag-value.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";

@@ -4,12 +4,11 @@
 import { isIP } from "node:net";
 import { totalmem } from "node:os";
 import { apiVersionDefault, type MemberConfig, quotaBytesDefault } from "../../config.ts";
-import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member-memory.ts";
-import { upkeepTimes } from "../../replica/upkeep-times.ts";
+import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member/memory.ts";
+import { upkeepTimes } from "../../replica/maintenance/maintenance-intervals.ts";
 import { supportedFeatureVersions } from "../../state/feature-version.ts";
 import { parseListenUrl } from "../../transport/listen-url.ts";
 import type { Discovery } from "../discovery/settings.ts";
-import { type Companion, checkCompanions, resolveCompanions } from "./companions.ts";
 import type { Environment } from "./environment.ts";
 import { parseEnvironment } from "./environment.ts";
 import { clusterOf } from "./initial-cluster.ts";
@@ -23,6 +22,7 @@ import { resolveLog } from "./resolve-log.ts";
 import { resolveTls } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
 import { mergeSettings, type SettingsTable, typedAs } from "./settings-table.ts";
+import { type Companion, checkCompanions, resolveCompanions } from "./sidecars.ts";
 import { plaintextImageDefaults, tlsWarnings } from "./tls-warnings.ts";
 
 export interface ServeConfig {

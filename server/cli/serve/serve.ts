@@ -8,11 +8,11 @@ import { SystemTimer } from "../../lib/system-timer.ts";
 import type { Member } from "../../server.ts";
 import { versionText } from "../version.ts";
 import { announce, chooseFormat, leastLevel, settingsOf } from "./announce.ts";
-import { Companions } from "./companions.ts";
 import { openLogOutputs, type WriteLine } from "./log-output.ts";
 import { notifyReady } from "./notify.ts";
 import { apiVersionOf, resolveConfig, type ServeConfig } from "./resolve-config.ts";
 import { formatProblems } from "./setting.ts";
+import { Companions } from "./sidecars.ts";
 import { endAtOnce, endBySignal, onStopSignal, switchLevelOnSignal } from "./signals.ts";
 import type { explainFailure as ExplainFailure } from "./start-failure.ts";
 

@@ -1,12 +1,12 @@
 // Why a member did not start, or could not go on, and what its owner can do about it.
 
 import type { MemberConfig } from "../../config.ts";
-import { FolderLockedError } from "../../folder-lock.ts";
-import { StartError } from "../../identity.ts";
+import { FolderLockedError } from "../../datadir/dir-lock.ts";
+import { StartError } from "../../datadir/identity.ts";
 import { InvariantError } from "../../lib/assert.ts";
-import { LogError } from "../../log/log-error.ts";
 import { CorruptRecordError } from "../../state/errors.ts";
 import { StorageError } from "../../storage/backend.ts";
+import { LogError } from "../../wal/log-error.ts";
 
 export interface StartFailure {
   readonly message: string;

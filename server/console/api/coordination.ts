@@ -3,7 +3,7 @@ import { type Client, compare, formatLeaseId, op } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route, Visit } from "../http/routes.ts";
-import type { Contender, Owned } from "../live/owned-look.ts";
+import type { Contender, Owned } from "../live/lock-scan.ts";
 import { type OwnedView, takeOwnedView } from "../live/owned-view.ts";
 import type { Coordination, OwnedDetail, OwnedRow, Party, ReleaseRequest } from "../shared/coordination.ts";
 

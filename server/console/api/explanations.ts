@@ -1,5 +1,5 @@
 // What stands under a name, as `quorate explain` tells it, with what the store still remembers.
-import { explain, translate } from "../../diagnosis/index.ts";
+import { explain, translate } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import type { ExplainedKind, ExplanationNews } from "../shared/explanation.ts";

@@ -1,6 +1,6 @@
 // The page of keys: folders, searches, one key, and what can be done with them.
 
-import { readHistory } from "../../diagnosis/index.ts";
+import { readHistory } from "../../diagnostics/index.ts";
 import { type ByteString, bytesOf } from "../../lib/byte-string.ts";
 import { type Root, readableRoots, spanOfRoot } from "../accounts/own-rights.ts";
 import { ApiError, toApiError } from "../http/api-error.ts";

@@ -1,6 +1,6 @@
 // Leases: what lives for how long, and what goes with it.
 import { type Client, ClientError, formatLeaseId } from "../../../sdk/index.ts";
-import { listKeyLeases } from "../../diagnosis/key-leases.ts";
+import { listKeyLeases } from "../../diagnostics/key-leases.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route, Visit } from "../http/routes.ts";
 import { LeaseReader } from "../leases/lease-reader.ts";

@@ -1,7 +1,7 @@
 // How the cluster is. One watch serves all who look, with the rights of one of them; so each shows first that the cluster would
 // tell them the same.
 import { type Client, ClientError } from "../../../sdk/index.ts";
-import { translate } from "../../diagnosis/index.ts";
+import { translate } from "../../diagnostics/index.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route } from "../http/routes.ts";
 import type { Overview, OverviewFinding } from "../shared/overview.ts";

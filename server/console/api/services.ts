@@ -2,7 +2,7 @@
 import type { Endpoint, InstanceInspection, InstanceName } from "../../../recipes/index.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { pause } from "../../lib/pause.ts";
+import { pause } from "../../lib/sleep.ts";
 import { readablePrefixes } from "../accounts/readable-prefixes.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route, Visit } from "../http/routes.ts";

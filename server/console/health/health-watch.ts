@@ -9,10 +9,10 @@ import {
   readSurroundings,
   reportCluster,
   type Surroundings,
-} from "../../diagnosis/index.ts";
+} from "../../diagnostics/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { pause } from "../../lib/pause.ts";
+import { pause } from "../../lib/sleep.ts";
 import type { Overview } from "../shared/overview.ts";
 import { withKnownMembers } from "./known-members.ts";
 import { MemberClients } from "./member-clients.ts";

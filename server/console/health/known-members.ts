@@ -1,6 +1,6 @@
 // When nobody answers, nobody tells who belongs to the cluster: those who did still do, and each of them is silent,
 // unless its metrics say that it runs and has no leader to grant a login.
-import type { ClusterReport, MemberReport } from "../../diagnosis/index.ts";
+import type { ClusterReport, MemberReport } from "../../diagnostics/index.ts";
 
 export function withKnownMembers(report: ClusterReport, before: ClusterReport | undefined): ClusterReport {
   if (report.members.length > 0 || before === undefined) return report;

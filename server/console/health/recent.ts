@@ -1,6 +1,6 @@
 // Members count since their start, so the doctor, who looks once, also tells of a disk that was slow a week ago. Whoever has
 // watched for a while knows how it is now, and a warning that never ends is soon read by nobody.
-import { type ClusterReport, type Finding, ratesBetween } from "../../diagnosis/index.ts";
+import { type ClusterReport, type Finding, ratesBetween } from "../../diagnostics/index.ts";
 
 /** Leaves out what is over since `before`. */
 export function withoutThePast(

@@ -1,6 +1,6 @@
 // What has been seen of a cluster while somebody looked: the last report whole, and of those before only what charts need.
 // Ages and differences are of the monotonic time that comes with each report.
-import { type ClusterReport, type MemberReport, ratesBetween } from "../../diagnosis/index.ts";
+import { type ClusterReport, type MemberReport, ratesBetween } from "../../diagnostics/index.ts";
 import type { LeaderChange, Overview, OverviewMember, Timeline } from "../shared/overview.ts";
 
 interface Point {

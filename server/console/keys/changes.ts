@@ -2,7 +2,7 @@
 import { bytes, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { pause } from "../../lib/pause.ts";
+import { pause } from "../../lib/sleep.ts";
 import type { ChangeNews, KeyChange } from "../shared/keys.ts";
 import { named } from "./key-id.ts";
 import { rangeOf, spanOf } from "./key-span.ts";

@@ -4,10 +4,10 @@ import type { Client } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { readablePrefixes } from "../accounts/readable-prefixes.ts";
 import { isDenied } from "./denied.ts";
-import { type Contender, lookAtLeases, lookAtName, lookBelow, type Owned, type OwnedLook } from "./owned-look.ts";
-import { Paced } from "./paced.ts";
+import { type Contender, lookAtLeases, lookAtName, lookBelow, type Owned, type OwnedLook } from "./lock-scan.ts";
 import { lookAtQueues, type QueuesLook } from "./queues-look.ts";
 import { type Shareable, Shared } from "./shared.ts";
+import { Paced } from "./throttled-query.ts";
 
 /** What the console has seen of somebody in a line. */
 interface Sighting {

@@ -3,7 +3,7 @@ import { Queue } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
 import type { QueueRow } from "../shared/coordination.ts";
 import { isDenied } from "./denied.ts";
-import { queueRoot, readQueueKey } from "./owned-keys.ts";
+import { queueRoot, readQueueKey } from "./lock-keys.ts";
 
 export interface QueuesLook {
   readonly queues: readonly QueueRow[];

@@ -8,13 +8,13 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { createRandom } from "../../lib/random.ts";
 import type { RegistryView } from "../registry-view.ts";
-import { type Answer, Refusal, text } from "./answer.ts";
+import { HeldQueries } from "./blocking-queries.ts";
 import { ConsulApi } from "./consul/consul-api.ts";
-import { HeldQueries } from "./held-queries.ts";
 import { type MetricsPage, pageRoutes } from "./pages.ts";
 import { prometheusRoutes } from "./prometheus-targets.ts";
-import { parseTarget } from "./question.ts";
-import { RecentAnswers } from "./recent-answers.ts";
+import { parseTarget } from "./request.ts";
+import { type Answer, Refusal, text } from "./response.ts";
+import { RecentAnswers } from "./response-cache.ts";
 import { findRoute, type Route } from "./route.ts";
 
 export interface DiscoveryHttpOptions {

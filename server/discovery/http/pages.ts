@@ -2,9 +2,9 @@
 import type { Metrics } from "../../lib/metrics.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { showView } from "../view-gauges.ts";
-import { text } from "./answer.ts";
-import type { Question } from "./question.ts";
-import type { RecentAnswers } from "./recent-answers.ts";
+import type { Question } from "./request.ts";
+import { text } from "./response.ts";
+import type { RecentAnswers } from "./response-cache.ts";
 import type { Route } from "./route.ts";
 
 /** Metrics that can be read, too. */

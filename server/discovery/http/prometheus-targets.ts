@@ -2,9 +2,9 @@
 // label that is no text.
 import { fieldsOf, type Instance, isPort } from "../instance.ts";
 import type { RegistryView } from "../registry-view.ts";
-import type { Answer } from "./answer.ts";
-import type { Question } from "./question.ts";
-import type { RecentAnswers } from "./recent-answers.ts";
+import type { Question } from "./request.ts";
+import type { Answer } from "./response.ts";
+import type { RecentAnswers } from "./response-cache.ts";
 import type { Route } from "./route.ts";
 import { hasTags } from "./selection.ts";
 import { textsOfMetadata } from "./texts-of-metadata.ts";

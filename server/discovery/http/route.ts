@@ -1,6 +1,7 @@
 // What can be asked for, by path.
-import { type Answer, Refusal } from "./answer.ts";
-import type { Question } from "./question.ts";
+
+import type { Question } from "./request.ts";
+import { type Answer, Refusal } from "./response.ts";
 
 export interface Route {
   /** Where it ends with a slash, a name follows. */

@@ -2,7 +2,7 @@
 // was sent, the member is not read.
 import type { CallContext } from "nice-grpc-common";
 import type { CallFailure, StreamCall } from "../../../sdk/index.ts";
-import { Outlet } from "../../services/grpc/outlet.ts";
+import { Outlet } from "../../services/grpc/response-stream.ts";
 import { metadataOf, toServerError, type Upstream } from "./upstream.ts";
 
 /** Messages that wait for the client before the member's stream is paused. */

@@ -3,8 +3,8 @@
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
-import { Inlet } from "../../services/grpc/inlet.ts";
-import { Outlet } from "../../services/grpc/outlet.ts";
+import { Inlet } from "../../services/grpc/request-stream.ts";
+import { Outlet } from "../../services/grpc/response-stream.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import { metadataOf, rightsOf, type Upstream } from "../grpc/upstream.ts";
 

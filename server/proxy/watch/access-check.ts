@@ -1,8 +1,8 @@
 // Asks a member whether a range may still be watched, by a watch that ends as soon as it was allowed. Whoever joins a watch
 // that began earlier is so judged by the rights of now.
 import type { WatchCreateRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { WatchSpec } from "./source.ts";
 import type { UpstreamStream, UpstreamWatcher } from "./upstream-stream.ts";
+import type { WatchSpec } from "./watch-broadcast.ts";
 import type { UpstreamResponse } from "./watch-message.ts";
 
 export class AccessCheck implements UpstreamWatcher {

@@ -1,6 +1,6 @@
 // One watch of a client, between the source that serves it and the stream that it is on.
 import type { WatchCreateRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Receiver, Source, WatchSpec } from "./source.ts";
+import type { Receiver, Source, WatchSpec } from "./watch-broadcast.ts";
 import type { EventBatch, UpstreamResponse } from "./watch-message.ts";
 
 export interface ClientWatchEvents {

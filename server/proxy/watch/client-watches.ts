@@ -2,15 +2,15 @@
 // them at once. A client that does not take its events is kept waiting at the member, where the history is, not here.
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { Inlet } from "../../services/grpc/inlet.ts";
-import { Outlet } from "../../services/grpc/outlet.ts";
+import { Inlet } from "../../services/grpc/request-stream.ts";
+import { Outlet } from "../../services/grpc/response-stream.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import { ClientWatch } from "./client-watch.ts";
-import type { Source, WatchSpec } from "./source.ts";
 import type { UpstreamStream } from "./upstream-stream.ts";
+import type { Source, WatchSpec } from "./watch-broadcast.ts";
+import type { WatchShares } from "./watch-coalescer.ts";
 import { messageOf, type UpstreamResponse } from "./watch-message.ts";
-import type { WatchShares } from "./watch-shares.ts";
 
 export interface ClientWatchesOptions {
   readonly shares: WatchShares;

@@ -8,7 +8,7 @@ import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Namespace } from "../grpc/namespace.ts";
 import { metadataOf, rightsOf, type Upstream } from "../grpc/upstream.ts";
 import { ClientWatches } from "./client-watches.ts";
-import { WatchShares } from "./watch-shares.ts";
+import { WatchShares } from "./watch-coalescer.ts";
 
 export interface WatchServiceOptions {
   readonly upstream: Upstream;

@@ -1,7 +1,7 @@
 // Profiles of this process, by V8's own profiler, in the form that pprof reads.
 import { type HeapProfiler, type Profiler, Session } from "node:inspector";
 import type { Clock } from "../../lib/clock.ts";
-import { pause } from "../../lib/pause.ts";
+import { pause } from "../../lib/sleep.ts";
 import { encodeProfile, type Frame, type Sample } from "./pprof-format.ts";
 
 /** Time between two looks at the stack: a hundred a second, as Go does. */

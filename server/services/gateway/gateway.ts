@@ -1,6 +1,6 @@
 // The JSON gateway: etcd's API for whoever has nothing but HTTP. It translates and decides nothing; calls go through the
 // services as a gRPC client's do.
-import { type MethodShape, methodShapes } from "../../../proto/gen/shapes.ts";
+import { type MethodShape, methodShapes } from "../../../proto/gen/descriptors.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { type GrpcStatus, statusCode } from "../../transport/grpc/grpc-status.ts";

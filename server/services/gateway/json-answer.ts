@@ -1,7 +1,7 @@
 // Answers on their way out as JSON: what is short goes as it is, what is long in pieces, each when the client has taken the
 // one before and others have had their turn.
 import type { Clock } from "../../lib/clock.ts";
-import type { ResponseRoom } from "../../transport/response-room.ts";
+import type { ResponseRoom } from "../../transport/send-quota.ts";
 import { JsonWriter } from "./message-to-json.ts";
 
 export interface JsonAnswerOptions {

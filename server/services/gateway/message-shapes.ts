@@ -1,6 +1,6 @@
 // The .proto files' messages as the two directions of the gateway look them up: by a field's name in JSON, and by its number
 // on the wire.
-import { enumShapes, type FieldShape, messageShapes } from "../../../proto/gen/shapes.ts";
+import { enumShapes, type FieldShape, messageShapes } from "../../../proto/gen/descriptors.ts";
 
 /** Scalars that the API has. */
 export type Scalar = "bytes" | "string" | "bool" | "int64" | "uint64" | "uint32";

@@ -70,7 +70,7 @@ export class PutAnswer implements WireAnswer {
   }
 }
 
-/** TxnResponse of a txn that did nothing but put. What others did is written by convert.ts. */
+/** TxnResponse of a txn that did nothing but put. What others did is written by response-encoder.ts. */
 export class PutTxnAnswer implements WireAnswer {
   readonly sizeBytesMax: number;
   readonly #header: Header;
@@ -107,7 +107,7 @@ export class PutTxnAnswer implements WireAnswer {
   }
 }
 
-/** RangeResponse that is small, or of a single key. What is large is made of pieces by convert.ts. */
+/** RangeResponse that is small, or of a single key. What is large is made of pieces by response-encoder.ts. */
 export class RangeAnswer implements WireAnswer {
   readonly sizeBytesMax: number;
   readonly #header: Header;

@@ -15,13 +15,13 @@ import type { AuthCommand } from "../../state/auth/auth-command.ts";
 import { rootName } from "../../state/auth/auth-store.ts";
 import { StateError } from "../../state/errors.ts";
 import { isEmptyRange, type KeyRange, keyRangeOf } from "../../state/key-range.ts";
-import { AccessError } from "../access/access-error.ts";
-import type { Caller } from "../access/caller.ts";
-import type { Passwords } from "../access/passwords.ts";
-import type { Tokens } from "../access/tokens.ts";
+import { AccessError } from "../auth/access-error.ts";
+import type { Caller } from "../auth/caller.ts";
+import type { Passwords } from "../auth/passwords.ts";
+import type { Tokens } from "../auth/tokens.ts";
 import type { Header } from "./header.ts";
+import type { RpcGuard } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
-import type { RpcGuard } from "./rpc-guard.ts";
 
 export interface AuthServiceOptions {
   readonly replica: Replica;

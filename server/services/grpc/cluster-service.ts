@@ -7,10 +7,10 @@ import type { Replica } from "../../replica/replica.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
 import { memberIdOf } from "../../state/cluster/member-id.ts";
 import type { MembershipCommand } from "../../state/command.ts";
-import type { Caller } from "../access/caller.ts";
+import type { Caller } from "../auth/caller.ts";
 import type { Header } from "./header.ts";
+import type { RpcGuard } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
-import type { RpcGuard } from "./rpc-guard.ts";
 
 export interface ClusterServiceOptions {
   readonly replica: Replica;

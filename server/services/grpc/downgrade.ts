@@ -5,7 +5,7 @@
 import { type DowngradeRequest, DowngradeRequest_DowngradeAction } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
-import type { Caller } from "../access/caller.ts";
+import type { Caller } from "../auth/caller.ts";
 import { RequestError } from "./checks.ts";
 import { expectResult } from "./kv-service.ts";
 

@@ -9,11 +9,11 @@ import {
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { ElectionDefinition, type LeaderKey, type LeaderResponse } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
+import { asRecipe, toRecipeError } from "../concurrency/errors.ts";
+import { createdAt } from "../concurrency/ownership-queues.ts";
+import { callerOf } from "../concurrency/waiting-calls.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { type LocalStore, operation } from "../local-store.ts";
-import { asRecipe, toRecipeError } from "../ownership/errors.ts";
-import { createdAt } from "../ownership/ownership-queues.ts";
-import { callerOf } from "../ownership/waiting-calls.ts";
 import type { OwnershipServiceOptions } from "./lock-service.ts";
 
 const path = (method: string): string => `/${ElectionDefinition.fullName}/${method}`;

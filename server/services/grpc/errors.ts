@@ -4,7 +4,7 @@ import { ServerError, Status } from "nice-grpc-common";
 import type { Logger } from "../../lib/logger.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../replica/errors.ts";
 import { CorruptRecordError, StateError, type StateErrorCode } from "../../state/errors.ts";
-import { AccessError, type AccessErrorCode } from "../access/access-error.ts";
+import { AccessError, type AccessErrorCode } from "../auth/access-error.ts";
 import { RequestError, type RequestErrorCode } from "./checks.ts";
 
 export type WireStatus = readonly [code: Status, details: string];

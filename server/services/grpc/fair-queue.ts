@@ -1,6 +1,6 @@
 // What clients wait for, one of each in turn, and never two of one client at the same time. A client that has much to
 // take first is passed over until it has taken it.
-import type { ClientRoom } from "../../transport/response-room.ts";
+import type { ClientRoom } from "../../transport/send-quota.ts";
 
 /** Who waits. Calls of one connection share its turns. */
 export interface Caller {

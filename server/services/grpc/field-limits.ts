@@ -2,7 +2,7 @@
 // decoded, so the size limit alone lets one request allocate a million objects, before its sender is authenticated.
 import type { CompatServiceDefinition } from "nice-grpc";
 import { ServerError } from "nice-grpc-common";
-import { messageShapes, methodShapes } from "../../../proto/gen/shapes.ts";
+import { messageShapes, methodShapes } from "../../../proto/gen/descriptors.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { withRequestCheck } from "../../transport/grpc/grpc-method.ts";
 import { type WireStatus, wireStatusOfRequest } from "./errors.ts";

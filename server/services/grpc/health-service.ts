@@ -9,7 +9,7 @@ import {
 } from "../../../proto/gen/health/v1/health.ts";
 import { AbortError } from "../../lib/abort.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
-import type { RpcGuard } from "./rpc-guard.ts";
+import type { RpcGuard } from "./interceptor.ts";
 
 const path = (method: string): string => `/${HealthDefinition.fullName}/${method}`;
 

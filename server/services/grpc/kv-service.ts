@@ -5,7 +5,7 @@ import { type CallContext, ServerError, Status } from "nice-grpc-common";
 import { assert } from "../../lib/assert.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import { ReplicaError } from "../../replica/errors.ts";
-import type { OutcomeWaiter } from "../../replica/proposals.ts";
+import type { OutcomeWaiter } from "../../replica/proposals/table.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type {
   DeleteRangeOperation,
@@ -19,7 +19,7 @@ import type { KeyRange } from "../../state/key-range.ts";
 import { sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
 import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
-import type { Caller } from "../access/caller.ts";
+import type { Caller } from "../auth/caller.ts";
 import { type Answer, PutAnswer } from "./answers.ts";
 import {
   checkDeleteRangeRequest,
@@ -28,11 +28,11 @@ import {
   checkTxnLists,
   checkTxnWrites,
 } from "./checks.ts";
-import { encodeRangeStreamResponse, toDeleteRangeAnswer, toRangeAnswer, toTxnAnswer } from "./convert.ts";
 import { kvWireDefinition, type WireRequest } from "./definitions.ts";
 import type { Header } from "./header.ts";
+import type { Reply, RpcGuard } from "./interceptor.ts";
 import type { RangeReads } from "./range-reads.ts";
-import type { Reply, RpcGuard } from "./rpc-guard.ts";
+import { encodeRangeStreamResponse, toDeleteRangeAnswer, toRangeAnswer, toTxnAnswer } from "./response-encoder.ts";
 
 export interface KvServiceOptions {
   readonly replica: Replica;

@@ -6,16 +6,16 @@ import type { Random } from "../../lib/random.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { StateError } from "../../state/errors.ts";
 import { leaseTtlSecondsMax } from "../../state/lease/lease-store.ts";
-import type { Caller } from "../access/caller.ts";
+import type { Caller } from "../auth/caller.ts";
 import { type Answer, KeepAliveAnswer } from "./answers.ts";
-import { toLeaseTimeAnswer } from "./convert.ts";
 import { keepAliveWireDefinition, leaseDefinition, type leaseTimeToLiveWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";
-import { Inlet } from "./inlet.ts";
+import type { RpcGuard } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
-import { Outlet } from "./outlet.ts";
 import type { RangeReads } from "./range-reads.ts";
-import type { RpcGuard } from "./rpc-guard.ts";
+import { Inlet } from "./request-stream.ts";
+import { toLeaseTimeAnswer } from "./response-encoder.ts";
+import { Outlet } from "./response-stream.ts";
 
 export interface LeaseServiceOptions {
   readonly replica: Replica;

@@ -1,11 +1,11 @@
 // The Lock service: a lock for clients that do not bring one of their own.
 import type { ServiceImplementation } from "nice-grpc";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
+import { asRecipe } from "../concurrency/errors.ts";
+import type { OwnershipQueues } from "../concurrency/ownership-queues.ts";
+import { callerOf } from "../concurrency/waiting-calls.ts";
 import type { LocalStore } from "../local-store.ts";
-import { asRecipe } from "../ownership/errors.ts";
-import type { OwnershipQueues } from "../ownership/ownership-queues.ts";
-import { callerOf } from "../ownership/waiting-calls.ts";
-import type { RpcGuard } from "./rpc-guard.ts";
+import type { RpcGuard } from "./interceptor.ts";
 
 export interface OwnershipServiceOptions {
   readonly guard: RpcGuard;

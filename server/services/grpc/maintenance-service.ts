@@ -10,8 +10,8 @@ import type { Replica } from "../../replica/replica.ts";
 import type { Alarm } from "../../state/command.ts";
 import { downgrade, minorVersionOf } from "./downgrade.ts";
 import type { Header } from "./header.ts";
+import type { RpcGuard } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
-import type { RpcGuard } from "./rpc-guard.ts";
 import { createSnapshotCall, type SnapshotCallOptions } from "./snapshot-call.ts";
 
 export interface MaintenanceServiceOptions extends SnapshotCallOptions {

@@ -12,8 +12,8 @@ import { ReplicaError } from "../../replica/errors.ts";
 import { StateReplacedError } from "../../state/errors.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
 import type { TxnResult } from "../../state/outcome.ts";
-import { StepSize } from "../../state/pace.ts";
 import type { RangeResult } from "../../state/range-read.ts";
+import { StepSize } from "../../state/work-budget.ts";
 import { type Caller, FairQueue } from "./fair-queue.ts";
 
 /** Rows of a first step: what ends within it is answered at once. */

@@ -10,11 +10,11 @@ import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { WatchHub } from "../../watch/watch-hub.ts";
-import type { Accounts } from "../access/open-accounts.ts";
+import type { Accounts } from "../auth/open-accounts.ts";
+import { OwnershipQueues } from "../concurrency/ownership-queues.ts";
+import type { WaitingCalls } from "../concurrency/waiting-calls.ts";
 import { LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
-import { OwnershipQueues } from "../ownership/ownership-queues.ts";
-import type { WaitingCalls } from "../ownership/waiting-calls.ts";
 import { createAuthService } from "./auth-service.ts";
 import { createClusterService } from "./cluster-service.ts";
 import {
@@ -28,13 +28,13 @@ import { createElectionService } from "./election-service.ts";
 import { withFieldLimits } from "./field-limits.ts";
 import { Header } from "./header.ts";
 import { createHealthService, type ServingState } from "./health-service.ts";
+import { RpcGuard } from "./interceptor.ts";
 import { createKvService } from "./kv-service.ts";
 import { createKeepAliveService, createLeaseService, createLeaseTimeToLiveService } from "./lease-service.ts";
 import { createLockService } from "./lock-service.ts";
 import { createMaintenanceService } from "./maintenance-service.ts";
 import { type OfferedService, offer } from "./offered-service.ts";
 import { RangeReads } from "./range-reads.ts";
-import { RpcGuard } from "./rpc-guard.ts";
 import { createWatchService } from "./watch-service.ts";
 
 export interface ServicesOptions {

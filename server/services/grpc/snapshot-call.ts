@@ -2,7 +2,7 @@
 import type { CallContext } from "nice-grpc-common";
 import type { SnapshotRequest, SnapshotResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Snapshots } from "../../backup/snapshots.ts";
-import type { Caller } from "../access/caller.ts";
+import type { Caller } from "../auth/caller.ts";
 
 export interface SnapshotCallOptions {
   readonly snapshots: Snapshots;

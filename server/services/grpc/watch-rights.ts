@@ -6,10 +6,10 @@ import type { CallContext } from "nice-grpc-common";
 import { assert } from "../../lib/assert.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { Watcher, WatcherOptions, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
-import { AccessError } from "../access/access-error.ts";
-import type { Caller } from "../access/caller.ts";
+import { AccessError } from "../auth/access-error.ts";
+import type { Caller } from "../auth/caller.ts";
 import { refusalTextOf } from "./errors.ts";
-import type { RpcGuard } from "./rpc-guard.ts";
+import type { RpcGuard } from "./interceptor.ts";
 
 /** The watch ID of a progress notification for the whole stream. */
 const everyWatch = -1n;

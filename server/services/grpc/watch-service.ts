@@ -15,12 +15,12 @@ import type { TransportCallContext } from "../../transport/call-context.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { WatchStream } from "../../watch/watch-stream.ts";
 import { type Answer, EventsAnswer } from "./answers.ts";
-import { toWatchAnswers } from "./convert.ts";
 import { watchWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";
-import { Inlet } from "./inlet.ts";
-import { Outlet } from "./outlet.ts";
-import type { RpcGuard } from "./rpc-guard.ts";
+import type { RpcGuard } from "./interceptor.ts";
+import { Inlet } from "./request-stream.ts";
+import { toWatchAnswers } from "./response-encoder.ts";
+import { Outlet } from "./response-stream.ts";
 import { WatchRights } from "./watch-rights.ts";
 
 export interface WatchServiceOptions {

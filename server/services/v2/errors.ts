@@ -1,7 +1,7 @@
 // What goes wrong in the old API, with its numbers, texts and HTTP statuses: clients know them all.
 import { ServerError, Status } from "nice-grpc-common";
 import type { HttpResponse } from "../../transport/http/http-handler.ts";
-import { isUnknownCaller } from "../basic-accounts.ts";
+import { isUnknownCaller } from "../basic-auth.ts";
 
 const errors = {
   100: [404, "Key not found"],

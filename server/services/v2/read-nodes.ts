@@ -6,7 +6,7 @@ import type { LocalStore } from "../local-store.ts";
 import { V2Error } from "./errors.ts";
 import { contentOf, isHiddenName, keyAfterDirectory, type NodePath, pathOfKey } from "./layout.ts";
 import { directoryNode, fileNode, type Node, type NodeTimes } from "./node.ts";
-import { Surroundings } from "./surroundings.ts";
+import { Surroundings } from "./read-set.ts";
 
 export interface Found {
   readonly revision: bigint;

@@ -4,7 +4,7 @@ import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
-import { type BasicAccounts, challenge } from "../basic-accounts.ts";
+import { type BasicAccounts, challenge } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { LocalStore, operation } from "../local-store.ts";

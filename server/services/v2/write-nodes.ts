@@ -8,7 +8,7 @@ import { V2Error } from "./errors.ts";
 import type { KeysRequest, Previous } from "./keys-request.ts";
 import { contentOf, directoryKey, fileKey, type NodePath } from "./layout.ts";
 import { directoryNode, fileNode, type Node, type NodeEvent, type NodeTimes } from "./node.ts";
-import { absent, Surroundings } from "./surroundings.ts";
+import { absent, Surroundings } from "./read-set.ts";
 
 export interface Change {
   readonly revision: bigint;

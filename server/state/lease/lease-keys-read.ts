@@ -2,8 +2,8 @@
 import type { ByteString } from "../../lib/byte-string.ts";
 import { KeyValueBlocks } from "../mvcc/key-value-blocks.ts";
 import type { MvccStore } from "../mvcc/mvcc-store.ts";
-import type { Pace, Steps } from "../pace.ts";
 import { sortInSteps } from "../sort-in-steps.ts";
+import type { Pace, Steps } from "../work-budget.ts";
 import { compareKeys, type LeaseStore } from "./lease-store.ts";
 
 /** `keys` of a LeaseTimeToLiveResponse. */

@@ -11,8 +11,8 @@ import { CorruptRecordError } from "../errors.ts";
 import type { KeyInterval } from "../key-range.ts";
 import { checkKeyRow, encodeKeyRow } from "../key-row.ts";
 import { clamp, type KeySpace, pieceBytes } from "../mvcc/key-space.ts";
-import type { Pace, Steps } from "../pace.ts";
 import { sortInSteps } from "../sort-in-steps.ts";
+import type { Pace, Steps } from "../work-budget.ts";
 
 /** Longest TTL that may be granted, as in etcd. */
 export const leaseTtlSecondsMax = 9_000_000_000;

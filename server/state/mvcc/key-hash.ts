@@ -11,7 +11,7 @@
 import { crc32c } from "../../lib/crc32c.ts";
 import { putUint32, putUint48 } from "../../lib/wire-put.ts";
 import { CorruptRecordError } from "../errors.ts";
-import type { Pace, Steps } from "../pace.ts";
+import type { Pace, Steps } from "../work-budget.ts";
 import type { MvccStore } from "./mvcc-store.ts";
 import { decodeEventRow, keyOfKeyValue } from "./record.ts";
 import { eventKeyOf, revisionOfEventKey } from "./revision.ts";

@@ -4,7 +4,7 @@
 import { type ByteString, writeByteString } from "../../lib/byte-string.ts";
 import { putVarint, varintLength } from "../../lib/wire-put.ts";
 import type { RowSpan } from "../../storage/backend.ts";
-import type { Pace } from "../pace.ts";
+import type { Pace } from "../work-budget.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";
 
 /** Small answers take little; each block is larger than the one before, up to the most. */

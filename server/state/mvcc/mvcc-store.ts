@@ -16,12 +16,12 @@ import { type ByteString, uint48FromByteString } from "../../lib/byte-string.ts"
 import type { Backend, Row, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError, StateError } from "../errors.ts";
 import type { KeyInterval, KeyRange } from "../key-range.ts";
-import type { Pace, Steps } from "../pace.ts";
+import type { Pace, Steps } from "../work-budget.ts";
 import { changedKeys } from "./changed-keys.ts";
 import type { Event, EventBatch } from "./events.ts";
-import { HeldRevisions } from "./held-revisions.ts";
 import { historyKeyOf, KeySpace } from "./key-space.ts";
 import { decodeKeyValue } from "./key-value.ts";
+import { HeldRevisions } from "./pinned-revisions.ts";
 import { initialMvccPosition, type MvccPosition } from "./position.ts";
 import { RangeCache } from "./range-cache.ts";
 import { type PendingDeletion, RangeScan, type RangeScanOptions } from "./range-scan.ts";

@@ -5,7 +5,7 @@ import { type ByteString, uint48FromByteString, uint48ToByteString } from "../..
 import type { TableReader } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { KeyInterval } from "../key-range.ts";
-import type { Pace, Steps } from "../pace.ts";
+import type { Pace, Steps } from "../work-budget.ts";
 import { escapedKeyEnd } from "./key-escape.ts";
 import { type KeySpace, type KeySpan, pieceBytes } from "./key-space.ts";
 import { decodeVersionRow, type KeyVersion } from "./record.ts";

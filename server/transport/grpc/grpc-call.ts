@@ -15,7 +15,7 @@ import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
 import type { TransportLimits } from "../limits.ts";
 import type { OutputBuffer } from "../output-buffer.ts";
-import type { ClientRoom } from "../response-room.ts";
+import type { ClientRoom } from "../send-quota.ts";
 import type { CallObserver } from "./call-observer.ts";
 import type { Deadline, DeadlineOwner, DeadlineWheel } from "./deadline-wheel.ts";
 import { EncodedMessage } from "./encoded-message.ts";

@@ -19,7 +19,7 @@ import {
 import { ConnectionError } from "../http2-error.ts";
 import type { TransportLimits } from "../limits.ts";
 import type { SlabPool } from "../output-buffer.ts";
-import type { ResponseRoom } from "../response-room.ts";
+import type { ResponseRoom } from "../send-quota.ts";
 import { AbuseGuard } from "./abuse-guard.ts";
 import { FrameReader, type FrameSink } from "./frame-reader.ts";
 import type { H2Stream, StreamOwner } from "./h2-stream.ts";

@@ -3,7 +3,7 @@
 import { HpackEncoder } from "../hpack/hpack-encoder.ts";
 import { windowBytesDefault, windowBytesLimit } from "../http2-constants.ts";
 import { OutputBuffer, type SlabPool } from "../output-buffer.ts";
-import type { ResponseRoom } from "../response-room.ts";
+import type { ResponseRoom } from "../send-quota.ts";
 
 /** A stream with DATA that could not be sent at once. */
 export interface WaitingStream {

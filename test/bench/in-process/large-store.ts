@@ -4,13 +4,13 @@ import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
-import { quorateContender, RunningContender } from "../contender.ts";
 import { Progress } from "../lib/progress.ts";
 import { formatCount } from "../lib/text-table.ts";
 import { fill } from "../measure.ts";
+import { quorateContender, RunningContender } from "../target.ts";
 
 /** Code whose change may change what a data folder looks like. */
-const formatFolders = ["log", "state", "storage", "raft"];
+const formatFolders = ["wal", "state", "storage", "raft"];
 
 /** The folder of such a store, built if there is none, or if `isFresh`. */
 export async function findLargeStore(dataFolder: string, keys: number, isFresh: boolean): Promise<string> {

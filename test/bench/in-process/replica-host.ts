@@ -7,15 +7,15 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { systemDisk } from "../../../server/lib/system-disk.ts";
-import { LogStore } from "../../../server/log/log-store.ts";
-import { SnapshotStore } from "../../../server/log/snapshot-store.ts";
 import { bootstrapSnapshot } from "../../../server/raft/config.ts";
-import { encodeConfState } from "../../../server/replica/conf-state-codec.ts";
+import { encodeConfState } from "../../../server/replica/membership/conf-state-codec.ts";
 import { Replica } from "../../../server/replica/replica.ts";
 import { noTransport } from "../../../server/replica/transport.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
+import { LogStore } from "../../../server/wal/log-store.ts";
+import { SnapshotStore } from "../../../server/wal/snapshot-store.ts";
 
 const memberId = 1n;
 

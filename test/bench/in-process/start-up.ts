@@ -1,8 +1,9 @@
 // What it costs to start the program: CPU time until the line that says it serves, the way a supervisor would see it.
-import { quorateContender, RunningContender } from "../contender.ts";
+
 import { untilQuiet } from "../lib/quiet.ts";
 import { type Spread, spreadOf } from "../lib/statistics.ts";
 import { formatShort } from "../lib/text-table.ts";
+import { quorateContender, RunningContender } from "../target.ts";
 
 /** Aimed at. */
 const cpuSecondsMax = 0.5;

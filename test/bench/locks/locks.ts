@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { Mutex, openSession, type Session } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
-import { cacheFolder, firstMissing, run, sources } from "../../interop/prepare.ts";
+import { cacheFolder, firstMissing, run, sources } from "../../compat/interop/prepare.ts";
 import { until } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { median } from "../lib/statistics.ts";

@@ -26,7 +26,7 @@ const profile: CpuProfile = {
 test("time in itself adds up by function, wherever it was called from", () => {
   assert.deepEqual(selfTimes(profile, "/top"), [
     { name: "put", place: "dist/server/state/apply-kv.js:10", micros: 300 },
-    { name: "(anonymous)", place: "dist/server/log/log-store.js:5", micros: 40 },
+    { name: "(anonymous)", place: "dist/server/wal/log-store.js:5", micros: 40 },
     { name: "inc", place: "node_modules/prom-client/lib/counter.js:2", micros: 30 },
     { name: "(garbage collector)", place: "", micros: 20 },
     { name: "writeBuffer", place: "", micros: 10 },
@@ -38,7 +38,7 @@ test("time in itself adds up by part of the program", () => {
   const parts = selfTimesByPart(selfTimes(profile, "/top")).map(({ name, micros }) => [name, micros]);
   assert.deepEqual(parts, [
     ["server/state", 300],
-    ["server/log", 40],
+    ["server/wal", 40],
     ["node_modules/prom-client", 30],
     ["(garbage collector)", 20],
     ["native", 10],

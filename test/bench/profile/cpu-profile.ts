@@ -56,7 +56,7 @@ function pathOf(url: string, root: string): string {
   return path.startsWith(`${root}/`) ? path.slice(root.length + 1) : path;
 }
 
-/** The same by part: `server/log`, `node_modules/lmdb`, `node`, V8's `(garbage collector)`, most first. */
+/** The same by part: `server/wal`, `node_modules/lmdb`, `node`, V8's `(garbage collector)`, most first. */
 export function selfTimesByPart(times: readonly SelfTime[]): readonly SelfTime[] {
   const byPart = new Map<string, number>();
   for (const { name, place, micros } of times) {

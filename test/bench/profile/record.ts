@@ -3,9 +3,9 @@ import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { type Contender, quorateContender } from "../contender.ts";
 import { type ThreadUsage, threadUsageOf } from "../lib/process-usage.ts";
 import type { MeasureHooks } from "../measure.ts";
+import { type Contender, quorateContender } from "../target.ts";
 import type { CpuProfile } from "./cpu-profile.ts";
 
 const preload = fileURLToPath(new URL("preload.js", import.meta.url));

@@ -1,5 +1,5 @@
 // How long somebody wants to wait for a change, in Consul's words.
-import { Refusal } from "../answer.ts";
+import { Refusal } from "../response.ts";
 
 const unitMs: { readonly [unit: string]: number } = {
   ns: 1e-6,

@@ -2,10 +2,10 @@
 import type { Clock } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { RegistryView } from "../../registry-view.ts";
-import { type Answer, Refusal } from "../answer.ts";
-import type { HeldQueries } from "../held-queries.ts";
-import type { Question } from "../question.ts";
-import type { RecentAnswers } from "../recent-answers.ts";
+import type { HeldQueries } from "../blocking-queries.ts";
+import type { Question } from "../request.ts";
+import { type Answer, Refusal } from "../response.ts";
+import type { RecentAnswers } from "../response-cache.ts";
 import type { Route } from "../route.ts";
 import { parseIndex, parseWaitMs } from "./blocking.ts";
 import { ConsulCatalogue, type Subject } from "./catalogue.ts";

@@ -1,7 +1,7 @@
 // Consul's filter expressions, over the records that we answer with:
 //   Service.Tags contains "v2" and not (Node.Meta.zone == "eu-1" or Service.Meta["team"] is empty)
 import { fieldsOf } from "../../instance.ts";
-import { Refusal } from "../answer.ts";
+import { Refusal } from "../response.ts";
 
 export type Filter = (record: object) => boolean;
 

@@ -2,7 +2,7 @@
 import type { Clock } from "../../../lib/clock.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
-import { Refusal } from "../answer.ts";
+import { Refusal } from "../response.ts";
 import { hasTags } from "../selection.ts";
 import { type ConsulCatalogue, nodeSubject, type Subject, serviceSubject } from "./catalogue.ts";
 import { type Filter, parseFilter } from "./filter.ts";

@@ -1,5 +1,5 @@
 import type { AccountOrder } from "../../../shared/accounts.ts";
-import { type Sending, useSending } from "../../lib/sending.ts";
+import { type Sending, useSending } from "../../lib/use-mutation.ts";
 
 export interface Ordering extends Omit<Sending, "send"> {
   /** Whether it was done. */

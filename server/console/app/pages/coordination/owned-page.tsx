@@ -1,7 +1,7 @@
 // One lock, election or semaphore: who holds it, who waits, who had it before, and how to take it away.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import { shellWord } from "../../../../lib/shell-word.ts";
+import { shellWord } from "../../../../lib/shell-quote.ts";
 import type { OwnedDetail, OwnedKind, OwnedLine, Party } from "../../../shared/coordination.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
@@ -14,7 +14,7 @@ import { EmptyState } from "../../ui/empty-state.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Progress } from "../../ui/notice.tsx";
 import { Badge, Page, Section } from "../../ui/page.tsx";
-import { Word } from "../../ui/word.tsx";
+import { Word } from "../../ui/truncated-text.tsx";
 import { HeldFor, kindName, WaitsFor, Who } from "./party.tsx";
 import { ReleaseDialog } from "./release-dialog.tsx";
 

@@ -4,7 +4,7 @@ import type { OwnedKind, Party } from "../../../shared/coordination.ts";
 import { texts } from "../../lib/language.ts";
 import { duration } from "../../lib/time.ts";
 import { Badge } from "../../ui/page.tsx";
-import { Word } from "../../ui/word.tsx";
+import { Word } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {

@@ -4,7 +4,7 @@ import { texts } from "../../lib/language.ts";
 import { Link } from "../../lib/router.tsx";
 import { Explained } from "../../ui/explained.tsx";
 import { Badge, Page } from "../../ui/page.tsx";
-import { Word } from "../../ui/word.tsx";
+import { Word } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: { coordination: "Coordination", kind: "Queue", state: "How it stands" },

@@ -6,7 +6,7 @@ import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { bytes } from "../../lib/number.ts";
-import { useSending } from "../../lib/sending.ts";
+import { useSending } from "../../lib/use-mutation.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { Dialog } from "../../ui/dialog.tsx";
 import { DiffView } from "../../ui/diff-view.tsx";

@@ -4,7 +4,7 @@ import { texts } from "../../lib/language.ts";
 import { useLoaded } from "../../lib/load.ts";
 import { count } from "../../lib/number.ts";
 import { pathTo } from "../../lib/router.tsx";
-import { useSending } from "../../lib/sending.ts";
+import { useSending } from "../../lib/use-mutation.ts";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Notice, Trouble } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";

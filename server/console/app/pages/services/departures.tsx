@@ -5,7 +5,7 @@ import { texts } from "../../lib/language.ts";
 import { duration, now } from "../../lib/time.ts";
 import { DataTable } from "../../ui/data-table.tsx";
 import { Badge, Section } from "../../ui/page.tsx";
-import { Word } from "../../ui/word.tsx";
+import { Word } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {

@@ -7,7 +7,7 @@ import { texts } from "../../lib/language.ts";
 import { Dialog } from "../../ui/dialog.tsx";
 import { Notice, Trouble } from "../../ui/notice.tsx";
 import { toast } from "../../ui/toasts.tsx";
-import { Word } from "../../ui/word.tsx";
+import { Word } from "../../ui/truncated-text.tsx";
 
 const text = texts({
   en: {

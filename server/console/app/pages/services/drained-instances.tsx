@@ -6,7 +6,7 @@ import { texts } from "../../lib/language.ts";
 import { duration, now } from "../../lib/time.ts";
 import { type Column, DataTable } from "../../ui/data-table.tsx";
 import { Section } from "../../ui/page.tsx";
-import { Word } from "../../ui/word.tsx";
+import { Word } from "../../ui/truncated-text.tsx";
 import { PutBackButton } from "./put-back-button.tsx";
 
 const text = texts({

@@ -1,7 +1,7 @@
 // One service: who serves, how each of them is, and who has left.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import { shellWord } from "../../../../lib/shell-word.ts";
+import { shellWord } from "../../../../lib/shell-quote.ts";
 import type { InstanceRow, ServiceNews } from "../../../shared/services.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
@@ -15,7 +15,7 @@ import { Explained } from "../../ui/explained.tsx";
 import { Meter } from "../../ui/meter.tsx";
 import { type Level, Notice, Progress } from "../../ui/notice.tsx";
 import { Badge, Page, Section, Stat, Stats } from "../../ui/page.tsx";
-import { Word } from "../../ui/word.tsx";
+import { Word } from "../../ui/truncated-text.tsx";
 import { Departures } from "./departures.tsx";
 import { DrainDialog } from "./drain-dialog.tsx";
 import { DrainedInstances } from "./drained-instances.tsx";

@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import type { Share } from "../../../shared/services.ts";
 import { count } from "../../lib/number.ts";
 import { Badge } from "../../ui/page.tsx";
-import { Word } from "../../ui/word.tsx";
+import { Word } from "../../ui/truncated-text.tsx";
 
 /** What instances say of themselves, and how many say so where they do not agree. */
 export function Shares({ shares }: { readonly shares: readonly Share[] }): JSX.Element {

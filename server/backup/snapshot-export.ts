@@ -1,0 +1,99 @@
+// Makes an etcd snapshot out of a store's rows: which of our rows becomes which of etcd's.
+//
+//   events     -> key     a put's KeyValue as it is; of a delete's only the key
+//   leases     -> lease
+//   authUsers, authRoles  the messages as they are
+//   meta       -> meta    position in the log, how far history was given up
+//              -> auth    whether accounts count, and their revision
+//
+// What speaks of the cluster's members is left out: whoever restores the file makes a new cluster of it. So are versions:
+// without them every etcd from 3.5 on takes the file.
+import type { BucketsWriter } from "../bbolt/file-writer.ts";
+import { bucketNames, compactionRows, encodeChangeKey, encodeLease, encodeNumber, keyAlone } from "../bbolt/rows.ts";
+import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
+import { decodeCheckedRow } from "../state/checked-row.ts";
+import { decodeLeaseRow } from "../state/lease/lease-store.ts";
+import { type MetaReader, readAuthPosition, readPosition } from "../state/meta.ts";
+import { decodeEventRow } from "../state/mvcc/record.ts";
+import { revisionOfEventKey } from "../state/mvcc/revision.ts";
+import { decodeBatch } from "../storage/batch-codec.ts";
+import { type TableName, tableNames } from "../storage/tables.ts";
+
+/** What a dump must hold to be packed. */
+export const packedTables = [
+  "meta",
+  "events",
+  "leases",
+  "authUsers",
+  "authRoles",
+] as const satisfies readonly TableName[];
+
+type PackedTable = (typeof packedTables)[number];
+
+export class StorePacker {
+  readonly #file: BucketsWriter;
+  /** Rows of the table `meta`. */
+  readonly #meta = new Map<ByteString, Uint8Array>();
+
+  readonly #takers: { readonly [T in PackedTable]: (key: Buffer, value: Buffer) => void } = {
+    meta: (key, value) => void this.#meta.set(byteStringFrom(key), Buffer.from(value)),
+    events: (key, value) => {
+      const eventKey = byteStringFrom(key);
+      const { kind, keyValue } = decodeEventRow(eventKey, value);
+      const isDelete = kind === "delete";
+      const bytes = keyValue as Buffer;
+      const rowKey = encodeChangeKey({ ...revisionOfEventKey(eventKey), isDelete });
+      this.#file.bucket("key").add(rowKey, isDelete ? keyAlone(bytes) : bytes);
+    },
+    leases: (key, value) => {
+      const { id, ttlSeconds, remainingTtlSeconds } = decodeLeaseRow(byteStringFrom(key), value);
+      const isWhole = remainingTtlSeconds === ttlSeconds;
+      const row = encodeLease({ id, ttlSeconds, remainingTtlSeconds: isWhole ? 0 : remainingTtlSeconds });
+      this.#file.bucket("lease").add(row.key, row.value);
+    },
+    authUsers: (key, value) => this.#addAccount("authUsers", key, value),
+    authRoles: (key, value) => this.#addAccount("authRoles", key, value),
+  };
+
+  /** @param file Takes etcd's rows. */
+  constructor(file: BucketsWriter) {
+    this.#file = file;
+  }
+
+  /**
+   * Takes the next piece of a dump.
+   * @throws CorruptRecordError
+   */
+  add(piece: Buffer): void {
+    decodeBatch(piece, (tableNumber, key, value) => {
+      const taker = this.#takers[tableNames[tableNumber] as PackedTable];
+      if (value !== undefined) taker(key, value);
+    });
+  }
+
+  #addAccount(table: "authUsers" | "authRoles", key: Buffer, value: Buffer): void {
+    this.#file.bucket(table).add(key, decodeCheckedRow(table, byteStringFrom(key), value));
+  }
+
+  /** Adds what is only known once all rows were seen. */
+  finish(): void {
+    // A genuine file has all of them.
+    for (const name of bucketNames) this.#file.bucket(name);
+    const meta = { get: (_table: "meta", key: ByteString) => this.#meta.get(key) } as MetaReader;
+    const { appliedIndex, appliedTerm, mvcc } = readPosition(meta);
+    const { compactRevision, sweptRevision } = mvcc;
+    const rows: [name: string, value: Buffer][] = [
+      ["consistent_index", encodeNumber(appliedIndex)],
+      // Where rows are still to be removed, whoever starts from the file does it.
+      ...compactionRows({
+        scheduled: compactRevision > 0 ? compactRevision : undefined,
+        finished: compactRevision > 0 && sweptRevision >= compactRevision ? compactRevision : undefined,
+      }),
+      ["term", encodeNumber(appliedTerm)],
+    ];
+    for (const [name, value] of rows) this.#file.bucket("meta").add(Buffer.from(name), value);
+    const auth = readAuthPosition(meta);
+    this.#file.bucket("auth").add(Buffer.from("authEnabled"), Buffer.from([auth.isEnabled ? 1 : 0]));
+    this.#file.bucket("auth").add(Buffer.from("authRevision"), encodeNumber(auth.revision));
+  }
+}

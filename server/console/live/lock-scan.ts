@@ -1,0 +1,220 @@
+// One look at who holds what and who waits for it. There is no index of such things: they are found by the leases that they all
+// hang on, which are few where keys are many.
+import { parseHolder } from "../../../recipes/index.ts";
+import { bytes, type Client, type KeyValue, op } from "../../../sdk/index.ts";
+import { listKeyLeases } from "../../diagnostics/key-leases.ts";
+import { ApiError } from "../http/api-error.ts";
+import type { OwnedKind } from "../shared/coordination.ts";
+import { isDenied } from "./denied.ts";
+import { isFlatLock, type OwnedKey, permitsKey, readOwnedKey } from "./lock-keys.ts";
+
+/** Somebody in a line, as the store has them. */
+export interface Contender {
+  readonly key: string;
+  readonly leaseId: bigint;
+  readonly token: bigint;
+  readonly wants: OwnedKey["wants"];
+  readonly host: string | undefined;
+  readonly processId: number | undefined;
+  readonly label: string | undefined;
+  /** When it began to ask, by its own clock. */
+  readonly since: Date | undefined;
+  /** What it says where that is no description of a process: what a leader proclaims. */
+  readonly value: string | undefined;
+  readonly remainingMs: number;
+  readonly ttlMs: number;
+}
+
+/** Something that is held, with all who are in its line. */
+export interface Owned {
+  readonly kind: OwnedKind;
+  readonly name: string;
+  readonly permits: number | undefined;
+  readonly holders: readonly Contender[];
+  readonly waiters: readonly Contender[];
+}
+
+export interface OwnedLook {
+  readonly owned: readonly Owned[];
+  /** There is more than was looked at. */
+  readonly isCut: boolean;
+  /** There may be more that the person may not read. */
+  readonly isHidden: boolean;
+}
+
+interface Lease {
+  readonly remainingMs: number;
+  readonly ttlMs: number;
+}
+
+interface Found extends OwnedKey, Lease {
+  readonly key: string;
+  readonly leaseId: bigint;
+}
+
+const leasesMax = 5_000;
+const callsMax = 32;
+/** Servers take 128 operations in one txn unless they are told otherwise. */
+const readsAtOnce = 100;
+const keysMax = 2_000;
+const keysBelowMax = 20_000;
+const valueLengthMax = 1_000;
+
+export async function lookAtLeases(client: Client, signal: AbortSignal): Promise<OwnedLook> {
+  const ids = await client.lease.list({ signal });
+  const found: Found[] = [];
+  let isHidden = false;
+  await eachOf(ids.slice(0, leasesMax), async (leaseId) => {
+    try {
+      const lease = await client.lease.timeToLive(leaseId, { keys: true, signal });
+      if (lease === undefined) return;
+      const times = { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs };
+      for (const key of lease.keys) for (const owned of ownedKeys(key, leaseId)) found.push({ ...owned, ...times });
+    } catch (error) {
+      if (!isDenied(error)) throw error;
+      isHidden = true;
+    }
+  });
+  return { owned: await assemble(client, found, signal), isCut: ids.length > leasesMax, isHidden };
+}
+
+/** The same for those who may not look at all leases: what lies below these prefixes. */
+export async function lookBelow(client: Client, prefixes: readonly string[], signal: AbortSignal): Promise<OwnedLook> {
+  const limit = keysBelowMax;
+  const lists = await Promise.all(prefixes.map((prefix) => listKeyLeases(client, { prefix }, { limit, signal })));
+  const keys = lists.flatMap((list) => list.keys).flatMap(({ key, leaseId }) => ownedKeys(key, leaseId));
+  const isCut = lists.some(({ next }) => next !== undefined);
+  return { owned: await assemble(client, await withLeases(client, keys, signal), signal), isCut, isHidden: true };
+}
+
+/** Everybody in line for one name; usually one thing, but a lock and a semaphore may share it. */
+export async function lookAtName(client: Client, name: string, signal: AbortSignal): Promise<readonly Owned[]> {
+  const ranges = [{ prefix: `${name}/` }, ...(isFlatLock(name) ? [name] : [])];
+  const lists = await Promise.all(ranges.map((range) => listKeyLeases(client, range, { limit: keysBelowMax, signal })));
+  if (lists.some(({ next }) => next !== undefined)) {
+    // The holder may be among the keys that were not listed.
+    const { owned, isCut, isHidden } = await lookAtLeases(client, signal);
+    if (!isCut && !isHidden) return owned.filter((found) => found.name === name);
+    const cause = `more than ${keysBelowMax} keys have this prefix`;
+    throw new ApiError(
+      "TOO_LARGE",
+      `failed to find the holder of ${name}: ${cause}. Use "quorate explain lock" instead`,
+    );
+  }
+  const own = lists
+    .flatMap((list) => list.keys)
+    .sort((a, b) => Number(a.createRevision - b.createRevision))
+    .flatMap(({ key, leaseId }) => ownedKeys(key, leaseId))
+    .filter((key) => key.name === name)
+    .slice(0, keysMax);
+  return assemble(client, await withLeases(client, own, signal), signal);
+}
+
+type LeasedKey = Omit<Found, keyof Lease>;
+
+function ownedKeys(key: string, leaseId: bigint): readonly LeasedKey[] {
+  const owned = leaseId === 0n ? undefined : readOwnedKey(key, leaseId);
+  return owned === undefined ? [] : [{ ...owned, key, leaseId }];
+}
+
+async function withLeases(client: Client, keys: readonly LeasedKey[], signal: AbortSignal): Promise<readonly Found[]> {
+  const leases = new Map<bigint, Lease>();
+  await eachOf([...new Set(keys.map(({ leaseId }) => leaseId))], async (id) => {
+    const lease = await client.lease.timeToLive(id, { signal });
+    if (lease !== undefined) leases.set(id, { remainingMs: lease.remainingMs, ttlMs: lease.grantedTtlMs });
+  });
+  return keys.flatMap((key) => {
+    const lease = leases.get(key.leaseId);
+    return lease === undefined ? [] : [{ ...key, ...lease }];
+  });
+}
+
+async function assemble(client: Client, found: readonly Found[], signal: AbortSignal): Promise<readonly Owned[]> {
+  const semaphores = new Set(found.filter(({ kind }) => kind === "semaphore").map(({ name }) => name));
+  const values = await readAll(client, [...found.map(({ key }) => key), ...[...semaphores].map(permitsKey)], signal);
+  const lines = new Map<string, { readonly first: OwnedKey; readonly contenders: Contender[] }>();
+  for (const entry of found) {
+    const kv = values.get(entry.key);
+    // Gone since, or somebody else's by now.
+    if (kv === undefined || kv.leaseId !== entry.leaseId) continue;
+    const id = `${entry.kind} ${entry.name}`;
+    const line = lines.get(id) ?? { first: entry, contenders: [] };
+    line.contenders.push(toContender(entry, kv));
+    lines.set(id, line);
+  }
+  return [...lines.values()].map(({ first: { kind, name }, contenders }) => {
+    contenders.sort((a, b) => (a.token < b.token ? -1 : 1));
+    return inLine(kind, name, contenders, permitsOf(values.get(permitsKey(name))));
+  });
+}
+
+/** Who of a line is in. */
+function inLine(kind: OwnedKey["kind"], name: string, line: readonly Contender[], stored: number | undefined): Owned {
+  const permits = kind === "semaphore" ? stored : undefined;
+  const firstWriter = line.findIndex(({ wants }) => wants === "write");
+  const readers = firstWriter === -1 ? line.length : firstWriter;
+  const held = kind === "semaphore" ? (permits ?? 1) : kind === "sharedLock" ? Math.max(1, readers) : 1;
+  const isElection = kind === "lock" && line.some(({ value }) => value !== undefined);
+  return {
+    kind: isElection ? "election" : kind,
+    name,
+    permits,
+    holders: line.slice(0, held),
+    waiters: line.slice(held),
+  };
+}
+
+const decoder = new TextDecoder();
+
+function toContender(entry: Found, { value, createRevision }: KeyValue<Uint8Array>): Contender {
+  const { key, leaseId, wants, remainingMs, ttlMs, kind } = entry;
+  const text = decoder.decode(value);
+  const info = parseHolder(text);
+  const since = info === undefined ? undefined : new Date(info.since);
+  const isProclaimed = kind === "lock" && key !== entry.name && info === undefined && text !== "";
+  return {
+    ...{ key, leaseId, wants, remainingMs, ttlMs },
+    token: createRevision,
+    host: info?.host,
+    processId: info?.pid,
+    label: info?.label,
+    since: since !== undefined && Number.isNaN(since.getTime()) ? undefined : since,
+    value: isProclaimed ? text.slice(0, valueLengthMax) : undefined,
+  };
+}
+
+function permitsOf(kv: KeyValue<Uint8Array> | undefined): number | undefined {
+  if (kv?.value.byteLength !== 4) return undefined;
+  const permits = new DataView(kv.value.buffer, kv.value.byteOffset).getInt32(0);
+  return permits > 0 ? permits : undefined;
+}
+
+async function readAll(
+  client: Client,
+  keys: readonly string[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, KeyValue<Uint8Array>>> {
+  const found = new Map<string, KeyValue<Uint8Array>>();
+  for (let start = 0; start < keys.length; start += readsAtOnce) {
+    const reads = keys.slice(start, start + readsAtOnce).map((key) => op.get(key, { codec: bytes }));
+    const { responses } = await client
+      .txn()
+      .then(...reads)
+      .commit({ signal });
+    for (const kv of responses) if (kv !== undefined) found.set(kv.key, kv);
+  }
+  return found;
+}
+
+/** Some at a time. The first failure ends it. */
+async function eachOf<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
+  const open = [...items].reverse();
+  const go = async (): Promise<void> => {
+    try {
+      for (let item = open.pop(); item !== undefined; item = open.pop()) await work(item);
+    } finally {
+      open.length = 0;
+    }
+  };
+  await Promise.all(Array.from({ length: Math.min(callsMax, items.length) }, go));
+}

@@ -1,0 +1,70 @@
+// How the members get on: one leader, nobody far behind, one version, no learner forgotten.
+import { type Finding, finding } from "../finding.ts";
+import { nameOf, type Patient } from "./check-context.ts";
+
+/** Behind by more than this a member may need a whole snapshot to catch up. */
+const lagMax = 5000;
+const changesMin = 4;
+const secondsPerChangeMin = 3600;
+
+export function checkLeader({ report }: Patient): readonly Finding[] {
+  const { members, leaderId } = report;
+  const answering = members.filter(({ status }) => status !== undefined);
+  if (answering.length === 0) return [];
+  if (leaderId === undefined)
+    return [finding("problem", "leader.none", {}, "quorate endpoint status --cluster -w table")];
+  const findings = answering
+    .filter(({ status }) => status?.leaderId === undefined)
+    .map((member) => finding("problem", "leader.cutOff", { member: nameOf(member) }));
+  for (const member of answering) {
+    const { leaderChanges: changes = 0, startedAtMs } = member.metrics ?? {};
+    const upSeconds = startedAtMs === undefined ? 0 : (report.atMs - startedAtMs) / 1000;
+    if (changes < changesMin || upSeconds <= 0 || upSeconds / changes > secondsPerChangeMin) continue;
+    findings.push(finding("warning", "leader.restless", { member: nameOf(member), changes, upSeconds }));
+  }
+  const leader = members.find(({ id }) => id === leaderId);
+  if (findings.length > 0 || leader === undefined) return findings;
+  return [finding("good", "leader.steady", { member: nameOf(leader) })];
+}
+
+export function checkProgress({ report }: Patient): readonly Finding[] {
+  const voters = report.members.filter(({ status, isLearner }) => status !== undefined && !isLearner);
+  const late = voters.filter(({ status }) => (status?.lag ?? 0) > lagMax);
+  if (late.length === 0) return voters.length < 2 ? [] : [finding("good", "member.level", {})];
+  return late.map((member) =>
+    finding("warning", "member.behind", { member: nameOf(member), lag: member.status?.lag ?? 0 }),
+  );
+}
+
+export function checkLearners({ report }: Patient): readonly Finding[] {
+  return report.members.flatMap((member) => {
+    const { id, isLearner, status } = member;
+    if (!isLearner || status === undefined) return [];
+    const name = nameOf(member);
+    return status.lag > lagMax
+      ? [finding("note", "learner.behind", { member: name, lag: status.lag })]
+      : [finding("warning", "learner.ready", { member: name }, `quorate member promote ${id}`)];
+  });
+}
+
+export function checkVersions({ report }: Patient): readonly Finding[] {
+  // A product version and an API version cannot be compared.
+  const identified = report.members.filter(({ metrics }) => metrics?.productVersion !== undefined);
+  const members = identified.length > 0 ? identified : report.members;
+  const versions = [...new Set(members.flatMap(({ version }) => (version === undefined ? [] : [version])))];
+  const [version] = versions;
+  if (version === undefined) return [];
+  if (versions.length === 1) return [finding("good", "version.same", { version })];
+  return [finding("warning", "version.mixed", { versions: versions.sort().join(", ") })];
+}
+
+/** Reports the cluster feature version, and the members that keep it from rising. */
+export function checkFeatureVersion({ report }: Patient): readonly Finding[] {
+  const known = report.members.flatMap(({ metrics }) => metrics?.featureVersions ?? []);
+  if (known.length === 0) return [];
+  const version = Math.max(...known.map(({ current }) => current));
+  if (known.every(({ supported }) => supported <= version)) return [finding("good", "version.features", { version })];
+  const holding = report.members.filter(({ metrics }) => (metrics?.featureVersions?.max ?? version) <= version);
+  if (holding.length === 0) return [];
+  return [finding("note", "version.held", { version, members: holding.map(nameOf).join(", ") })];
+}

@@ -1,0 +1,64 @@
+// What members need of their machines: a clock, a disk, file descriptors.
+import type { MemberReport } from "../cluster-report.ts";
+import { type Finding, finding } from "../finding.ts";
+import { quantile } from "../member-metrics.ts";
+import { nameOf, type Patient } from "./check-context.ts";
+
+/** Nothing here depends on clocks that agree, but logs and certificates do. */
+const clockOffMsMax = 500;
+/** A leader that writes for as long is felt by everybody, and a few of those in a row cost it its place. */
+const diskSecondsMax = 0.05;
+/** Fewer say more about a start than about a disk. */
+const writesMin = 100;
+const descriptorsShareMax = 0.8;
+
+export function checkClocks({ report }: Patient): readonly Finding[] {
+  const clocks = report.members.flatMap((member) => (member.clock === undefined ? [] : [{ member, ...member.clock }]));
+  if (clocks.length === 0) return [];
+  const early = clocks.filter(({ aheadMinMs }) => aheadMinMs > clockOffMsMax);
+  const late = clocks.filter(({ aheadMaxMs }) => aheadMaxMs < -clockOffMsMax);
+  const offSecondsOf = ({ aheadMinMs, aheadMaxMs }: (typeof clocks)[number]): number =>
+    Math.max(aheadMinMs, -aheadMaxMs) / 1000;
+  const off = [...early, ...late];
+  // Several that differ from us in the same way are right.
+  if (clocks.length > 1 && (early.length === clocks.length || late.length === clocks.length)) {
+    const offSeconds = Math.min(...clocks.map(offSecondsOf));
+    return [finding("warning", "clock.here", { offSeconds }, "timedatectl")];
+  }
+  if (off.length === 0) {
+    const withinMs = Math.max(...clocks.map(({ aheadMinMs, aheadMaxMs }) => Math.max(-aheadMinMs, aheadMaxMs)));
+    return [finding("good", "clock.good", { withinSeconds: withinMs / 1000 })];
+  }
+  return off.map((clock) =>
+    finding("warning", "clock.off", { member: nameOf(clock.member), offSeconds: offSecondsOf(clock) }),
+  );
+}
+
+export function checkDisks({ report }: Patient): readonly Finding[] {
+  const disks = report.members.flatMap((member) => {
+    const p99Seconds = member.metrics?.diskSync && quantile(member.metrics.diskSync, 0.99);
+    const isTelling = (member.metrics?.diskSync?.count ?? 0) >= writesMin;
+    return p99Seconds === undefined || !isTelling ? [] : [{ member: nameOf(member), p99Seconds }];
+  });
+  if (disks.length === 0) return [];
+  const slow = disks.filter(({ p99Seconds }) => p99Seconds > diskSecondsMax);
+  if (slow.length > 0) {
+    return slow.map((disk) => finding("warning", "disk.slow", { ...disk, limitSeconds: diskSecondsMax }));
+  }
+  return [finding("good", "disk.good", { p99Seconds: Math.max(...disks.map(({ p99Seconds }) => p99Seconds)) })];
+}
+
+export function checkDescriptors({ report }: Patient): readonly Finding[] {
+  const told = report.members.filter(({ metrics }) => metrics?.descriptorsMax !== undefined);
+  const few = told.filter((member) => openShareOf(member) > descriptorsShareMax);
+  if (few.length === 0) return told.length === 0 ? [] : [finding("good", "descriptors.good", {})];
+  return few.map((member) => {
+    const { descriptorsOpen: open = 0, descriptorsMax: most = 0 } = member.metrics ?? {};
+    return finding("warning", "descriptors.few", { member: nameOf(member), open, most });
+  });
+}
+
+function openShareOf({ metrics }: MemberReport): number {
+  const { descriptorsOpen = 0, descriptorsMax = 0 } = metrics ?? {};
+  return descriptorsMax > 0 ? descriptorsOpen / descriptorsMax : 0;
+}

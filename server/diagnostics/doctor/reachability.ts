@@ -1,0 +1,106 @@
+// Who answers, and whether enough of them do.
+import type { MemberReport } from "../cluster-report.ts";
+import { type Finding, finding } from "../finding.ts";
+import { examplePeerUrl, isLoginFailure, isLoopback, nameOf, nextStep, type Patient } from "./check-context.ts";
+
+/** Whether a member has ever started: until then nobody knows its name or where it listens. */
+const hasStarted = ({ name, clientUrls, endpoint }: MemberReport): boolean =>
+  name !== "" || clientUrls.length > 0 || endpoint !== undefined;
+
+export function checkAnswers({ report }: Patient): readonly Finding[] {
+  const { members, deadEndpoints, failure } = report;
+  // Nobody gets further than this without a login; but to ask for one helps only where there is a leader to grant it.
+  const isLeaderMissed = deadEndpoints.some(({ isLeaderless }) => isLeaderless);
+  const refusals = [
+    ...(isLeaderMissed ? [] : [failure]),
+    ...deadEndpoints.filter(({ isLeaderless }) => !isLeaderless).map(({ failure: dead }) => dead),
+  ];
+  if (members.length === 0 && refusals.some((refusal) => refusal !== undefined && isLoginFailure(refusal))) {
+    const isUnknown = refusals.some((refusal) => refusal?.code === "AUTH_FAILED");
+    const code = isUnknown ? "login.refused" : "login.missing";
+    return [finding("problem", code, {}, "quorate doctor --user=root")];
+  }
+  const findings: Finding[] = [];
+  // Where an address says why, that is all there is to say.
+  const isExplained = deadEndpoints.some(({ failure: dead }) => dead !== undefined);
+  if (failure !== undefined && !isExplained)
+    findings.push(finding("problem", "cluster.silent", { reason: failure.reason }));
+  for (const { url, failure: dead, isLeaderless } of deadEndpoints) {
+    if (dead === undefined) continue;
+    if (isLeaderless) {
+      findings.push(finding("problem", "endpoint.leaderless", { endpoint: url }));
+      continue;
+    }
+    // Without an address of the cluster the doctor has looked on its own machine.
+    const advice =
+      members.length === 0 && dead.code === "ECONNREFUSED" && isLoopback(url)
+        ? "quorate doctor --endpoints=HOST:2379"
+        : nextStep(url, dead);
+    const level = members.length === 0 ? "problem" : "warning";
+    findings.push(finding(level, "endpoint.dead", { endpoint: url, reason: dead.reason }, advice));
+  }
+  for (const member of members) findings.push(...checkMember(member));
+  if (members.some(isClosed)) findings.push(finding("note", "status.denied", {}, "quorate doctor --user=root"));
+  const times = members.flatMap(({ status }) => (status === undefined ? [] : [status.tookMs]));
+  if (times.length === members.length && times.length > 0) {
+    const slowestSeconds = Math.max(...times) / 1000;
+    findings.push(finding("good", "member.answers", { count: times.length, slowestSeconds }));
+  }
+  return findings;
+}
+
+/** etcd tells how it is to root alone before version 3.6. */
+const isClosed = ({ endpoint, failure }: MemberReport): boolean =>
+  endpoint !== undefined && failure?.code === "PERMISSION_DENIED";
+
+function checkMember(member: MemberReport): readonly Finding[] {
+  const { id, peerUrls, endpoint, failure, addresses } = member;
+  if (!hasStarted(member)) {
+    const values = { id, urls: peerUrls.join(", ") };
+    return [finding("warning", "member.unstarted", values, `quorate member remove ${id}`)];
+  }
+  const name = nameOf(member);
+  if (endpoint === undefined) {
+    const url = addresses[0]?.url ?? member.clientUrls[0] ?? "";
+    const why = failure ?? { code: "UNKNOWN", reason: "" };
+    return [finding("problem", "member.dead", { member: name, endpoint: url, reason: why.reason }, nextStep(url, why))];
+  }
+  const closed =
+    failure === undefined || isClosed(member)
+      ? []
+      : [finding("warning", "member.closed", { member: name, reason: failure.reason })];
+  const elsewhere = addresses.flatMap(({ url, failure: dead }) =>
+    dead === undefined || url === endpoint
+      ? []
+      : [finding("warning", "member.elsewhere", { member: name, url, reason: dead.reason })],
+  );
+  return [...closed, ...elsewhere];
+}
+
+export function checkQuorum({ report }: Patient): readonly Finding[] {
+  const voters = report.members.filter(({ isLearner }) => !isLearner);
+  if (voters.length === 0 || report.failure !== undefined) return [];
+  const alive = voters.filter(({ endpoint }) => endpoint !== undefined).length;
+  const needed = majorityOf(voters.length);
+  const counts = { alive, voters: voters.length };
+  const findings: Finding[] = [];
+  if (alive < needed) {
+    findings.push(
+      report.leaderId === undefined
+        ? finding("problem", "quorum.lost", { ...counts, needed })
+        : finding("warning", "quorum.hidden", counts),
+    );
+  } else if (voters.length === 1) findings.push(finding("note", "quorum.single", {}));
+  else if (alive === needed) findings.push(finding("warning", "quorum.bare", counts));
+  else findings.push(finding("good", "quorum.safe", { spare: alive - needed }));
+  if (voters.length % 2 === 0) {
+    const spareNow = voters.length - needed;
+    const values = { voters: voters.length, spare: spareNow + 1, spareNow };
+    findings.push(
+      finding("note", "quorum.even", values, `quorate member add NAME --peer-urls=${examplePeerUrl(report)} --learner`),
+    );
+  }
+  return findings;
+}
+
+const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;

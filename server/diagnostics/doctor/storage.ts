@@ -1,0 +1,76 @@
+// Whether the stores have room, and the way out when they have none.
+import type { MemberReport, StatusReport } from "../cluster-report.ts";
+import { type Finding, finding } from "../finding.ts";
+import { nameOf, type Patient } from "./check-context.ts";
+
+const fullShare = 0.95;
+const littleShare = 0.8;
+const looseShare = 0.5;
+const looseBytesMin = 100 * 1024 * 1024;
+
+/** The entry of a member's `Status.errors` that starts with `prefix`, without it. */
+const problemOf = ({ status }: MemberReport, prefix: "disk full: " | "storage stalled: "): string | undefined =>
+  status?.errors.find((error) => error.startsWith(prefix))?.slice(prefix.length);
+
+export function checkStorageHealth({ report }: Patient): readonly Finding[] {
+  return report.members.flatMap((member) => {
+    const values = { member: nameOf(member) };
+    const reason = problemOf(member, "storage stalled: ");
+    const advice = `quorate compaction ${member.status?.revision} && quorate defrag --endpoints=${member.endpoint}`;
+    return [
+      ...(problemOf(member, "disk full: ") === undefined ? [] : [finding("problem", "disk.full", values, advice)]),
+      ...(reason === undefined ? [] : [finding("problem", "disk.stalled", { ...values, reason })]),
+    ];
+  });
+}
+
+export function checkAlarms({ report }: Patient): readonly Finding[] {
+  // The alarm of a full disk has its own finding and remedy.
+  const full = report.members.filter((member) => problemOf(member, "disk full: ") !== undefined).map(({ id }) => id);
+  const alarms = report.alarms.filter(({ memberId, alarm }) => alarm !== "NOSPACE" || !full.includes(memberId));
+  return alarms.map(({ memberId, alarm }) => {
+    // An alarm stays in force when its member is removed.
+    const member = nameOf(report.members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" });
+    return alarm === "NOSPACE"
+      ? finding("problem", "space.alarm", { member }, makeRoom(report.members))
+      : finding("problem", "store.corrupt", { member }, "quorate endpoint hashkv --cluster -w table");
+  });
+}
+
+/** Forgets the history, gives the room back, and lets clients write again. */
+function makeRoom(members: readonly MemberReport[]): string {
+  const revision = Math.max(0, ...members.map(({ status }) => status?.revision ?? 0));
+  return `quorate compaction ${revision} && quorate defrag --cluster && quorate alarm disarm`;
+}
+
+export function checkSpace({ report }: Patient): readonly Finding[] {
+  const findings: Finding[] = [];
+  let fullest = 0;
+  for (const member of report.members) {
+    const { status, endpoint } = member;
+    if (status === undefined) continue;
+    const { quotaBytes = 0, usedBytes } = status;
+    const share = quotaBytes > 0 ? usedBytes / quotaBytes : 0;
+    fullest = Math.max(fullest, share);
+    if (share > littleShare) {
+      const revision = `quorate compaction ${status.revision} && quorate defrag --cluster`;
+      const level = share > fullShare ? "problem" : "warning";
+      findings.push(finding(level, "space.little", { member: nameOf(member), usedBytes, quotaBytes }, revision));
+    }
+    const freeBytes = looseBytesOf(status);
+    if (freeBytes > 0) {
+      const values = { member: nameOf(member), freeBytes, sizeBytes: status.dbSizeBytes };
+      findings.push(finding("note", "space.loose", values, `quorate defrag --endpoints=${endpoint}`));
+    }
+  }
+  const isKnown = report.members.some(({ status }) => status?.quotaBytes !== undefined);
+  const hasFullDisk = report.members.some((member) => problemOf(member, "disk full: ") !== undefined);
+  if (fullest > littleShare || !isKnown || hasFullDisk) return findings;
+  return [...findings, finding("good", "space.good", { percent: Math.ceil(fullest * 100) })];
+}
+
+/** What defragmentation would give back, where that is worth a pause. */
+function looseBytesOf({ dbSizeBytes, dbSizeInUseBytes }: StatusReport): number {
+  const free = dbSizeBytes - dbSizeInUseBytes;
+  return free >= looseBytesMin && free / dbSizeBytes >= looseShare ? free : 0;
+}

@@ -1,0 +1,83 @@
+// Who holds it, who waits, what was before, and what to type next: for one name, of whatever kind.
+import type { Client } from "../../sdk/index.ts";
+import { shellWord } from "../lib/shell-quote.ts";
+import { explainElection } from "./explain/election.ts";
+import { type Explanation, isDenied, type Kind, type Look } from "./explain/explanation.ts";
+import { explainKey } from "./explain/key.ts";
+import { explainLease } from "./explain/lease.ts";
+import { explainLock } from "./explain/lock.ts";
+import { findNear } from "./explain/names.ts";
+import { explainQueue } from "./explain/queue.ts";
+import { explainService } from "./explain/service.ts";
+import { type Finding, finding } from "./finding.ts";
+
+export type { Explanation, Kind, Party } from "./explain/explanation.ts";
+
+export interface ExplainOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** Who is logged in, so that a missing grant can name a role. */
+  readonly user?: string | undefined;
+}
+
+type Explainer = (look: Look) => Promise<Explanation | undefined>;
+
+const explainers: { readonly [kind in Kind]: Explainer } = {
+  lock: explainLock,
+  election: explainElection,
+  queue: explainQueue,
+  service: explainService,
+  lease: explainLease,
+  key: explainKey,
+};
+
+export const kinds = Object.keys(explainers) as readonly Kind[];
+
+/**
+ * Explains what stands under a name. A name under which there is nothing, and one that the user may not read, are
+ * explanations too; whoever cannot reach the cluster gets the client's error.
+ */
+export async function explain(
+  client: Client,
+  kind: Kind,
+  name: string,
+  options: ExplainOptions = {},
+): Promise<Explanation> {
+  const { signal, user } = options;
+  const look: Look = { client, name, signal, nowMs: Date.now() };
+  const nothing = { kind, name, isThere: false, parties: [] };
+  try {
+    const found = await explainers[kind](look);
+    if (found !== undefined) return found;
+    return { ...nothing, findings: [absence(kind, name), ...(await findNear(look, kind))] };
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    const role = (user === undefined ? undefined : await roleOf(client, user, signal)) ?? "ROLE";
+    return { ...nothing, findings: grants(kind, name, role) };
+  }
+}
+
+function absence(kind: Kind, name: string): Finding {
+  if (kind === "key") return finding("warning", "key.none", { key: name });
+  if (kind === "lease") return finding("warning", "lease.none", { lease: name });
+  return finding(kind === "lock" ? "good" : "warning", `${kind}.none`, { name });
+}
+
+function grants(kind: Kind, name: string, role: string): readonly Finding[] {
+  const grant = (prefix: string, more: string): Finding => {
+    const command = `quorate role grant-permission ${shellWord(role)} read ${shellWord(prefix)}${more}`;
+    return finding("problem", "name.denied", { prefix }, command);
+  };
+  if (kind === "key") return [grant(name, "")];
+  const own = grant(`${name}/`, " --prefix");
+  return kind === "queue" ? [own, grant(`__${name}/`, " --prefix")] : [own];
+}
+
+/** Users may look at themselves. */
+async function roleOf(client: Client, user: string, signal: AbortSignal | undefined): Promise<string | undefined> {
+  try {
+    return (await client.auth.users.get(user, { signal })).roles[0];
+  } catch {
+    signal?.throwIfAborted();
+    return undefined;
+  }
+}

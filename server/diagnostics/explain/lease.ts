@@ -1,0 +1,60 @@
+// A lease: how long yet, and what lives and dies with it.
+import { bytes, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
+import { shellArgument } from "../../lib/shell-quote.ts";
+import { finding } from "../finding.ts";
+import { type Explanation, isDenied, type Look, toldMax } from "./explanation.ts";
+import { identify } from "./names.ts";
+
+const idMax = 2n ** 63n;
+
+/** A lease by its id in hexadecimal, as `quorate lease list` shows it. */
+export async function explainLease(look: Look): Promise<Explanation> {
+  const { client, name, signal } = look;
+  const answer = (isThere: boolean, findings: Explanation["findings"]): Explanation => ({
+    ...{ kind: "lease", name, isThere, findings, parties: [] },
+  });
+  const digits = /^(?:0x)?([\da-f]{1,16})$/i.exec(name)?.[1];
+  const id = digits === undefined ? 0n : BigInt(`0x${digits}`);
+  if (id === 0n || id >= idMax) {
+    return answer(false, [finding("warning", "lease.badName", { name }, "quorate lease list")]);
+  }
+  const lease = await readLease(look, id);
+  if (lease === undefined)
+    return answer(false, [finding("warning", "lease.none", { lease: name }, "quorate lease list")]);
+  const told = await Promise.all(
+    lease.keys.slice(0, toldMax).map(async (key) => {
+      const info = await client.kv.get(key, { codec: bytes, signal });
+      const known = info === undefined ? undefined : await identify(client, info, signal);
+      const next = known === undefined ? "" : `quorate explain ${known.kind} ${shellArgument(known.name)}`;
+      return finding("note", "lease.key", { key }, next === "" ? undefined : next);
+    }),
+  );
+  const count = lease.keys.length - told.length;
+  // Other commands take no 0x.
+  const typable = formatLeaseId(id);
+  const values = { lease: name, leftSeconds: lease.remainingMs / 1000, ttlSeconds: lease.grantedTtlMs / 1000 };
+  if (lease.areKeysHidden) {
+    const hidden = finding("note", "lease.hidden", {}, `quorate explain lease ${typable} --user=root`);
+    return answer(true, [finding("good", "lease.left", values), hidden]);
+  }
+  return answer(true, [
+    finding("good", "lease.left", values),
+    ...(lease.keys.length === 0 ? [finding("note", "lease.empty", {})] : told),
+    ...(count > 0 ? [finding("note", "lease.moreKeys", { count }, `quorate lease timetolive ${typable} --keys`)] : []),
+    finding("note", "lease.end", {}, `quorate lease revoke ${typable}`),
+  ]);
+}
+
+/** Its keys are told only to whoever may read all of them. */
+async function readLease(
+  { client, signal }: Look,
+  id: bigint,
+): Promise<(LeaseInfo & { readonly areKeysHidden?: true }) | undefined> {
+  try {
+    return await client.lease.timeToLive(id, { keys: true, signal });
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+    const lease = await client.lease.timeToLive(id, { signal });
+    return lease === undefined ? undefined : { ...lease, areKeysHidden: true };
+  }
+}

@@ -1,0 +1,126 @@
+// What a key stands for, by where it lies and what is in it; and which names are like one that leads to nothing.
+import { isContender, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
+import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
+import { readEndpoint, serviceOf } from "../../../recipes/registry/endpoint-record.ts";
+import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
+import { shellArgument } from "../../lib/shell-quote.ts";
+import { type Finding, finding } from "../finding.ts";
+import { listKeyLeases } from "../key-leases.ts";
+import { isDenied, type Kind, type Look, textOf } from "./explanation.ts";
+
+export interface Known {
+  readonly kind: Exclude<Kind, "lease">;
+  readonly name: string;
+}
+
+/** What a key seems to stand for. Whether it is a lock or an election, or a service at all, its value tells. */
+interface Guess {
+  readonly name: string;
+  readonly kind: "lock" | "queue" | "key" | "ask";
+  readonly info: KeyWithLease;
+}
+
+const lockForm = /^(.+)\/(?:holders\/[^/]+|(read|write)(?:-|\/\2-)[^/]*)$/;
+const readyForm = /^(.+)\/\d{5}\/\d{16}$/;
+const hiddenForm = /^__(.+?)\/\/(?:delayed|claimed|claims|poison|reasons)\//;
+
+function guess(info: KeyWithLease): Guess {
+  const { key, leaseId } = info;
+  const queue = (leaseId === 0n ? readyForm.exec(key) : null) ?? hiddenForm.exec(key);
+  if (queue !== null) return { name: queue[1]!, kind: "queue", info };
+  if (leaseId === 0n) return { name: key, kind: "key", info };
+  const lock = lockForm.exec(key);
+  if (lock !== null) return { name: lock[1]!, kind: "lock", info };
+  const slash = key.lastIndexOf("/");
+  return slash <= 0 ? { name: key, kind: "key", info } : { name: key.slice(0, slash), kind: "ask", info };
+}
+
+async function know(client: Client, { name, kind, info }: Guess, signal: AbortSignal | undefined): Promise<Known> {
+  if (kind !== "ask") return { kind, name };
+  const value = (await client.kv.get(info.keyBytes, { codec: bytes, signal }))?.value ?? new Uint8Array(0);
+  if (isContender(name, info)) {
+    const isLock = value.length === 0 || parseHolder(textOf(value)) !== undefined;
+    return { kind: isLock ? "lock" : "election", name };
+  }
+  const record = readEndpoint(value);
+  const service = record === undefined ? undefined : serviceOf(info.key, record);
+  return service === undefined ? { kind: "key", name: info.key } : { kind: "service", name: service };
+}
+
+/** What a key stands for. */
+export const identify = (client: Client, info: KeyWithLease, signal: AbortSignal | undefined): Promise<Known> =>
+  know(client, guess(info), signal);
+
+/** Keys looked at in each of the places where a similar name may be. */
+const keysMax = 2000;
+const nearMax = 3;
+
+/** Names like the one that was asked for: of another kind, misspelt, or with something before or behind. */
+export async function findNear({ client, name, signal }: Look, kind: Kind): Promise<readonly Finding[]> {
+  const found = new Map<string, { readonly guess: Guess; readonly distance: number }>();
+  for (const range of placesNear(name)) {
+    for (const info of await readKeys(client, range, signal)) {
+      const candidate = guess(info);
+      const distance = distanceOf(candidate.name, name);
+      const id = `${candidate.kind} ${candidate.name}`;
+      if (distance !== undefined && !found.has(id)) found.set(id, { guess: candidate, distance });
+    }
+    if (found.size > 0) break;
+  }
+  const nearest = [...found.values()].sort((a, b) => a.distance - b.distance).slice(0, 2 * nearMax);
+  const known = new Map<string, Known>();
+  for (const candidate of nearest) {
+    const one = await know(client, candidate.guess, signal);
+    if (one.kind !== kind || one.name !== name) known.set(`${one.kind} ${one.name}`, one);
+  }
+  if (known.size === 0) return [finding("note", "near.nothing", {}, 'quorate get "" --prefix --keys-only --limit=20')];
+  return [...known.values()].slice(0, nearMax).map(near);
+}
+
+export const near = ({ kind, name }: Known): Finding =>
+  finding("note", `near.${kind}`, { name }, `quorate explain ${kind} ${shellArgument(name)}`);
+
+/** From the same folder to the whole store. */
+function placesNear(name: string): readonly KeyRange[] {
+  const folders = [...name.matchAll(/\//g)].map(({ index }) => name.slice(0, index + 1)).reverse();
+  return [{ prefix: name }, { prefix: `__${name}` }, ...folders.map((prefix) => ({ prefix })), { all: true }];
+}
+
+async function readKeys(
+  client: Client,
+  range: KeyRange,
+  signal: AbortSignal | undefined,
+): Promise<readonly KeyWithLease[]> {
+  try {
+    return (await listKeyLeases(client, range, { limit: keysMax, signal })).keys;
+  } catch (error) {
+    // What the user may not see is nothing to point at.
+    if (isDenied(error)) return [];
+    throw error;
+  }
+}
+
+/** 0 for the same name; `undefined` where nobody would take one for the other. */
+function distanceOf(candidate: string, name: string): number | undefined {
+  const [a, b] = [candidate.toLowerCase(), name.toLowerCase()];
+  if (a === b) return candidate === name ? 0 : 1;
+  if (a.endsWith(`/${b}`) || a.startsWith(`${b}/`) || b.endsWith(`/${a}`)) return 1;
+  const most = Math.max(1, Math.floor(b.length / 4));
+  if (Math.abs(a.length - b.length) > most) return undefined;
+  const edits = editsBetween(a, b);
+  return edits <= most ? edits : undefined;
+}
+
+/** Letters to add, drop or change on the way from one text to the other. */
+function editsBetween(a: string, b: string): number {
+  let row = Array.from({ length: b.length + 1 }, (_, index) => index);
+  for (let i = 1; i <= a.length; i++) {
+    const next = [i];
+    for (let j = 1; j <= b.length; j++) {
+      const changed = row[j - 1]! + (a[i - 1] === b[j - 1] ? 0 : 1);
+      next.push(Math.min(changed, row[j]! + 1, next[j - 1]! + 1));
+    }
+    row = next;
+  }
+  return row[b.length]!;
+}

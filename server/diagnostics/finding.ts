@@ -1,0 +1,86 @@
+// One thing that is worth telling, and how it becomes a sentence.
+import { type Code, texts } from "./messages.ts";
+import { textsZh } from "./messages-zh.ts";
+
+export interface Finding {
+  /** Stable, e.g. `lock.waiting`: translations know it by this. */
+  readonly code: Code;
+  readonly level: Level;
+  /** What the sentence is made of, by name. */
+  readonly values: Values;
+  /** The sentence in English. */
+  readonly text: string;
+  /** What to type next, a whole command; absent where there is nothing to do. */
+  readonly advice?: string;
+}
+
+/** `problem`: something does not work, or will not soon; `warning`: it works, and should be looked at. */
+export type Level = "good" | "note" | "warning" | "problem";
+
+export type Values = { readonly [name: string]: string | number };
+
+/** The names in braces of a sentence. */
+type Placeholder<Text> = Text extends `${string}{${infer Name}}${infer Rest}` ? Name | Placeholder<Rest> : never;
+
+/** The compiler sees to it that a sentence gets what it is made of. */
+export function finding<C extends Code>(
+  level: Level,
+  code: C,
+  values: { readonly [Name in Placeholder<(typeof texts)[C]>]: string | number },
+  advice?: string,
+): Finding {
+  return { code, level, values, text: sentence(code, values), ...(advice === undefined ? {} : { advice }) };
+}
+
+/** A table of sentences, and how its language writes times. */
+interface Language {
+  readonly texts: { readonly [code in Code]: string };
+  /** Days, hours, minutes, seconds, milliseconds. */
+  readonly units: readonly [string, string, string, string, string];
+}
+
+const languages = {
+  en: { texts, units: ["d", "h", "min", "s", "ms"] },
+  zh: { texts: textsZh, units: ["天", "小时", "分钟", "秒", "毫秒"] },
+} as const satisfies { readonly [name: string]: Language };
+
+export type LanguageName = keyof typeof languages;
+
+/** A finding's sentence in another language. */
+export const translate = ({ code, values }: Pick<Finding, "code" | "values">, language: LanguageName): string =>
+  sentence(code, values, languages[language]);
+
+function sentence(code: Code, values: Values, { texts: table, units }: Language = languages.en): string {
+  return table[code].replace(/\{(\w+)\}/g, (_, name: string) => {
+    const value = values[name] ?? "";
+    if (typeof value === "string") return value;
+    if (name.endsWith("Seconds")) return duration(value, units);
+    return name.endsWith("Bytes") ? size(value) : String(value);
+  });
+}
+
+/** The two largest units that matter: `3 min 20 s`, `2 d 4 h`, `35 ms`. */
+function duration(seconds: number, [day, hour, minute, second, millisecond]: Language["units"]): string {
+  if (seconds < 1) return `${Math.round(seconds * 1000)} ${millisecond}`;
+  if (seconds < 10) return `${Math.round(seconds * 10) / 10} ${second}`;
+  const whole = Math.round(seconds);
+  const parts: readonly (readonly [number, string])[] = [
+    [Math.floor(whole / 86_400), day],
+    [Math.floor(whole / 3600) % 24, hour],
+    [Math.floor(whole / 60) % 60, minute],
+    [whole % 60, second],
+  ];
+  const first = parts.findIndex(([count]) => count > 0);
+  return parts
+    .slice(first, first + 2)
+    .filter(([count]) => count > 0)
+    .map(([count, unit]) => `${count} ${unit}`)
+    .join(" ");
+}
+
+function size(bytes: number): string {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(units.length - 1, Math.max(0, Math.floor(Math.log2(Math.max(1, bytes)) / 10)));
+  const amount = bytes / 1024 ** power;
+  return `${amount < 10 && power > 0 ? Math.round(amount * 10) / 10 : Math.round(amount)} ${units[power]}`;
+}

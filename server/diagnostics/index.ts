@@ -1,0 +1,20 @@
+// What the commands and pages for people use of this room.
+export {
+  type AddressReport,
+  type AlarmReport,
+  type ClockReport,
+  type ClusterReport,
+  type Failure,
+  type MemberReport,
+  type ReportOptions,
+  reportCluster,
+  type StatusReport,
+} from "./cluster-report.ts";
+export { type Departure, type Departures, type DeparturesOptions, readDepartures } from "./deleted-keys.ts";
+export type { Surroundings } from "./doctor/check-context.ts";
+export { examine, judge, readSurroundings } from "./doctor.ts";
+export { type ExplainOptions, type Explanation, explain, type Kind, kinds, type Party } from "./explain.ts";
+export { type Finding, type LanguageName, type Level, translate } from "./finding.ts";
+export { type HistoryOptions, type KeyHistory, type KeyVersion, readHistory, type StoredValue } from "./history.ts";
+export { type Histogram, type MemberMetrics, quantile } from "./member-metrics.ts";
+export { type MemberRates, ratesBetween } from "./rates.ts";

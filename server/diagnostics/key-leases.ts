@@ -1,0 +1,36 @@
+// Lists keys with their lease IDs. etcd 3.7 omits leases from keys-only reads, and a full read of an arbitrary prefix can
+// transfer gigabytes. A range comparison finds the parts that contain leased keys, and only those are read in full.
+import type { KeyWithLease } from "../../recipes/internal/ownership/waiter-spec.ts";
+import { bytes, type Client, compare, type KeyInfo, type KeyOrRange } from "../../sdk/index.ts";
+
+const maxKeysPerRead = 64;
+
+export interface KeyLeasePage {
+  /** In key order. The page is assembled from several reads, so it is not a snapshot of one revision. */
+  readonly keys: readonly KeyWithLease[];
+  /** First key of the next page, or `undefined` if the range has no more keys. */
+  readonly next: Uint8Array | undefined;
+}
+
+/** Lists the first `limit` keys of a range. Rejects with the client's error if a read fails. */
+export async function listKeyLeases(
+  client: Client,
+  range: KeyOrRange,
+  { limit, signal }: { readonly limit: number; readonly signal: AbortSignal | undefined },
+): Promise<KeyLeasePage> {
+  async function withLeases(keys: readonly KeyInfo[]): Promise<readonly KeyWithLease[]> {
+    if (keys.length === 0) return [];
+    const span = { from: keys[0]!.keyBytes, to: Uint8Array.from([...keys.at(-1)!.keyBytes, 0]) };
+    const { succeeded } = await client.txn().if(compare(span).leaseId("==", 0n)).commit({ signal });
+    if (succeeded) return keys.map((info) => ({ ...info, leaseId: 0n }));
+    if (keys.length <= maxKeysPerRead) {
+      const { items } = await client.kv.list(span, { codec: bytes, signal });
+      return items.map(({ value: _, ...info }) => info);
+    }
+    const half = keys.length >> 1;
+    return [...(await withLeases(keys.slice(0, half))), ...(await withLeases(keys.slice(half)))];
+  }
+
+  const listed = await client.kv.keys(range, { limit: limit + 1, signal });
+  return { keys: await withLeases(listed.slice(0, limit)), next: listed[limit]?.keyBytes };
+}

@@ -1,0 +1,76 @@
+// What a member answers over plain HTTP on its client URLs, put together: pages, the JSON gateway, and who may call them.
+import type { MemberConfig } from "../config.ts";
+import type { Clock } from "../lib/clock.ts";
+import type { Random } from "../lib/random.ts";
+import type { Access } from "../services/auth/access.ts";
+import { BasicAccounts } from "../services/basic-auth.ts";
+import { createGateway } from "../services/gateway/gateway.ts";
+import { gatewayRoots } from "../services/gateway/gateway-paths.ts";
+import { errorJson } from "../services/gateway/gateway-status.ts";
+import { createKeyEvents } from "../services/gateway/key-events.ts";
+import type { OfferedService } from "../services/grpc/offered-service.ts";
+import { grpcOverheadBytes } from "../services/grpc/register.ts";
+import { guardHttp } from "../services/http/http-access.ts";
+import { createSite, type Rooms } from "../services/http/router.ts";
+import { HttpCallers } from "../services/http-callers.ts";
+import { LocalCalls } from "../services/local-calls.ts";
+import { createV2 } from "../services/v2/v2.ts";
+import type { CallObserver } from "../transport/grpc/call-observer.ts";
+import { statusCode } from "../transport/grpc/grpc-status.ts";
+import type { HttpHandler, HttpResponse } from "../transport/http/http-handler.ts";
+import { completeLimits } from "../transport/limits.ts";
+import type { MemberMemory } from "./memory.ts";
+
+export interface ClientSiteOptions {
+  readonly config: MemberConfig;
+  readonly memory: MemberMemory;
+  readonly access: Access;
+  readonly services: readonly OfferedService[];
+  /** Counts the calls that come this way. */
+  readonly observer: CallObserver;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly clusterId: bigint;
+  readonly appliedIndex: () => number;
+  /** Version, health, metrics. */
+  readonly pages: HttpHandler;
+  /** Whatever else answers below `/<name>/`. */
+  readonly rooms: Rooms;
+  /** While true, the APIs that access keys respond with 503: the state, including permissions, may be out of date. */
+  readonly isStarting: () => boolean;
+}
+
+const unavailable: HttpResponse = {
+  status: 503,
+  headers: { "content-type": "application/json" },
+  body: errorJson({ code: statusCode.unavailable, details: "etcdserver: no leader" }),
+};
+
+export function createClientSite({
+  config,
+  memory,
+  services,
+  observer,
+  pages,
+  rooms: others,
+  isStarting,
+  ...options
+}: ClientSiteOptions): HttpHandler {
+  const { clock } = options;
+  const calls = new LocalCalls(services, { observer, clock });
+  const messageBytesMax = config.requestBytesMax + grpcOverheadBytes;
+  const callers = new HttpCallers(completeLimits(memory.transportLimits), memory.transportPools.room, options.access);
+  const bodyPool = memory.transportPools.receive;
+  const accounts = new BasicAccounts(calls, clock);
+  const rooms: { [name: string]: Rooms[string] } = {};
+  if (config.hasGateway) {
+    const gateway = createGateway({ calls, callers, messageBytesMax, bodyPool, clock });
+    for (const root of gatewayRoots) rooms[root] = gateway;
+    rooms["events"] = createKeyEvents({ calls, callers, accounts, clock });
+  }
+  if (config.hasV2) rooms["v2"] = createV2({ ...options, calls, callers, accounts, bodyPool });
+  for (const [name, handler] of Object.entries(rooms)) {
+    rooms[name] = (request) => (isStarting() ? unavailable : handler(request));
+  }
+  return guardHttp(config.httpAccess, createSite({ ...others, ...rooms }, pages));
+}

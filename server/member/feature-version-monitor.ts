@@ -1,0 +1,98 @@
+// Raises the cluster feature version once every member supports a higher one, and records it in the data directory.
+import type { Clock } from "../lib/clock.ts";
+import type { Logger } from "../lib/logger.ts";
+import { pause } from "../lib/sleep.ts";
+import { ReplicaError } from "../replica/errors.ts";
+import type { Replica } from "../replica/replica.ts";
+import { byMembers } from "../state/auth/auth-command.ts";
+import { initialFeatureVersion } from "../state/feature-version.ts";
+
+export interface FeatureVersionMonitorOptions {
+  readonly replica: Pick<Replica, "memberId" | "machine" | "roleState" | "proposeInternal">;
+  /** The highest version that this member accepts. */
+  readonly maxVersion: number;
+  /** The same for a peer, as reported on the current connection to it; undefined while there is none. */
+  readonly maxVersionOf: (memberId: bigint) => number | undefined;
+  /** Durably notes the version where a build checks it at startup. */
+  readonly record: (version: number) => Promise<void>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly onFailed: (error: unknown) => void;
+}
+
+const intervalMs = 250;
+
+export class FeatureVersionMonitor {
+  readonly #options: FeatureVersionMonitorOptions;
+  readonly #closed = new AbortController();
+  #recordedVersion = initialFeatureVersion;
+  #recording: Promise<void> = Promise.resolve();
+
+  constructor(options: FeatureVersionMonitorOptions) {
+    this.#options = options;
+  }
+
+  /** Resolves after the first attempt, so that a member that is alone serves its first request at its highest version. */
+  async start(): Promise<void> {
+    await this.#attempt();
+    this.#run().catch(this.#options.onFailed);
+  }
+
+  async #run(): Promise<void> {
+    const { clock, maxVersion } = this.#options;
+    const { signal } = this.#closed;
+    while (this.#recordedVersion < maxVersion && !signal.aborted) {
+      await pause(clock, intervalMs, signal);
+      await this.#attempt();
+    }
+  }
+
+  async #attempt(): Promise<void> {
+    const { signal } = this.#closed;
+    try {
+      if (!signal.aborted) await this.#raise();
+    } catch (error) {
+      if (!(error instanceof ReplicaError)) throw error;
+      if (!signal.aborted)
+        this.#options.logger.log("warn", "failed to raise the feature version; retrying", { error: error.code });
+    }
+    if (!signal.aborted) await this.#record();
+  }
+
+  async #raise(): Promise<void> {
+    const { replica, maxVersion, maxVersionOf } = this.#options;
+    const { machine, roleState } = replica;
+    // Only a leader that has applied an entry of its own term is known to have the complete member list.
+    if (roleState.role !== "leader" || machine.appliedTerm !== roleState.term) return;
+    // Learners count: they apply every entry. A member that is down or not started yet may be any build.
+    const peers = machine.members.list().filter(({ id }) => id !== replica.memberId);
+    const version = Math.min(maxVersion, ...peers.map(({ id }) => maxVersionOf(id) ?? initialFeatureVersion));
+    if (version > machine.featureVersion)
+      await replica.proposeInternal({ kind: "feature-version", version }, byMembers);
+  }
+
+  #record(): Promise<void> {
+    const { replica, record, logger } = this.#options;
+    this.#recording = this.#recording.then(async () => {
+      const version = replica.machine.featureVersion;
+      if (version <= this.#recordedVersion) return;
+      try {
+        await record(version);
+      } catch (error) {
+        // A file system error is no reason to stop: without the record, an older build stops when it loads the state.
+        if ((error as NodeJS.ErrnoException).code === undefined) throw error;
+        logger.log("warn", "failed to record the feature version; retrying", { error: String(error) });
+        return;
+      }
+      this.#recordedVersion = version;
+      logger.log("info", "running at cluster feature version", { version });
+    });
+    return this.#recording;
+  }
+
+  /** Stops raising, and records the applied version a last time. Does not wait for a pending proposal. */
+  close(): Promise<void> {
+    this.#closed.abort();
+    return this.#record();
+  }
+}

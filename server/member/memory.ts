@@ -1,0 +1,104 @@
+// Divides a member's memory budget among its buffers, caches and responses. See docs/operations/memory.md.
+//
+// Every pool has its own limit and also draws from one shared total. The limits add up to more than the total, so that
+// one kind of load can use what the others leave free.
+import { MemoryBudget } from "../lib/memory-budget.ts";
+import type { ReplicaMemory } from "../replica/options.ts";
+import { defaultLimits, type TransportLimits } from "../transport/limits.ts";
+import type { TransportPools } from "../transport/pools.ts";
+import { ServerRoom } from "../transport/send-quota.ts";
+import { type WatchLimits, watchLimitsDefault } from "../watch/watch-stream.ts";
+
+const mebibyte = 1024 * 1024;
+
+/** Below this, the runtime leaves too little for requests. */
+export const minMemoryBudgetBytes = 128 * mebibyte;
+
+/** Approximate memory of an idle TLS connection. */
+const connectionBytes = 32 * 1024;
+
+/**
+ * The budget of a member without `--memory-budget-bytes`. The rest is left for the page cache, which holds the store.
+ * @param limitBytes The cgroup's limit; 0 or more than `machineBytes` if there is none.
+ */
+export function defaultMemoryBudgetBytes(limitBytes: number, machineBytes: number): number {
+  const isLimited = limitBytes > 0 && limitBytes < machineBytes;
+  return Math.max(minMemoryBudgetBytes, Math.floor(isLimited ? limitBytes * 0.75 : machineBytes / 2));
+}
+
+export class MemberMemory {
+  readonly budgetBytes: number;
+  /** What all pools share: the budget less a reserve for Node.js, its threads and uncollected garbage. */
+  readonly total: MemoryBudget;
+  readonly transportPools: TransportPools;
+  readonly transportLimits: Pick<TransportLimits, "connectionsMax" | "receiveBufferBytesMax" | "sendBufferBytesMax">;
+  readonly watchPool: MemoryBudget;
+  readonly watchLimits: WatchLimits;
+  readonly replica: ReplicaMemory;
+  readonly walCacheBytes: number;
+  readonly rangeCacheBytes: number;
+  readonly #usage = new Map<string, () => number>();
+
+  /** @param messageBytesMax The largest request. Pools hold a few of them even if that exceeds their share. */
+  constructor(budgetBytes: number, messageBytesMax: number) {
+    const totalBytes = Math.floor(budgetBytes * (7 / 8)) - 64 * mebibyte;
+    const share = (fraction: number, maxBytes: number, minBytes = 0): number =>
+      Math.max(minBytes, Math.min(maxBytes, Math.floor(totalBytes * fraction)));
+    const pool = (name: string, bytesMax: number): MemoryBudget => {
+      const budget = new MemoryBudget(bytesMax, this.total);
+      this.#usage.set(name, () => budget.usedBytes);
+      return budget;
+    };
+    this.budgetBytes = budgetBytes;
+    this.total = new MemoryBudget(totalBytes);
+    const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte));
+    this.transportPools = {
+      receive: pool("receive_buffers", share(1 / 8, defaultLimits.serverReceiveBufferBytesMax, 3 * messageBytesMax)),
+      requests: pool("requests", share(1 / 8, defaultLimits.serverRequestBytesMax, 2 * messageBytesMax)),
+      headers: pool("streams", share(1 / 8, defaultLimits.serverHeadersHeldBytesMax)),
+      room: new ServerRoom(
+        pool("small_responses", share(1 / 4, defaultLimits.serverSendBufferBytesMax)),
+        largeResponses,
+      ),
+    };
+    this.transportLimits = {
+      connectionsMax: Math.floor(totalBytes / connectionBytes),
+      receiveBufferBytesMax: share(
+        1 / 12,
+        Math.max(defaultLimits.receiveBufferBytesMax, 4 * messageBytesMax),
+        2 * messageBytesMax,
+      ),
+      sendBufferBytesMax: share(1 / 8, defaultLimits.sendBufferBytesMax),
+    };
+    this.watchPool = pool("watch_events", share(1 / 3, 1024 * mebibyte));
+    this.watchLimits = {
+      ...watchLimitsDefault,
+      allQueuesBytesMax: share(1 / 16, watchLimitsDefault.allQueuesBytesMax),
+      watchersBytesMax: share(1 / 32, watchLimitsDefault.watchersBytesMax),
+      revisionBytesMax: share(1 / 4, watchLimitsDefault.revisionBytesMax, 3 * messageBytesMax),
+    };
+    this.replica = {
+      raft: {
+        uncommittedBytesMax: share(1 / 8, 64 * mebibyte),
+        applyingBytesMax: share(1 / 16, 64 * mebibyte),
+        inflightBytesMax: share(1 / 16, 16 * mebibyte),
+      },
+      writeBufferBytesMax: share(1 / 8, 256 * mebibyte, 16 * mebibyte),
+      // A write's response is lost if it does not fit, so it may always hold one value.
+      responseBytesMax: () => Math.max(messageBytesMax, largeResponses.spareBytes),
+    };
+    this.walCacheBytes = share(1 / 32, 8 * mebibyte);
+    this.rangeCacheBytes = share(1 / 16, 32 * mebibyte);
+  }
+
+  /** Counts memory that its owner limits itself against the total. `usedBytes` is called often and must be cheap. */
+  track(name: string, usedBytes: () => number): void {
+    this.total.track(usedBytes);
+    this.#usage.set(name, usedBytes);
+  }
+
+  /** Bytes in use, by pool name. */
+  usage(): [name: string, bytes: number][] {
+    return [...this.#usage].map(([name, usedBytes]) => [name, usedBytes()]);
+  }
+}

@@ -1,0 +1,76 @@
+// What a member tells of itself in its metrics, beside what its parts count.
+import type { MemberConfig } from "../config.ts";
+import { currentFormat, type Identity } from "../datadir/identity.ts";
+import type { Gauge } from "../lib/metrics.ts";
+import { descriptorsInUse, descriptorsMax } from "../lib/system-descriptors.ts";
+import type { Replica } from "../replica/replica.ts";
+import { clusterVersionOf } from "../services/grpc/downgrade.ts";
+import type { PrometheusMetrics } from "../services/metrics.ts";
+import { acceptedFeatureVersions, supportedFeatureVersions } from "../state/feature-version.ts";
+import type { Backend } from "../storage/backend.ts";
+import { gitSha, productVersion } from "../version.ts";
+import type { WatchHub } from "../watch/watch-hub.ts";
+import type { MemberMemory } from "./memory.ts";
+
+/** Exports the memory budget and the use of each pool. */
+export function describeMemory(metrics: PrometheusMetrics, memory: MemberMemory): void {
+  metrics.gauge("quorate_memory_budget_bytes").set(memory.budgetBytes);
+  metrics.gauge("quorate_memory_pools_limit_bytes").set(memory.total.bytesMax);
+  metrics.beforeScrape(() => {
+    for (const [pool, bytes] of memory.usage()) metrics.gauge("quorate_memory_pool_used_bytes", { pool }).set(bytes);
+  });
+}
+
+/** Metrics that are looked up when somebody asks. */
+export function describeMember(
+  metrics: PrometheusMetrics,
+  config: MemberConfig,
+  identity: Identity,
+  replica: Replica,
+  backend: Backend,
+  hub: WatchHub,
+): void {
+  metrics.gauge("etcd_server_version", { server_version: config.apiVersion }).set(1);
+  metrics.gauge("quorate_build_info", { version: productVersion, revision: gitSha() }).set(1);
+  metrics.gauge("quorate_storage_schema_version").set(currentFormat);
+  metrics.gauge("quorate_supported_feature_version").set(supportedFeatureVersions.max);
+  metrics.gauge("quorate_max_feature_version").set(acceptedFeatureVersions(config).max);
+  metrics.gauge("etcd_server_id", { server_id: identity.memberId.toString(16) }).set(1);
+  metrics.gauge("etcd_server_quota_backend_bytes").set(config.quotaBytes);
+  const { machine } = replica;
+  const { mvcc } = machine;
+  metrics.gauge("os_fd_limit").set(descriptorsMax());
+  const ranges = metrics.counter("etcd_mvcc_range_total");
+  let rangesCounted = 0;
+  let shownVersion = "";
+  let shownAlarms: readonly Gauge[] = [];
+  metrics.beforeScrape(() => {
+    const version = clusterVersionOf(machine, config.apiVersion).split(".", 2).join(".");
+    if (version !== shownVersion && shownVersion !== "")
+      metrics.gauge("etcd_cluster_version", { cluster_version: shownVersion }).set(0);
+    metrics.gauge("etcd_cluster_version", { cluster_version: version }).set(1);
+    shownVersion = version;
+    metrics.gauge("quorate_cluster_feature_version").set(machine.featureVersion);
+    for (const gauge of shownAlarms) gauge.set(0);
+    shownAlarms = replica.health.alarms().map(({ memberId, type }) => {
+      const labels = { server_id: memberId.toString(16), alarm_type: type === "corrupt" ? "CORRUPT" : "NOSPACE" };
+      return metrics.gauge("etcd_debugging_server_alarms", labels);
+    });
+    for (const gauge of shownAlarms) gauge.set(1);
+    ranges.add(machine.rangesRead - rangesCounted);
+    rangesCounted = machine.rangesRead;
+    metrics.gauge("os_fd_used").set(descriptorsInUse());
+    metrics.gauge("etcd_debugging_mvcc_keys_total").set(backend.rowCount("current") + backend.rowCount("longCurrent"));
+    metrics.gauge("etcd_server_is_learner").set(replica.isLearner ? 1 : 0);
+    const size = backend.sizeBytes();
+    metrics.gauge("etcd_mvcc_db_total_size_in_bytes").set(size.total);
+    metrics.gauge("etcd_mvcc_db_total_size_in_use_in_bytes").set(size.inUse);
+    metrics.gauge("etcd_debugging_mvcc_current_revision").set(mvcc.currentRevision);
+    metrics.gauge("etcd_debugging_mvcc_compact_revision").set(Math.max(0, mvcc.compactRevision));
+    const counts = hub.counts;
+    metrics.gauge("etcd_debugging_mvcc_watch_stream_total").set(counts.streams);
+    metrics.gauge("etcd_debugging_mvcc_watcher_total").set(counts.watchers);
+    metrics.gauge("etcd_debugging_store_watchers").set(counts.watchers);
+    metrics.gauge("etcd_debugging_mvcc_slow_watcher_total").set(counts.slowWatchers);
+  });
+}

@@ -1,0 +1,105 @@
+// JSON web tokens: any member that has the key knows them, and so may programs outside. They carry the auth revision of
+// their time; after a change of accounts they are to be had anew.
+import { createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
+import { jwtVerify, SignJWT } from "jose";
+import type { Clock } from "../../lib/clock.ts";
+import { nameOfText, textOfName, type User } from "../../state/auth/account-codec.ts";
+import type { AccountState } from "../../state/auth/authorize.ts";
+import { AccessError } from "./access-error.ts";
+import { type Caller, KnownUser } from "./caller.ts";
+import type { JwtSignMethod } from "./jwt-sign-methods.ts";
+import { KnownTokens, type Tokens } from "./tokens.ts";
+
+export interface JwtKeys {
+  readonly signMethod: JwtSignMethod;
+  /** PEM, or the shared secret for HS methods. Without it tokens are recognised and none are given. */
+  readonly privateKey: Uint8Array | undefined;
+  /** PEM. Without it, it is the private key's. */
+  readonly publicKey: Uint8Array | undefined;
+  readonly ttlMs: number;
+}
+
+interface KnownToken {
+  readonly caller: Caller;
+  readonly endsMs: number;
+}
+
+type Key = KeyObject | Uint8Array;
+
+export class JwtTokens implements Tokens {
+  readonly #state: AccountState;
+  readonly #clock: Clock;
+  readonly #keys: JwtKeys;
+  readonly #signingKey: Key | undefined;
+  readonly #verifyingKey: Key;
+  readonly #known = new KnownTokens<KnownToken>();
+
+  /** @throws Error when the keys are none, or not for this method. */
+  constructor(state: AccountState, clock: Clock, keys: JwtKeys) {
+    this.#state = state;
+    this.#clock = clock;
+    this.#keys = keys;
+    const { signing, verifying } = readKeys(keys);
+    this.#signingKey = signing;
+    this.#verifyingKey = verifying;
+  }
+
+  callerOf(token: string): Caller | Promise<Caller> {
+    const known = this.#known.get(token);
+    if (known === undefined) return this.#verify(token);
+    if (known.endsMs > this.#clock.wallMs()) return known.caller;
+    this.#known.delete(token);
+    throw new AccessError("invalid-token");
+  }
+
+  async #verify(token: string): Promise<Caller> {
+    const currentDate = new Date(this.#clock.wallMs());
+    const { signMethod } = this.#keys;
+    const verified = await jwtVerify(token, this.#verifyingKey, { algorithms: [signMethod], currentDate }).catch(() => {
+      // What is wrong with it helps nobody but who tries to make one.
+      throw new AccessError("invalid-token");
+    });
+    const { username, revision, exp } = verified.payload;
+    if (typeof username !== "string" || username === "" || typeof revision !== "number" || exp === undefined) {
+      throw new AccessError("invalid-token");
+    }
+    const caller = new KnownUser(this.#state, nameOfText(username), { authRevision: revision });
+    this.#known.set(token, { caller, endsMs: exp * 1000 });
+    return caller;
+  }
+
+  async issue(user: User): Promise<string | undefined> {
+    const { auth } = this.#state;
+    if (this.#signingKey === undefined) throw new AccessError("authentication-failed");
+    if (auth.user(user.name)?.passwordHash !== user.passwordHash) return undefined;
+    const expires = Math.ceil((this.#clock.wallMs() + this.#keys.ttlMs) / 1000);
+    return new SignJWT({ username: textOfName(user.name), revision: auth.revision, exp: expires })
+      .setProtectedHeader({ alg: this.#keys.signMethod, typ: "JWT" })
+      .sign(this.#signingKey);
+  }
+}
+
+/** What `asymmetricKeyType` a method's keys have. */
+const keyTypes: { readonly [prefix: string]: readonly string[] } = {
+  RS: ["rsa"],
+  PS: ["rsa", "rsa-pss"],
+  ES: ["ec"],
+  Ed: ["ed25519"],
+};
+
+function readKeys({ signMethod, privateKey, publicKey }: JwtKeys): { signing: Key | undefined; verifying: Key } {
+  if (signMethod.startsWith("HS")) {
+    if (privateKey === undefined || privateKey.length === 0) throw new Error(`${signMethod} needs a priv-key`);
+    return { signing: privateKey, verifying: privateKey };
+  }
+  const signing = privateKey && createPrivateKey(Buffer.from(privateKey));
+  const derived = signing && createPublicKey(signing);
+  const verifying = publicKey === undefined ? derived : createPublicKey(Buffer.from(publicKey));
+  if (verifying === undefined) throw new Error(`${signMethod} needs a pub-key or a priv-key`);
+  if (derived !== undefined && !derived.equals(verifying))
+    throw new Error("pub-key and priv-key do not belong together");
+  const types = keyTypes[signMethod.slice(0, 2)] ?? [];
+  const { asymmetricKeyType: type = "unknown" } = verifying;
+  if (!types.includes(type)) throw new Error(`${signMethod} needs a key of type ${types.join(" or ")}, not ${type}`);
+  return { signing, verifying };
+}

@@ -1,0 +1,72 @@
+// Simple tokens, as etcd has them: sixteen letters, a dot, and where the login stands in the log. Every member knows them,
+// by the digest of the letters.
+import { createHash, randomInt } from "node:crypto";
+import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
+import type { Replica } from "../../replica/replica.ts";
+import type { Login } from "../../replica/simple-token-table.ts";
+import type { User } from "../../state/auth/account-codec.ts";
+import { byMembers } from "../../state/auth/auth-command.ts";
+import { AccessError } from "./access-error.ts";
+import { type Caller, KnownUser } from "./caller.ts";
+import { KnownTokens, type Tokens } from "./tokens.ts";
+
+const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+const form = /^([A-Za-z]{16})\.([0-9]{1,16})$/;
+
+interface KnownToken {
+  readonly login: Login;
+  readonly caller: Caller;
+}
+
+export class SimpleTokens implements Tokens {
+  readonly #replica: Replica;
+  readonly #known = new KnownTokens<KnownToken>();
+
+  constructor(replica: Replica) {
+    this.#replica = replica;
+  }
+
+  callerOf(token: string): Caller | Promise<Caller> {
+    const known = this.#known.get(token);
+    if (known === undefined) return this.#recognise(token);
+    if (this.#isGood(known.login)) return known.caller;
+    this.#known.delete(token);
+    throw new AccessError("invalid-token");
+  }
+
+  #isGood(login: Login): boolean {
+    const { machine, logins } = this.#replica;
+    return machine.auth.user(login.name)?.passwordHash === login.passwordHash && logins.use(login);
+  }
+
+  #recognise(token: string): Caller | Promise<Caller> {
+    const [, secret, place] = form.exec(token) ?? [];
+    if (secret === undefined) throw new AccessError("invalid-token");
+    const index = Number(place);
+    const digest = digestOf(secret);
+    const { machine, logins } = this.#replica;
+    const find = (): Caller => {
+      const login = logins.find(digest);
+      if (login?.index !== index || !this.#isGood(login)) throw new AccessError("invalid-token");
+      const caller = new KnownUser(machine, login.name, { passwordHash: login.passwordHash });
+      this.#known.set(token, { login, caller });
+      return caller;
+    };
+    // Another member gave it, and this one has not come to that place in the log yet.
+    if (index > machine.appliedIndex) return Promise.resolve(this.#replica.readBarrier()).then(find);
+    return find();
+  }
+
+  async issue({ name, passwordHash }: User): Promise<string | undefined> {
+    const secret = Array.from({ length: 16 }, () => letters[randomInt(letters.length)]).join("");
+    const login = { kind: "login", name, passwordHash, tokenDigest: digestOf(secret) } as const;
+    const { result } = await this.#replica.proposeInternal(login, byMembers);
+    if (result.kind === "login") return `${secret}.${result.index}`;
+    if (result.kind === "refused" && result.error.code !== "auth-changed") throw result.error;
+    return undefined;
+  }
+}
+
+function digestOf(secret: string): ByteString {
+  return byteStringFrom(createHash("sha256").update(secret).digest());
+}

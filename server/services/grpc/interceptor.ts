@@ -1,0 +1,291 @@
+// What surrounds every RPC of ours: whether this member may answer it, and turning what it throws into what the client
+// gets to see.
+import type { CallContext } from "nice-grpc-common";
+import { isAbortError } from "../../lib/abort.ts";
+import type { Clock } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/logger.ts";
+import { ReplicaError } from "../../replica/errors.ts";
+import { CorruptRecordError } from "../../state/errors.ts";
+import { answersLater, isTransportContext, type TransportCallContext } from "../../transport/call-context.ts";
+import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
+import type { Access } from "../auth/access.ts";
+import { accessRuleOf } from "../auth/access-table.ts";
+import type { LookAgain } from "../auth/account-changes.ts";
+import type { Caller } from "../auth/caller.ts";
+import { toServerError } from "./errors.ts";
+
+export interface RpcGuardOptions {
+  readonly access: Access;
+  readonly logger: Logger;
+  readonly clock: Clock;
+  /** Whether a call to `path` that requires a leader can be served. */
+  readonly hasLeader: (path: string) => boolean;
+  readonly isLearner: () => boolean;
+  /** Told of every damaged row that a request met. */
+  readonly onDamaged: (error: CorruptRecordError) => void;
+  readonly electionTimeoutMs: number;
+}
+
+/** What a learner answers: its own status, reads that may be old, and the snapshot. Range sees to itself. */
+const learnerPaths: ReadonlySet<string> = new Set([
+  "/etcdserverpb.Maintenance/Status",
+  "/etcdserverpb.Maintenance/Snapshot",
+  "/etcdserverpb.Maintenance/Defragment",
+  "/etcdserverpb.KV/Range",
+  "/grpc.health.v1.Health/Check",
+  "/grpc.health.v1.Health/Watch",
+]);
+
+/** Where a handler's answer goes. One of its methods is called, once. */
+export interface Reply<Response> {
+  answer(response: Response): void;
+  fail(error: unknown): void;
+}
+
+class CallReply<Response> implements Reply<Response> {
+  readonly #context: TransportCallContext;
+  readonly #translate: (error: unknown) => unknown;
+
+  constructor(context: TransportCallContext, translate: (error: unknown) => unknown) {
+    this.#context = context;
+    this.#translate = translate;
+  }
+
+  answer(response: Response): void {
+    this.#context.answer(response);
+  }
+
+  fail(error: unknown): void {
+    this.#context.fail(this.#translate(error));
+  }
+}
+
+export class RpcGuard {
+  readonly #options: RpcGuardOptions;
+  readonly #logger: Logger;
+
+  constructor(options: RpcGuardOptions) {
+    this.#options = options;
+    this.#logger = options.logger;
+  }
+
+  /** See {@link Access.isOpen}; for streams whose messages are so many that asking who calls would count. */
+  get isOpen(): boolean {
+    return this.#options.access.isOpen;
+  }
+
+  /** Who calls, for streams on which every message is judged. See {@link Access.callerOf}. */
+  callerOf(context: CallContext): Caller | Promise<Caller> {
+    return this.#options.access.callerOf(context);
+  }
+
+  /** For the same streams; see {@link Access.twice}. */
+  twice<T>(decide: () => T): T | Promise<T> {
+    return this.#options.access.twice(decide);
+  }
+
+  /** See {@link AccountChanges.follow}. */
+  onAccountChange(lookAgain: LookAgain): () => void {
+    return this.#options.access.changes.follow(lookAgain);
+  }
+
+  /** Refuses what this member cannot answer in the role it has. The usual case costs two look-ups. */
+  #admit(path: string, context: CallContext): void {
+    const { hasLeader, isLearner } = this.#options;
+    if (!hasLeader(path) && wantsLeader(context)) throw new ReplicaError("no-leader");
+    if (isLearner() && !learnerPaths.has(path)) throw new ReplicaError("not-for-learners");
+  }
+
+  /**
+   * A context whose signal also ends when the cluster has been without a leader for three elections, for clients that
+   * asked for it: their stream would otherwise hang on a member that is cut off.
+   */
+  #withLeader(
+    path: string,
+    context: CallContext,
+  ): { readonly context: CallContext; readonly stop: () => void; hasLost(): boolean } {
+    if (!wantsLeader(context)) return { context, stop: () => undefined, hasLost: () => false };
+    const { clock, hasLeader, electionTimeoutMs } = this.#options;
+    const lost = new AbortController();
+    let missed = 0;
+    const check = (): void => {
+      missed = hasLeader(path) ? 0 : missed + 1;
+      if (missed >= 3) lost.abort();
+      else timer = clock.setTimer(electionTimeoutMs, check);
+    };
+    let timer = clock.setTimer(electionTimeoutMs, check);
+    const signal = AbortSignal.any([context.signal, lost.signal]);
+    return {
+      // What the context computes when it is asked must be asked of itself.
+      context: Object.create(context, {
+        signal: { value: signal },
+        metadata: { value: context.metadata },
+      }) as CallContext,
+      stop: () => timer.cancel(),
+      hasLost: () => lost.signal.aborted,
+    };
+  }
+
+  /**
+   * A unary method whose errors clients understand.
+   * @param path `/package.Service/Method`; its row in the table of access says who may call it.
+   * @param checkRequest Refuses what no state could answer. That is told before anybody is asked who it is, as in etcd.
+   */
+  unary<Request, Response>(
+    path: string,
+    handler: (request: Request, context: CallContext, caller: Caller) => Promise<Response>,
+    checkRequest?: (request: Request) => void,
+  ): (request: Request, context: CallContext) => Promise<Response> {
+    const { access } = this.#options;
+    const rule = accessRuleOf(path);
+    const refuse = (error: unknown): Promise<never> => Promise.reject(this.#translate(error));
+    return (request, context) => {
+      try {
+        this.#admit(path, context);
+        checkRequest?.(request);
+        const caller = access.admit(rule, request, context);
+        const answer =
+          caller instanceof Promise
+            ? caller.then((known) => handler(request, context, known))
+            : handler(request, context, caller);
+        return answer.then(undefined, refuse);
+      } catch (error) {
+        return refuse(error);
+      }
+    };
+  }
+
+  /**
+   * The same for methods that are called so often that promises count: the handler answers by a call, within it or
+   * later. Our transport takes the answer as it comes; other carriers get a promise.
+   */
+  called<Request, Response>(
+    path: string,
+    handler: (request: Request, reply: Reply<Response>, context: CallContext, caller: Caller) => void,
+    checkRequest?: (request: Request) => void,
+  ): (request: Request, context: CallContext) => Promise<Response> {
+    const { access } = this.#options;
+    const rule = accessRuleOf(path);
+    const runFor = (request: Request, context: CallContext, reply: Reply<Response>, caller: Caller): void => {
+      try {
+        handler(request, reply, context, caller);
+      } catch (error) {
+        reply.fail(error);
+      }
+    };
+    const run = (request: Request, context: CallContext, reply: Reply<Response>): void => {
+      try {
+        this.#admit(path, context);
+        checkRequest?.(request);
+        const caller = access.admit(rule, request, context);
+        if (!(caller instanceof Promise)) handler(request, reply, context, caller);
+        else {
+          caller.then(
+            (known) => runFor(request, context, reply, known),
+            (error: unknown) => reply.fail(error),
+          );
+        }
+      } catch (error) {
+        reply.fail(error);
+      }
+    };
+    const translate = (error: unknown): unknown => this.#translate(error);
+    return (request, context) => {
+      if (isTransportContext(context)) {
+        run(request, context, new CallReply(context, translate));
+        return answersLater as never;
+      }
+      return new Promise((resolve, reject) =>
+        run(request, context, { answer: resolve, fail: (error) => reject(translate(error)) }),
+      );
+    };
+  }
+
+  /** A streaming method whose errors clients understand. It may return a {@link PushSource}. */
+  stream<Request, Response>(
+    path: string,
+    handler: (request: Request, context: CallContext, caller: Caller) => AsyncIterable<Response>,
+    checkRequest?: (request: Request) => void,
+  ): (request: Request, context: CallContext) => AsyncIterable<Response> {
+    const { access } = this.#options;
+    const rule = accessRuleOf(path);
+    return (request, context) => {
+      const watched = this.#withLeader(path, context);
+      const translate = (error: unknown): unknown =>
+        this.#translate(watched.hasLost() ? new ReplicaError("no-leader") : error);
+      try {
+        this.#admit(path, context);
+        checkRequest?.(request);
+        const caller = access.admit(rule, request, context);
+        const answers =
+          caller instanceof Promise
+            ? streamOnce(caller.then((known) => handler(request, watched.context, known)))
+            : handler(request, watched.context, caller);
+        return guardStream(answers, translate, watched.stop);
+      } catch (error) {
+        watched.stop();
+        return failedStream(translate(error));
+      }
+    };
+  }
+
+  #translate(error: unknown): unknown {
+    if (error instanceof CorruptRecordError) this.#options.onDamaged(error);
+    // The transport knows whether the client went away or its deadline passed.
+    return isAbortError(error) ? error : toServerError(error, this.#logger);
+  }
+}
+
+/** The same stream with its errors translated; `onEnd` is called when it is over. */
+function guardStream<Response>(
+  source: AsyncIterable<Response>,
+  translate: (error: unknown) => unknown,
+  onEnd: () => void,
+): AsyncIterable<Response> {
+  const iterable = {
+    async *[Symbol.asyncIterator](): AsyncIterator<Response> {
+      try {
+        yield* source;
+      } catch (error) {
+        throw translate(error);
+      } finally {
+        onEnd();
+      }
+    },
+  };
+  const push = (source as Partial<PushSource<Response>>)[pushTo];
+  if (push === undefined) return iterable;
+  const guarded: PushSource<Response> = {
+    ...iterable,
+    [pushTo](sink: MessageSink<Response>): void {
+      push.call(source, {
+        write: (message) => sink.write(message),
+        end: (error) => {
+          onEnd();
+          sink.end(error === undefined ? undefined : translate(error));
+        },
+        get onReady() {
+          return sink.onReady;
+        },
+        set onReady(onReady) {
+          sink.onReady = onReady;
+        },
+      });
+    },
+  };
+  return guarded;
+}
+
+/** A stream that takes a moment to begin. */
+async function* streamOnce<Response>(source: Promise<AsyncIterable<Response>>): AsyncIterable<Response> {
+  yield* await source;
+}
+
+// biome-ignore lint/correctness/useYield: it has nothing to give
+async function* failedStream(error: unknown): AsyncIterable<never> {
+  throw error;
+}
+
+function wantsLeader(context: CallContext): boolean {
+  return context.metadata.get("hasleader") === "true";
+}

@@ -1,0 +1,377 @@
+// Where clients come in: listens on URLs, speaks TLS where they say so, finds out what each client speaks and hands the
+// connection to the gRPC server or to HTTP/1.1. It knows no service and no route.
+import { rm } from "node:fs/promises";
+import { connect, createServer, type Server, type Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import type { Clock } from "../lib/clock.ts";
+import { type Logger, silentLogger } from "../lib/logger.ts";
+import { systemClock } from "../lib/system-clock.ts";
+import type { ClientCertificate, ConnectionInfo } from "./call-context.ts";
+import type { GrpcServer } from "./grpc-server.ts";
+import type { HttpHandler } from "./http/http-handler.ts";
+import { Http1Adapter, type UpgradeHandler } from "./http/http1-adapter.ts";
+import { type Protocol, sniffProtocol } from "./http/protocol-sniffer.ts";
+import { hostPort, listenOptionsOf, parseListenUrl } from "./listen-url.ts";
+import type { Verdict } from "./tls/client-verifier.ts";
+import { isProbe, serverNameOf } from "./tls/handshake-fault.ts";
+import { HandshakeGate } from "./tls/handshake-limiter.ts";
+import type { Refusal } from "./tls/refusal.ts";
+import { refuse } from "./tls/reject-connection.ts";
+import { createTlsAcceptor } from "./tls/tls-acceptor.ts";
+import type { TlsContext } from "./tls/tls-context.ts";
+
+export interface FrontDoorOptions {
+  readonly grpc: GrpcServer;
+  /** Serves HTTP/1.1. Give the same handler to the gRPC server for HTTP/2. Default: HTTP/1.1 is turned away. */
+  readonly http?: HttpHandler;
+  readonly onUpgrade?: UpgradeHandler;
+  /** Needed for `https` and `unixs`. */
+  readonly tls?: TlsContext;
+  /** Listen on ports that other processes listen on too. Default: no. */
+  readonly reusesPorts?: boolean;
+  /**
+   * Serve only HTTP/1.1 until {@link FrontDoor.onStarted}. HTTP/2 connections are closed before their handshake completes, so
+   * gRPC clients use another endpoint instead of sending requests that would fail. Default: no.
+   */
+  readonly isStarting?: boolean;
+  readonly logger?: Logger;
+  readonly clock?: Clock;
+  readonly onError?: (error: unknown, path: string) => void;
+  /** A connection was turned away; for counting. The log has the details. */
+  readonly onRejected?: (kind: Rejection) => void;
+}
+
+/** Why a connection is turned away. */
+export type Rejection =
+  /** There are too many, of connections or of unfinished handshakes. */
+  | "limit"
+  /** The TLS handshake failed or was not finished. */
+  | "handshake"
+  /** The client's certificate is missing, not trusted, revoked or of a name that is not allowed. */
+  | "certificate"
+  /** It speaks something that is not served here, or nothing. */
+  | "protocol";
+
+/** What may come in through a listener: etcd's --listen-client-http-urls keeps the two apart. */
+export type Serves = "all" | "grpc" | "http";
+
+export interface Listener {
+  /** The URL with the port that was taken. */
+  readonly url: string;
+  /** Undefined on a unix socket. */
+  readonly port: number | undefined;
+}
+
+/** A bound address. A plaintext URL and a TLS URL may share it. */
+interface Binding {
+  readonly server: Server;
+  /** What plaintext connections may speak; undefined if there are none. */
+  plain: Serves | undefined;
+  startTls: ((socket: Socket) => void) | undefined;
+}
+
+type BindOptions = Awaited<ReturnType<typeof listenOptionsOf>>;
+
+// etcd's words: tools wait for them.
+const secureText = "serving client traffic securely";
+const plainText = "serving client traffic insecurely; this is strongly discouraged!";
+const trafficNames: { readonly [S in Serves]: string } = { all: "grpc+http", grpc: "grpc", http: "http" };
+
+/** Connections that the kernel keeps for us until they are accepted. */
+const listenBacklog = 1024;
+
+export function createFrontDoor(options: FrontDoorOptions): FrontDoor {
+  return new FrontDoor(options);
+}
+
+export class FrontDoor {
+  readonly #options: FrontDoorOptions;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  readonly #http: Http1Adapter | undefined;
+  readonly #gate: HandshakeGate;
+  readonly #servers: Server[] = [];
+  /** By `host:port` or socket path. */
+  readonly #bindings = new Map<string, Binding>();
+  readonly #sockets = new Set<Socket>();
+  /** Those of them of which it is not known yet what they speak. */
+  readonly #undecided = new Set<Socket>();
+  /** Logs the listeners that were opened while starting; undefined once gRPC is served. */
+  #announcements: (() => void)[] | undefined;
+  #isClosed = false;
+
+  constructor(options: FrontDoorOptions) {
+    this.#options = options;
+    if (options.isStarting === true) this.#announcements = [];
+    this.#clock = options.clock ?? systemClock;
+    this.#logger = (options.logger ?? silentLogger).child("transport/front-door");
+    const { limits } = options.grpc;
+    this.#gate = new HandshakeGate(limits.handshakesMax, limits.handshakesPerAddressMax);
+    if (options.http === undefined) return;
+    this.#http = new Http1Adapter({
+      handler: options.http,
+      limits,
+      isCrowded: () => options.grpc.isCrowded,
+      clock: this.#clock,
+      onError: options.onError ?? ((error, path) => this.#logger.log("error", "a request failed", { path, error })),
+      ...(options.onUpgrade === undefined ? {} : { onUpgrade: options.onUpgrade }),
+    });
+  }
+
+  /** Connections that are open, whatever they speak. */
+  get connectionCount(): number {
+    return this.#sockets.size;
+  }
+
+  /** TLS handshakes that have begun and not ended. */
+  get handshakeCount(): number {
+    return this.#gate.total;
+  }
+
+  /**
+   * Starts to listen. Rejects where the URL is none of ours, needs TLS that is not configured, or is taken. As in etcd, a
+   * plaintext URL and a TLS URL may have the same address; the first byte of a connection tells them apart.
+   */
+  async listen(url: string, serves: Serves = "all"): Promise<Listener> {
+    const address = parseListenUrl(url);
+    const scheme = address.isTls ? { startTls: this.#tlsStarter(serves) } : { plain: serves };
+    const target = await listenOptionsOf(address, this.#options.reusesPorts ?? false);
+    let binding = this.#bindings.get(bindingKey(target));
+    if (binding !== undefined && (address.isTls ? binding.startTls : binding.plain) === undefined) {
+      Object.assign(binding, scheme);
+    } else binding = await this.#bind(url, target, scheme);
+    const port = portOf(binding.server);
+    const taken = port === undefined ? url : url.replace(/:\d+\/?$/, `:${port}`);
+    const announce = (): void =>
+      this.#logger.log("info", address.isTls ? secureText : plainText, {
+        traffic: trafficNames[serves],
+        address: taken,
+      });
+    if (this.#announcements === undefined) announce();
+    else this.#announcements.push(announce);
+    return { url: taken, port };
+  }
+
+  async #bind(url: string, target: BindOptions, scheme: Partial<Binding>): Promise<Binding> {
+    const server = createServer({ noDelay: true, keepAlive: true }, (socket) => this.#accept(socket, binding));
+    const binding: Binding = { server, plain: undefined, startTls: undefined, ...scheme };
+    await bind(server, target);
+    if (this.#isClosed) {
+      server.close();
+      throw new Error("the front door was closed");
+    }
+    this.#servers.push(server);
+    this.#bindings.set(bindingKey("path" in target ? target : { ...target, port: portOf(server)! }), binding);
+    server.on("error", (error) => this.#logger.log("error", "listening failed", { url, error }));
+    return binding;
+  }
+
+  /** Ends {@link FrontDoorOptions.isStarting}. */
+  onStarted(): void {
+    for (const announce of this.#announcements ?? []) announce();
+    this.#announcements = undefined;
+  }
+
+  /**
+   * Stops listening, lets calls under way finish for `timeoutMs` and closes what is left; HTTP/2 connections that have had
+   * no call for one to two `idleMs` (default: `timeoutMs`) are closed before.
+   */
+  async drain(timeoutMs: number, idleMs: number = timeoutMs): Promise<void> {
+    this.#isClosed = true;
+    const closed = this.#stopListening();
+    this.#http?.drain();
+    for (const socket of [...this.#undecided]) socket.destroy();
+    this.#gate.closeAll();
+    const timer = this.#clock.setTimer(timeoutMs, () => this.#destroyAll());
+    await this.#options.grpc.drain(timeoutMs, idleMs);
+    await closed;
+    timer.cancel();
+    await this.close();
+  }
+
+  /** Closes everything at once. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    const closed = this.#stopListening();
+    this.#http?.close();
+    this.#destroyAll();
+    await this.#options.grpc.close();
+    await closed;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** Resolves when all listeners and all their connections are closed. */
+  async #stopListening(): Promise<void> {
+    const servers = this.#servers.splice(0);
+    this.#bindings.clear();
+    await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
+  }
+
+  #destroyAll(): void {
+    for (const socket of [...this.#sockets]) socket.destroy();
+  }
+
+  #accept(socket: Socket, { plain, startTls }: Binding): void {
+    if (!this.#admit(socket)) return;
+    if (plain === undefined) startTls?.(socket);
+    else this.#sniff(socket, infoOf(socket, false, undefined), plain, startTls);
+  }
+
+  /** Counts the connection in, if there is room for it. */
+  #admit(socket: Socket): boolean {
+    if (this.#isClosed || this.#sockets.size >= this.#options.grpc.limits.connectionsMax) {
+      this.#reject(socket, "limit", "too many connections");
+      return false;
+    }
+    this.#sockets.add(socket);
+    socket.once("close", () => this.#sockets.delete(socket));
+    // An error is followed by close, which whoever holds the socket then hears.
+    socket.on("error", () => undefined);
+    return true;
+  }
+
+  #tlsStarter(serves: Serves): (socket: Socket) => void {
+    const { tls, grpc } = this.#options;
+    if (tls === undefined) throw new Error("an https or unixs URL needs a certificate and a key");
+    const createAcceptor = (protocols: string[]) =>
+      createTlsAcceptor({
+        tls,
+        protocols,
+        handshakeTimeoutMs: grpc.limits.handshakeTimeoutMs,
+        onVerdict: (socket, verdict) => this.#onSecure(socket, verdict, serves),
+        onHandshakeFailed: (socket, refusal) => this.#turnAway(socket, "handshake", refusal),
+        onRevoked: (socket, refusal) => this.#turnAway(socket, "certificate", refusal),
+      });
+    const protocols = serves === "http" ? ["http/1.1"] : serves === "grpc" ? ["h2"] : ["h2", "http/1.1"];
+    const startTls = createAcceptor(protocols);
+    // Probes that offer both protocols, such as curl and the kubelet, must get HTTP/1.1 while HTTP/2 is not served.
+    const startEarlyTls = this.#announcements === undefined ? startTls : createAcceptor(protocols.toReversed());
+    return (socket) => {
+      if (this.#gate.enter(socket)) (this.#announcements === undefined ? startTls : startEarlyTls)(socket);
+      else this.#reject(socket, "limit", "too many unfinished TLS handshakes");
+    };
+  }
+
+  #onSecure(socket: TLSSocket, verdict: Verdict, serves: Serves): void {
+    this.#gate.leave(socket.remoteAddress, socket.remotePort);
+    if (verdict.kind === "rejected") {
+      this.#note(socket, "certificate", verdict.refusal);
+      refuse(socket, verdict.refusal.reason, this.#clock);
+      return;
+    }
+    const info = infoOf(socket, true, verdict.certificate);
+    if (socket.alpnProtocol === "h2") this.#serve("h2", socket, info, serves, undefined);
+    else if (socket.alpnProtocol === "http/1.1") this.#serve("http/1.1", socket, info, serves, undefined);
+    else this.#sniff(socket, info, serves);
+  }
+
+  #sniff(socket: Socket, info: ConnectionInfo, serves: Serves, startTls?: (socket: Socket) => void): void {
+    const options = { clock: this.#clock, timeoutMs: this.#options.grpc.limits.handshakeTimeoutMs };
+    const onDecided = (protocol: Protocol, received: Buffer): void => {
+      this.#undecided.delete(socket);
+      if (protocol === "tls" && startTls !== undefined) {
+        socket.unshift(received);
+        startTls(socket);
+      } else this.#serve(protocol, socket, info, serves, received);
+    };
+    const onGiveUp = (reason: string): void => {
+      this.#undecided.delete(socket);
+      this.#reject(socket, "protocol", reason);
+    };
+    this.#undecided.add(socket);
+    sniffProtocol(socket, options, onDecided, onGiveUp);
+  }
+
+  #serve(protocol: Protocol, socket: Socket, info: ConnectionInfo, serves: Serves, received: Buffer | undefined): void {
+    if (protocol === "h2" && this.#announcements !== undefined) socket.destroy();
+    else if (protocol === "h2" && serves !== "http") {
+      this.#options.grpc.accept(socket, info, received);
+      socket.resume();
+    } else if (protocol === "http/1.1" && serves !== "grpc" && this.#http !== undefined) {
+      if (received !== undefined) socket.unshift(received);
+      this.#http.accept(socket, info);
+      socket.resume();
+    } else if (protocol === "tls") this.#reject(socket, "protocol", "a TLS handshake on a port without TLS");
+    else if (protocol === "unknown") this.#reject(socket, "protocol", "neither HTTP/2 nor HTTP/1.1");
+    else this.#reject(socket, "protocol", `${protocol} is not served here`);
+  }
+
+  #reject(socket: Socket, kind: Rejection, reason: string): void {
+    this.#turnAway(socket, kind, { reason, error: reason });
+  }
+
+  #turnAway(socket: Socket, kind: Rejection, refusal: Refusal): void {
+    this.#note(socket, kind, refusal);
+    socket.destroy();
+  }
+
+  #note(socket: Socket, kind: Rejection, { reason, error }: Refusal): void {
+    this.#options.onRejected?.(kind);
+    const level = kind !== "limit" && isProbe(socket) ? "debug" : "warn";
+    this.#logger.log(level, "rejected connection on client endpoint", {
+      "remote-addr": peerOf(socket),
+      "server-name": serverNameOf(socket),
+      error,
+      reason,
+    });
+    // A socket may fail while it is being closed; that is the end of it all the same.
+    socket.on("error", () => undefined);
+  }
+}
+
+const bindingKey = (target: BindOptions): string =>
+  "path" in target ? `unix:${target.path}` : hostPort(target.host, target.port);
+
+/** Undefined on a unix socket. */
+function portOf(server: Server): number | undefined {
+  const bound = server.address();
+  return typeof bound === "object" && bound !== null ? bound.port : undefined;
+}
+
+async function bind(server: Server, target: BindOptions): Promise<void> {
+  const options = { ...target, backlog: listenBacklog };
+  try {
+    await listening(server, options);
+  } catch (error) {
+    // A file left by a process that is gone does not keep us out; one that somebody listens on does.
+    const isLeft = "path" in options && (error as NodeJS.ErrnoException).code === "EADDRINUSE";
+    if (!isLeft || (await isAnswered(options.path))) throw error;
+    await rm(options.path);
+    await listening(server, options);
+  }
+}
+
+function listening(
+  server: Server,
+  options: { path?: string; host?: string; port?: number; backlog: number },
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    server.once("error", reject);
+    server.listen(options, () => {
+      server.off("error", reject);
+      resolve();
+    });
+  });
+}
+
+/** Whether anybody accepts connections on a unix socket. */
+function isAnswered(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(path, () => {
+      socket.destroy();
+      resolve(true);
+    });
+    socket.on("error", () => resolve(false));
+  });
+}
+
+function infoOf(socket: Socket, isTls: boolean, clientCertificate: ClientCertificate | undefined): ConnectionInfo {
+  return { peer: peerOf(socket), isTls, clientCertificate };
+}
+
+function peerOf({ remoteAddress, remotePort }: Socket): string {
+  return remoteAddress === undefined || remotePort === undefined ? "unknown" : hostPort(remoteAddress, remotePort);
+}

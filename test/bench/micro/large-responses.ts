@@ -1,0 +1,76 @@
+// A server of nothing but ranges, and clients of it in memory that take its answers as slowly as a test wants.
+import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { kvWireDefinition } from "../../../server/services/grpc/definitions.ts";
+import { Header } from "../../../server/services/grpc/header.ts";
+import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
+import { toRangeAnswer } from "../../../server/services/grpc/response-encoder.ts";
+import { GrpcServer } from "../../../server/transport/grpc-server.ts";
+import { frameType } from "../../../server/transport/http2-constants.ts";
+import { ManualClock, MemoryLink } from "../../server/transport/support/memory-link.ts";
+import {
+  dataFrame,
+  frame,
+  greeting,
+  grpcHeaders,
+  grpcMessage,
+  headersFrame,
+  uint32,
+} from "../../server/transport/support/wire.ts";
+import { StoreBench } from "./store.ts";
+
+export const mebibyte = 1024 * 1024;
+const valueBytes = 10 * 1024;
+export const bytesOf = { large: 8 * mebibyte, medium: 200 * 1024, small: 1 };
+const store = new StoreBench();
+for (const [name, bytes] of Object.entries(bytesOf)) {
+  for (let at = 0; at < bytes; at += valueBytes) {
+    store.put(`${name}/${at}`, "v".repeat(Math.min(valueBytes, bytes - at)));
+  }
+}
+const header = new Header({ clusterId: 1n, memberId: 1n, raftTerm: () => 1, revision: () => 1 });
+
+export const limits = { sendBufferBytesMax: 16 * mebibyte, serverSendBufferBytesMax: 64 * mebibyte };
+
+/** A server of nothing but ranges. */
+export function openServer(): { readonly server: GrpcServer; connect(): MemoryLink } {
+  const clock = new ManualClock();
+  const server = new GrpcServer({ clock, limits });
+  // Reads take turns of the real event loop, so that each answer is sent in the turn that made it.
+  const reads = new RangeReads(systemClock);
+  server.add(
+    { range: kvWireDefinition.range },
+    {
+      range: async ({ operation }, context) =>
+        toRangeAnswer(header, await reads.run(store.machine.readRange(operation), context)),
+    },
+  );
+  const connect = (): MemoryLink => {
+    const link = new MemoryLink(server, clock);
+    link.send(greeting);
+    return link;
+  };
+  return { server, connect };
+}
+
+/** Sends a range over all keys of a kind, or for a single key. */
+export function ask(link: MemoryLink, id: number, kind: keyof typeof bytesOf): void {
+  const key = Buffer.from(kind === "small" ? "small/0" : `${kind}/`);
+  const rangeEnd = kind === "small" ? undefined : Buffer.from(`${kind}0`);
+  const request = RangeRequest.encode(RangeRequest.fromPartial({ key, ...(rangeEnd && { rangeEnd }) })).finish();
+  const message = dataFrame(id, grpcMessage(Buffer.from(request)), true);
+  link.send(headersFrame(id, grpcHeaders(kvWireDefinition.range.path), false), message);
+}
+
+/** Lets the server do all that it can do now. */
+export async function untilIdle(link: MemoryLink): Promise<void> {
+  for (let idle = 0, frames = -1; idle < 20; idle++) {
+    await new Promise(setImmediate);
+    link.turn();
+    const held = link.frames.length + link.server.heldBytes.sending;
+    if (held !== frames) idle = 0;
+    frames = held;
+  }
+}
+
+export const widen = (bytes: number): Buffer => frame(frameType.windowUpdate, 0, 0, uint32(bytes));

@@ -1,0 +1,107 @@
+// `npm run bench -- neighbours`: what one client's large request does to everybody else, on our member and on etcd.
+import { mkdirSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { repositoryRoot } from "../../support/paths.ts";
+import { findEtcd } from "../../support/server-under-test.ts";
+import { formatMachineFacts, readMachineFacts } from "../lib/machine.ts";
+import { Progress } from "../lib/progress.ts";
+import { inOrderOfRun } from "../lib/run-order.ts";
+import { formatCount } from "../lib/text-table.ts";
+import { type Contender, etcdContender, quorateContender } from "../target.ts";
+import type { NeighbourRow } from "./large-requests.ts";
+import { measureRow, type NeighbourMeasurement, NotOffered } from "./measure-row.ts";
+import { type NeighbourOptions, neighboursUsage, parseNeighbourOptions } from "./options.ts";
+import { profileNeighbours } from "./profile.ts";
+import { formatNeighbours, type MeasuredRow, neighboursNotes, neighboursToJson, summaryOf } from "./report.ts";
+
+/** Returns the status to exit with. */
+export async function runNeighbours(args: readonly string[]): Promise<number> {
+  const options = parseNeighbourOptions(args);
+  if (options.help) {
+    process.stdout.write(neighboursUsage);
+    return 0;
+  }
+  mkdirSync(options.dataFolder, { recursive: true });
+  const machine = readMachineFacts(join(repositoryRoot, "package.json"), options.dataFolder);
+  if (options.profile !== undefined) {
+    process.stdout.write(`${formatMachineFacts(machine)}\n\n${await profileNeighbours(options.profile, options)}\n`);
+    return 0;
+  }
+  const contenders = contendersOf(options);
+  const names = contenders.map(({ name }) => name);
+  const say = (text: string): void => void (options.json ? process.stderr : process.stdout).write(`${text}\n`);
+  say(formatMachineFacts(machine));
+  say(contenders.map(({ name, version, program }) => `${name}: ${version} (${program})`).join("\n"));
+  say(`${formatCount(options.keys)} keys, ${options.runs} interleaved runs\n`);
+  const measured = await measureAll(contenders, options);
+  say(`${formatNeighbours(measured, names)}\n\n${neighboursNotes}`);
+  if (options.json) {
+    const servers = contenders.map(({ name, version }) => ({ name, version }));
+    const { keys, runs, members } = options;
+    const result = { machine, servers, keys, runs, members, rows: neighboursToJson(measured) };
+    process.stdout.write(`${JSON.stringify(result, undefined, 2)}\n`);
+  }
+  return measured.some(({ entries }) => entries.some(({ problem }) => problem !== undefined)) ? 1 : 0;
+}
+
+function contendersOf({ etcd, baseline, only }: NeighbourOptions): readonly Contender[] {
+  const contenders: Contender[] = only === "etcd" ? [] : [quorateContender()];
+  if (only === "quorate") return contenders;
+  if (baseline !== undefined) return [...contenders, quorateContender("baseline", baseline)];
+  const found = findEtcd();
+  const folder = etcd ?? (found === undefined ? undefined : dirname(found));
+  if (folder !== undefined) contenders.push(etcdContender(folder));
+  else process.stderr.write("no etcd in --etcd, QUORATE_ETCD_DIR or on PATH: our member alone\n");
+  if (contenders.length === 0) throw new Error("there is nothing to measure");
+  return contenders;
+}
+
+async function measureAll(
+  contenders: readonly Contender[],
+  options: NeighbourOptions,
+): Promise<readonly MeasuredRow[]> {
+  const progress = new Progress("measuring");
+  const total = options.rows.length * contenders.length * options.runs;
+  let done = 0;
+  const measured: MeasuredRow[] = [];
+  for (const row of options.rows) {
+    const entries = contenders.map((contender) => new Runs(contender));
+    for (let run = 1; run <= options.runs; run++) {
+      for (const entry of inOrderOfRun(entries, run)) {
+        progress.update(done++ / total, `${row.name} ${entry.contender} ${run}/${options.runs}`);
+        await entry.add(row, options);
+      }
+    }
+    measured.push({ row, entries });
+    progress.say(summaryOf({ row, entries }));
+  }
+  progress.done();
+  return measured;
+}
+
+/** The runs of one server in one row. */
+class Runs {
+  readonly runs: NeighbourMeasurement[] = [];
+  problem: string | undefined;
+  isNotOffered = false;
+  readonly #contender: Contender;
+
+  constructor(contender: Contender) {
+    this.#contender = contender;
+  }
+
+  get contender(): string {
+    return this.#contender.name;
+  }
+
+  async add(row: NeighbourRow, options: NeighbourOptions): Promise<void> {
+    // A server that failed in a row fails in it again; the others go on.
+    if (this.problem !== undefined || this.isNotOffered) return;
+    try {
+      this.runs.push(await measureRow(this.#contender, row, options));
+    } catch (error) {
+      if (error instanceof NotOffered) this.isNotOffered = true;
+      else this.problem = `${row.name} ${this.contender}: ${(error as Error).message}`;
+    }
+  }
+}

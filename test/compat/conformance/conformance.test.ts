@@ -1,0 +1,130 @@
+// The table against our member and, where one is found, against a real etcd: both must give the recorded answers, ours
+// with the differences that allowed-differences.ts names.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { clusterIdOf, memberIdOf } from "../../../server/state/cluster/member-id.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+import { allowedDifferences } from "./allowed-differences.ts";
+import { type Party, problemsOf } from "./compare.ts";
+import { digestOf, isRecordedFrom, lineOf, lines, oracle, readRecorded, recordedCase } from "./recorded.ts";
+import { deliberateDifferences, errorsOfTheSurface, notShown, shownElsewhere } from "./rows.ts";
+import { findEtcd, findMember, type Program } from "./server-process.ts";
+import { surface } from "./surface.ts";
+import { sweepProgram } from "./sweep.ts";
+import { caseName, groups } from "./table.ts";
+
+const recorded = readRecorded(oracle);
+const cases = groups.flatMap((group) => group.cases.map((item) => ({ name: caseName(group, item), item })));
+const requestCount = cases
+  .flatMap(({ item }) => [...(item.setup ?? []), ...item.steps])
+  .filter(({ kind }) => kind === "call" || kind === "send" || kind === "until-error").length;
+
+test("the table covers the surface and is recorded", (t) => {
+  const names = cases.map(({ name }) => name);
+  assert.equal(new Set(names).size, names.length, "two cases have one name");
+  const recordedNames = new Set(lines.flatMap((line) => Object.keys(readRecorded(line).cases)));
+  assert.deepEqual([...recordedNames].sort(), [...names].sort(), "run record.js");
+  assert(cases.length >= 900, `${cases.length} cases`);
+
+  const covered = new Set(cases.flatMap(({ item }) => item.rows));
+  const outOfReach = [shownElsewhere, deliberateDifferences, notShown].flatMap((rows) => Object.keys(rows));
+  assert.deepEqual([...covered, ...outOfReach].sort(), [...surface.keys()].sort(), "each row once, and no other");
+  for (const [row, { file, test }] of Object.entries(shownElsewhere))
+    assert(readFileSync(join(repositoryRoot, file), "utf8").includes(test), `${row}: no such test in ${file}: ${test}`);
+
+  for (const { name, item } of cases) {
+    for (const line of lines.filter((candidate) => isRecordedFrom(candidate, name))) {
+      const said = recordedCase(line, name);
+      assert.equal(
+        said?.digest,
+        digestOf(item),
+        `${name} is not recorded from etcd ${line} in this form: run record.js`,
+      );
+    }
+  }
+  const known = new Set([...names, ...groups.map((group) => `${group.name}: *`)]);
+  assert.deepEqual(
+    [...timedCases].filter((name) => !names.includes(name)),
+    [],
+    "timed cases that are not there",
+  );
+  const strange = allowedDifferences.flatMap((difference) => difference.cases).filter((name) => !known.has(name));
+  assert.deepEqual(strange, [], "allowed differences of cases that are not there");
+  const errors = JSON.stringify(lines.map(readRecorded));
+  assert.deepEqual(
+    errorsOfTheSurface.filter((text) => !errors.includes(text)),
+    [],
+    "error texts that no case brings out",
+  );
+  t.diagnostic(`${cases.length} cases, ${requestCount} requests, recorded from etcd ${recorded.etcd}`);
+  for (const [row, reason] of Object.entries({ ...deliberateDifferences, ...notShown }))
+    t.diagnostic(`${row}, ${surface.get(row)}: ${reason}`);
+});
+
+test("ids of members and clusters are etcd's", () => {
+  // Those of every etcd that was ever started without flags.
+  const member = memberIdOf(["http://localhost:2380"], "etcd-cluster");
+  assert.equal(member.toString(16), "8e9e05c52164694d");
+  assert.equal(clusterIdOf([member]).toString(16), "cdf818194e3a8c32");
+});
+
+/**
+ * Here a lease runs out, a server's clock ticks, or it looks at accounts again, between two requests. On a machine that stands still for a second or
+ * two at that moment it is another story that was told, by either server; so these are told again, a few times at most.
+ */
+const timedCases: ReadonlySet<string> = new Set([
+  "lease-keep-alive: keep-alive renews",
+  "lease-expiry: an expired lease takes its keys in one revision",
+  "lease-expiry: an expired lease without keys is no revision",
+  "lease-expiry: two leases that expire, one after the other",
+  "restart: a lease that runs out afterwards",
+  "quick-progress: an idle watcher hears of progress",
+  "accounts-keys: a watch whose right is taken back",
+]);
+const triesMax = 4;
+
+async function judge(program: Program, party: Party): Promise<{ readonly version: string; readonly passed: number }> {
+  const { version, outcomes } = await sweepProgram(program, groups, () => true);
+  const problems: string[] = [];
+  let failed = 0;
+  for (const { name, item } of cases) {
+    if (party !== "member" && !isRecordedFrom(party, name)) continue;
+    const problemsIn = (found: typeof outcomes): readonly string[] => {
+      const outcome = found.get(name) ?? { problem: "not run" };
+      if ("problem" in outcome) return [`${name} could not be run: ${outcome.problem}`];
+      return problemsOf(name, item, outcome.answers, party);
+    };
+    let found = problemsIn(outcomes);
+    // What a real etcd does now and then is its own affair, as long as it does what was recorded at other times.
+    const isToldAgain = party !== "member" || timedCases.has(name);
+    for (let tries = 1; found.length > 0 && isToldAgain && tries < triesMax; tries++) {
+      found = problemsIn((await sweepProgram(program, groups, (wanted) => wanted === name)).outcomes);
+    }
+    if (found.length > 0) failed += 1;
+    problems.push(...found);
+  }
+  assert(failed === 0, `${failed} of ${cases.length} cases differ\n\n${problems.join("\n")}`);
+  return { version, passed: outcomes.size };
+}
+
+test("our member answers as recorded", async (t) => {
+  const member = findMember();
+  if (member === undefined) {
+    t.diagnostic("left out: this checkout has no server yet (dist/server/server.js)");
+    return;
+  }
+  const { version, passed } = await judge(member, "member");
+  t.diagnostic(`${passed} cases pass on our member, which says it is ${version}`);
+});
+
+test("a real etcd still answers as recorded", async (t) => {
+  const etcd = findEtcd();
+  if (etcd === undefined) {
+    t.diagnostic("left out: no etcd on PATH or in $QUORATE_ETCD_DIR");
+    return;
+  }
+  const { version, passed } = await judge(etcd, lineOf(etcd.version));
+  t.diagnostic(`${passed} cases pass on etcd ${version}`);
+});

@@ -1,0 +1,89 @@
+// Which rows of the surface no case of one healthy member can show, and where they are shown; and the error texts that cases
+// must bring out.
+
+export interface Elsewhere {
+  /** From the repository's root. */
+  readonly file: string;
+  /** Part of the test's name. */
+  readonly test: string;
+}
+
+const cluster = (test: string): Elsewhere => ({ file: "test/server/replica/cluster.test.ts", test });
+const lessor = (test: string): Elsewhere => ({ file: "test/server/replica/lessor.test.ts", test });
+const learner: Elsewhere = { file: "test/server/services/learner.test.ts", test: "a learner serves its status" };
+const pages: Elsewhere = { file: "test/server/services/pages.test.ts", test: "pages answer as etcd's do" };
+
+export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
+  L7: lessor("who lost leadership revokes nothing, renews nothing"),
+  L11: lessor("a new leader gives every lease its full time"),
+  L12: lessor("what long leases have left is written down"),
+  X4: learner,
+  X8: { file: "test/server/replica/read-index.test.ts", test: "without a leader a read waits for one, up to its time" },
+  X9: { file: "test/server/replica/admission.test.ts", test: "beyond five thousand commands" },
+  X10: cluster("a leader that is cut off answers no read"),
+  X11: { file: "test/server/transport/lifecycle.test.ts", test: "keepalive: pings no closer than five seconds" },
+  C8: { file: "test/compat/conformance/conformance.test.ts", test: "ids of members and clusters are etcd's" },
+  C2: cluster("strict reconfiguration"),
+  C3: learner,
+  M7: { file: "test/server/backup/snapshots.test.ts", test: "a snapshot under writes holds whole transactions" },
+  M4: { file: "test/server/services/maintenance.test.ts", test: "Hash is the sum of what a snapshot holds" },
+  A5: { file: "test/server/services/auth/secrets.test.ts", test: "a JSON web token lets its user in" },
+  A6: { file: "test/server/services/auth/secrets.test.ts", test: "a member without tokens lets nobody in" },
+  A7: { file: "test/server/services/auth/certificates.test.ts", test: "a certificate's common name is the user's" },
+  H5: { file: "test/server/services/metrics.test.ts", test: "every metric that is read elsewhere" },
+  H6: pages,
+  H12: { file: "test/server/transport/front-door.test.ts", test: "HTTP/1.1, plain HTTP/2 and gRPC share a port" },
+};
+
+/** What no test shows, and why. */
+export const notShown: { readonly [row: string]: string } = {};
+
+/** What we do otherwise on purpose and no answer shows. Answers that differ are in allowed-differences.ts. */
+export const deliberateDifferences: { readonly [row: string]: string } = {
+  L6: "a switch for waiting less: a heartbeat never waits for more than it needs, so there is nothing to switch",
+  G10: "spaces between the fields of an answer, which clients must not depend on and cases do not compare",
+};
+
+/** Error texts that one healthy member can produce; surface-errors.ts has the others. */
+export const errorsOfTheSurface: readonly string[] = [
+  "InvalidArgument: etcdserver: key is not provided",
+  "InvalidArgument: etcdserver: key not found",
+  "InvalidArgument: etcdserver: value is provided",
+  "InvalidArgument: etcdserver: lease is provided",
+  "InvalidArgument: etcdserver: too many operations in txn request",
+  "InvalidArgument: etcdserver: duplicate key given in txn request",
+  "InvalidArgument: etcdserver: invalid sort option",
+  "InvalidArgument: etcdserver: request is too large",
+  "OutOfRange: etcdserver: mvcc: required revision has been compacted",
+  "OutOfRange: etcdserver: mvcc: required revision is a future revision",
+  "OutOfRange: etcdserver: too large lease TTL",
+  "ResourceExhausted: etcdserver: mvcc: database space exceeded",
+  "NotFound: etcdserver: requested lease not found",
+  "FailedPrecondition: etcdserver: lease already exists",
+  "DataLoss: etcdserver: corrupt cluster",
+  "InvalidArgument: etcdserver: given member URLs are invalid",
+  "NotFound: etcdserver: member not found",
+  "FailedPrecondition: etcdserver: can only promote a learner member",
+  "FailedPrecondition: etcdserver: root user does not exist",
+  "FailedPrecondition: etcdserver: root user does not have root role",
+  "FailedPrecondition: etcdserver: user name already exists",
+  "InvalidArgument: etcdserver: user name is empty",
+  "FailedPrecondition: etcdserver: user name not found",
+  "FailedPrecondition: etcdserver: role name already exists",
+  "FailedPrecondition: etcdserver: role name not found",
+  "InvalidArgument: etcdserver: role name is empty",
+  "InvalidArgument: etcdserver: authentication failed, invalid user ID or password",
+  "InvalidArgument: etcdserver: permission not given",
+  "PermissionDenied: etcdserver: permission denied",
+  "FailedPrecondition: etcdserver: role is not granted to the user",
+  "FailedPrecondition: etcdserver: permission is not granted to the role",
+  "FailedPrecondition: etcdserver: authentication is not enabled",
+  "Unauthenticated: etcdserver: invalid auth token",
+  "InvalidArgument: etcdserver: invalid auth management",
+  "FailedPrecondition: etcdserver: bad leader transferee",
+  "InvalidArgument: etcdserver: wrong downgrade target version format",
+  "InvalidArgument: etcdserver: invalid downgrade target version",
+  "mvcc: watcher range is empty",
+  "mvcc: duplicate watch ID provided on the WatchStream",
+  "etcdserver: mvcc: required revision has been compacted",
+];

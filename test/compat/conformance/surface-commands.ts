@@ -1,0 +1,163 @@
+// The commands of etcdctl and etcdutl with their flags, and which of them are otherwise here. That commands do and print the
+// same is shown by the tests named.
+import { inFile, otherwise, type Row, row } from "./surface-row.ts";
+
+/** Flags that every command takes. */
+export const globalFlagNames: readonly string[] = words(`
+endpoints debug write-out hex dial-timeout command-timeout keepalive-time keepalive-timeout max-request-bytes
+max-recv-bytes insecure-transport insecure-discovery insecure-skip-tls-verify cert key cacert auth-jwt-token user password
+discovery-srv discovery-srv-name
+`);
+
+/** By the command's words. */
+export const commandFlags: ReadonlyMap<string, readonly string[]> = new Map(
+  `
+get: consistency order sort-by limit prefix from-key rev keys-only count-only print-value-only min-create-rev max-create-rev min-mod-rev max-mod-rev stream
+put: lease prev-kv ignore-value ignore-lease
+del: prefix prev-kv from-key range
+txn: interactive
+compaction: physical
+watch: interactive prefix rev prev-kv progress-notify
+lease grant:
+lease revoke:
+lease timetolive: keys
+lease list:
+lease keep-alive: once
+member add: peer-urls learner
+member remove:
+member update: peer-urls
+member list: consistency
+member promote:
+endpoint health: cluster
+endpoint status: cluster
+endpoint hashkv: cluster rev
+alarm list:
+alarm disarm:
+defrag: cluster data-dir
+snapshot save:
+snapshot status:
+snapshot restore: data-dir wal-dir initial-cluster initial-cluster-token initial-advertise-peer-urls name skip-hash-check initial-memory-map-size bump-revision mark-compacted
+move-leader:
+downgrade validate:
+downgrade enable:
+downgrade cancel:
+lock: ttl
+elect: listen
+auth enable:
+auth disable:
+auth status:
+user add: interactive new-user-password no-password
+user delete:
+user get: detail
+user list:
+user passwd: interactive
+user grant-role:
+user revoke-role:
+role add:
+role delete:
+role get:
+role list:
+role grant-permission: prefix from-key
+role revoke-permission: prefix from-key
+make-mirror: prefix rev max-txn-ops dest-prefix no-dest-prefix dest-cert dest-key dest-cacert dest-insecure-transport dest-user dest-password
+check perf: load prefix auto-compact auto-defrag
+check datascale: load prefix auto-compact auto-defrag
+completion:
+version:
+options:
+hashkv: rev
+migrate: data-dir target-version force
+bbolt:
+backup:
+check v2store:
+`
+    .trim()
+    .split("\n")
+    .map((line) => [line.slice(0, line.indexOf(":")), words(line.slice(line.indexOf(":") + 1))] as const),
+);
+
+/** Commands, and flags as "command --flag", that are not here, with the reason. */
+export const missingCommands: { readonly [command: string]: string } = {
+  "get --stream": "large lists come whole as they are",
+  "defrag --data-dir": "a member does it itself before it serves: --bootstrap-defrag-threshold-megabytes",
+  migrate: "the store's format is the program's own affair; to another etcd one moves by a snapshot",
+  bbolt: "the store is no bbolt file",
+  backup: "of etcd's first store, which is not here",
+  "check v2store": "of etcd's first store, which is not here",
+};
+
+function words(text: string): readonly string[] {
+  return text.split(/\s+/).filter((word) => word !== "");
+}
+
+const sameAnswers = inFile("e2e/cli/etcdctl-same")("quorate answers as etcdctl");
+const client = inFile("e2e/cli/client");
+const tutorial = inFile("e2e/cli/tutorial/tutorial")("a tutorial's session reads as on etcd");
+const text = inFile("e2e/cli/text");
+const operators = inFile("e2e/cli/operators")("a snapshot has its member's hash");
+
+export const commandRows: readonly Row[] = [
+  row("CT1", "get", sameAnswers, otherwise("no --stream")),
+  row("CT2", "put", sameAnswers, client("values come from standard input byte for byte")),
+  row("CT3", "del", sameAnswers),
+  row("CT4", "txn", sameAnswers, tutorial),
+  row("CT5", "compaction", sameAnswers),
+  row(
+    "CT6",
+    "watch",
+    client("watch prints events until it is interrupted"),
+    client("watch runs a command for each event"),
+  ),
+  row("CT7", "lease", sameAnswers, client("a lease is kept alive until it is gone")),
+  row("CT8", "member", sameAnswers, tutorial),
+  row("CT9", "endpoint", sameAnswers),
+  row("CT10", "alarm", sameAnswers),
+  row("CT11", "defrag", sameAnswers, client("endpoints that cannot be reached: status 2")),
+  row("CT12", "snapshot", tutorial),
+  row("CT13", "move-leader", tutorial),
+  row("CT14", "downgrade", inFile("e2e/cli/operators")("a downgrade is asked about, begun and called off")),
+  row(
+    "CT15",
+    "lock and elect",
+    client("lock holds while a command runs"),
+    client("elect leads until it is interrupted"),
+  ),
+  row("CT16", "auth", sameAnswers, tutorial),
+  row("CT17", "user", sameAnswers),
+  row("CT18", "role", sameAnswers),
+  row("CT19", "make-mirror", inFile("e2e/cli/mirror")("a mirror copies, follows, and survives lost connections")),
+  row("CT20", "check perf", inFile("e2e/cli/check")("check writes, judges, and leaves nothing behind"), tutorial),
+  row("CT21", "check datascale", inFile("e2e/cli/check")("check writes, judges, and leaves nothing behind"), tutorial),
+  row(
+    "CT22",
+    "completion, version, help, options",
+    text("every command has help that names its flags, and completion knows it"),
+    inFile("e2e/cli/check")("every shell gets a script"),
+  ),
+  row(
+    "CT23",
+    "flags of all commands, variables for them, and how commands end",
+    sameAnswers,
+    text("flags come from the command line, then QUORATECTL_"),
+    text("commands are found by their words, shortened"),
+    client("endpoints that cannot be reached: status 2"),
+  ),
+  row(
+    "UT1",
+    "snapshot status",
+    tutorial,
+    inFile("server/bbolt/file-reader")("sums of genuine files are those that etcd's own tools"),
+  ),
+  row("UT2", "snapshot restore", tutorial, operators),
+  row(
+    "UT3",
+    "defrag without a member",
+    inFile("robustness/crash/defragment")("a member that is killed in the middle of it"),
+    otherwise("a member does it before it serves; nothing else opens its store"),
+  ),
+  row("UT4", "hashkv of a file", operators),
+  row("UT5", "migrate", otherwise("one moves to another etcd by a snapshot")),
+  row("UT6", "bbolt", otherwise("the store is no bbolt file")),
+  row("UT7", "backup, check v2store", otherwise("of etcd's first store, which is not here")),
+  row("UT8", "completion, version", inFile("e2e/cli/check")("every shell gets a script")),
+];

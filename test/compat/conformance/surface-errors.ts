@@ -1,0 +1,40 @@
+// Errors of etcd that no case of one healthy member brings out. Those that cases do bring out stand in rows.ts.
+import { inFile, notShown, otherwise, type Shown } from "./surface-row.ts";
+
+const learner = inFile("server/services/learner")("a learner serves its status");
+const leaderless = inFile("server/replica/cluster")("without a leader nothing is proposed");
+const timedOut = otherwise("it is `request timed out`, whatever the reason");
+const givenUp = otherwise("whoever has gone hears nothing, and a deadline is told in gRPC's own words");
+
+/** By the text, without `etcdserver: `. */
+export const otherErrors: { readonly [text: string]: Shown } = {
+  "invalid client api version": otherwise("metadata that is no UTF-8 is passed over: nothing depends on it"),
+  "watch canceled": givenUp,
+  "member ID already exist": notShown("only what is added twice within one second has one id twice"),
+  "Peer URLs already exists": learner,
+  "re-configuration failed due to not enough started members":
+    inFile("server/replica/cluster")("strict reconfiguration"),
+  "can only promote a learner member which is in sync with leader": learner,
+  "too many learner members in cluster": learner,
+  "cluster ID mismatch": otherwise("said by a client's library, never by a server"),
+  "too many requests": inFile("server/replica/admission")("beyond five thousand commands"),
+  "revision of auth store is old": inFile("server/services/auth/secrets")("a JSON web token lets its user in"),
+  "no leader": leaderless,
+  "not leader": inFile("server/replica/cluster")("leadership is handed over when asked"),
+  "leader changed": notShown("tests that change leaders take it or `no leader` or `request timed out`, by chance"),
+  "not capable": otherwise("every member can do everything"),
+  "server stopped": inFile("server/services/ownership")("a member that stops ends those that wait"),
+  "request timed out": leaderless,
+  "request timed out, possibly due to previous leader failure": timedOut,
+  "request timed out, possibly due to connection lost": timedOut,
+  "request timed out, waiting for the applied index took too long": timedOut,
+  "unhealthy cluster": inFile("server/replica/cluster")("strict reconfiguration"),
+  "rpc not supported for learner": learner,
+  "cluster version not found during downgrade": otherwise("the version is known from the start"),
+  "cluster has a downgrade job in progress": inFile("server/services/maintenance")(
+    "a cluster that is being downgraded",
+  ),
+  "no inflight downgrade job": otherwise("calling off what was not begun is fine, as from etcd 3.6 on"),
+  "request canceled": givenUp,
+  "context deadline exceeded": givenUp,
+};

@@ -1,0 +1,119 @@
+// Where each flag of a member that does something is shown to do it. That all of etcd's flags are known, and which of them
+// do nothing here and why, stands in server/cli/serve/flags-table.ts and is shown by test/e2e/cli/flags.test.ts.
+import { cases, inFile, notShown, type Shown } from "./surface-row.ts";
+
+const flags = inFile("e2e/cli/flags");
+const serve = inFile("e2e/cli/serve");
+const tls = inFile("server/transport/member-tls");
+const peerTls = inFile("server/transport/member-peer-tls");
+const outsiders = inFile("server/transport/refusals")("nobody gets in without the right certificate, at any port");
+const keepalive = inFile("server/transport/lifecycle");
+
+/** Flags, and what shows them. */
+export const shownFlags: readonly (readonly [names: string, ...shown: readonly Shown[]])[] = [
+  [
+    `name data-dir config-file listen-client-urls advertise-client-urls listen-peer-urls initial-advertise-peer-urls`,
+    serve("settings come from a file and from variables, too"),
+  ],
+  [
+    "initial-cluster initial-cluster-state initial-cluster-token",
+    inFile("e2e/cli/tutorial/tutorial")("a tutorial's session reads as on etcd"),
+    flags("the first cluster follows the name"),
+  ],
+  ["version", serve("wrong flags end with status 2")],
+  ["wal-dir", inFile("robustness/crash/wal-dir")("a log in a folder of its own")],
+  [
+    "snapshot-catchup-entries",
+    flags("defaults are etcd's"),
+    inFile("server/replica/cluster")("a follower that fell behind the log gets a snapshot"),
+  ],
+  ["heartbeat-interval election-timeout", flags("timing follows etcd's bounds")],
+  [
+    "listen-client-http-urls listen-metrics-urls enable-pprof log-level",
+    inFile("server/services/pages")("pages answer as etcd's do"),
+  ],
+  ["quota-backend-bytes", cases("small-quota: a full store")],
+  ["max-txn-ops", cases("small-limits: three operations and four")],
+  ["max-request-bytes", cases("small-limits: requests of more than 4 KiB")],
+  ["watch-progress-notify-interval", cases("quick-progress: an idle watcher hears of progress")],
+  ["host-whitelist", cases("hosts: a host that is not on the list")],
+  [
+    "bootstrap-defrag-threshold-megabytes",
+    inFile("robustness/crash/defragment")("a member that is killed in the middle of it"),
+  ],
+  ["force-new-cluster", inFile("robustness/chaos/new-cluster")("two of three machines are gone")],
+  [
+    "max-concurrent-streams",
+    flags("defaults are etcd's"),
+    inFile("server/transport/protocol")("protocol: streams over the limit are refused"),
+  ],
+  ["grpc-keepalive-min-time", flags("defaults are etcd's"), keepalive("keepalive: pings no closer than five seconds")],
+  [
+    "grpc-keepalive-interval grpc-keepalive-timeout",
+    flags("defaults are etcd's"),
+    keepalive("keepalive: a silent client is pinged, and given up"),
+  ],
+  ["socket-reuse-port", notShown("two processes at one port: Node.js can do it from 22.12 on, and 20 must pass, too")],
+  ["enable-grpc-gateway enable-v2 cors", inFile("server/services/switches")("a member without gateway and /v2")],
+  ["strict-reconfig-check", inFile("server/replica/cluster")("strict reconfiguration")],
+  ["pre-vote", inFile("server/raft/mutations", "stress-test")("the rules hold where nothing is planted")],
+  [
+    "max-feature-version",
+    inFile("robustness/upgrade/feature-versions", "stress-test")("rolling upgrade, rollback within the window"),
+  ],
+  ["memory-budget-bytes", inFile("server/limits/budget")("large responses stay within the budget")],
+  ["max-learners", inFile("server/services/learner")("a learner serves its status")],
+  ["discovery-srv discovery-srv-name", inFile("e2e/cli/discovery")("SRV records name the members")],
+  [
+    "discovery-endpoints discovery-token",
+    inFile("e2e/cli/discovery")("members meet in the keys of a cluster that runs"),
+  ],
+  [
+    `discovery-dial-timeout discovery-request-timeout discovery-keepalive-time discovery-keepalive-timeout discovery-insecure-transport
+     discovery-insecure-skip-tls-verify discovery-cert discovery-key discovery-cacert discovery-user discovery-password`,
+    flags("a file's TLS, discovery and socket maps"),
+    notShown("a registry behind TLS or with accounts: they become options of the client, which is shown with both"),
+  ],
+  [
+    "auto-compaction-mode auto-compaction-retention",
+    flags("auto-compaction keeps hours, a time, or revisions"),
+    inFile("server/replica/auto-compactor")("periodic: after one retention"),
+  ],
+  [
+    "corrupt-check-time compact-hash-check-time",
+    flags("older spellings do what the newer ones do"),
+    inFile("server/replica/corruption-checks")("a member with another value gets the alarm"),
+  ],
+  ["feature-gates", flags("feature gates are taken and checked")],
+  ["cert-file key-file trusted-ca-file client-cert-auth client-crl-file client-cert-allowed-hostname", outsiders],
+  [
+    "peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth peer-crl-file peer-cert-allowed-cn",
+    outsiders,
+    peerTls("members over TLS: they replicate"),
+  ],
+  [
+    "peer-cert-allowed-hostname",
+    inFile("server/transport/tls")("tls: every listener and protocol applies the same rules"),
+  ],
+  [
+    "peer-client-cert-file peer-client-key-file peer-skip-client-san-verification",
+    inFile("server/transport/member-client-certificates")("members over TLS: a certificate for calls alone"),
+  ],
+  ["auto-tls self-signed-cert-validity", tls("member: --auto-tls makes a certificate, keeps it")],
+  ["peer-auto-tls", peerTls("members over TLS: --peer-auto-tls makes a certificate on each")],
+  ["cipher-suites tls-min-version tls-max-version", tls("member: --tls-min-version, --tls-max-version")],
+  ["auth-token", inFile("server/services/auth/secrets")("a JSON web token lets its user in")],
+  ["auth-token-ttl", inFile("sdk/auth")("users, roles, permissions; tokens that expire")],
+  ["bcrypt-cost", inFile("server/services/auth/secrets")("no password and no token is in any file")],
+  ["logger log-format", serve("the log is JSON on standard error"), serve("the log goes where it is told to")],
+  ["log-outputs", serve("the log goes where it is told to")],
+  ["enable-log-rotation log-rotation-config-json", serve("rotation puts full files aside")],
+  [
+    "warning-unary-request-duration warning-apply-duration",
+    inFile("e2e/cli/log-lines")("listeners, slow requests, slow commands and compactions"),
+  ],
+  [
+    "console console-addr console-write registry-dns-addr registry-http-addr registry-domain",
+    inFile("e2e/cli/companions")("what was asked for runs beside the member"),
+  ],
+];

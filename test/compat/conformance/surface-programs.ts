@@ -1,0 +1,189 @@
+// What somebody meets who starts etcd: codes of errors, the command line, configuration files, limits. Which flags,
+// commands and metrics there are stands in files of their own.
+import { cases, inFile, otherwise, type Row, row } from "./surface-row.ts";
+
+const flags = inFile("e2e/cli/flags");
+const serve = inFile("e2e/cli/serve");
+const file = flags("a file has etcd's keys");
+const maps = flags("a file's TLS, discovery and socket maps");
+const ownPeers = otherwise(
+  "members speak a protocol of their own; a cluster moves by its snapshot, not member by member",
+);
+
+export const commandLineRows: readonly Row[] = [
+  row(
+    "E4",
+    "codes that 3.6 changed",
+    inFile("server/services/learner")("a learner serves its status"),
+    otherwise("FailedPrecondition, as from 3.6 on, where 3.5 says Unavailable"),
+  ),
+  row(
+    "E5",
+    "clients that ask again go by the code",
+    inFile("compat/conformance/compare")("a change anywhere in an answer is noticed"),
+    inFile("sdk/parts")("only what provably was not processed is repeated"),
+  ),
+  row(
+    "F1",
+    "flags in Go's forms, and what is wrong with them",
+    flags("flags are read in each of Go's forms"),
+    serve("wrong flags end with status 2"),
+    otherwise("a word that is no flag ends with status 2 as well, and all problems are told at once"),
+  ),
+  row(
+    "F2",
+    "the version in four lines",
+    serve("wrong flags end with status 2"),
+    otherwise("the lines name Quorate and Node.js; the second one is etcd's"),
+  ),
+  row("F3", "addresses to listen at need one to be told of", flags("listen URLs need an address")),
+  row(
+    "F4",
+    "what an address to listen at may be",
+    flags("listen URLs need an address"),
+    inFile("server/transport/front-door")("listen URLs are read as etcd writes them"),
+  ),
+  row(
+    "F5",
+    "one way to find the first members",
+    inFile("e2e/cli/discovery")("there is one way to find the first members"),
+  ),
+  row("F6", "bounds of heartbeats and elections", flags("timing follows etcd's bounds")),
+  row("F7", "the first cluster goes by the name", flags("the first cluster follows the name")),
+  row(
+    "F8",
+    "how signals end it",
+    serve("SIGTERM and SIGINT stop it in order"),
+    serve("a second signal ends it at once"),
+  ),
+  row("F9", "systemd is told", serve("systemd is told when")),
+  row(
+    "F10",
+    "variables stand for flags",
+    flags("the command line wins over QUORATE_"),
+    flags("unknown variables are warned of"),
+  ),
+  row("F11", "features that are switched", flags("feature gates are taken and checked")),
+  row(
+    "F12",
+    "a proxy for TCP, and one for gRPC",
+    inFile("server/proxy/process")("gateway start"),
+    inFile("server/proxy/process")("grpc-proxy start"),
+  ),
+  row("Y1", "a file's maps for TLS", maps, file),
+  row("Y2", "lists in texts, and lists", file),
+  row("Y3", "times in nanoseconds", file),
+  row("Y4", "a file's map for discovery", maps),
+  row("Y5", "a file's map for sockets", maps),
+  row(
+    "Y6",
+    "flags without a key",
+    inFile("e2e/cli/sample-file")("a file with every key of etcd's own sample"),
+    otherwise("a file may have a key for every flag but those that only make sense typed"),
+  ),
+  row(
+    "Y7",
+    "keys that nobody knows",
+    file,
+    inFile("e2e/cli/sample-file")("a file with every key of etcd's own sample"),
+  ),
+  row("Y8", "keys of older versions", maps, flags("older spellings do what the newer ones do")),
+  row("P1", "messages between members", ownPeers),
+  row("P2", "members and hashes for members", ownPeers),
+  row("P3", "leases between members", ownPeers),
+  row("P4", "versions between members", ownPeers),
+  row(
+    "P5",
+    "the cluster's id between members",
+    ownPeers,
+    inFile("server/transport/member-peer-tls")("members over TLS: --peer-auto-tls makes a certificate on each"),
+  ),
+];
+
+const lessor = inFile("server/replica/lessor");
+const compactor = inFile("server/replica/auto-compactor");
+
+/** N1 and N2 are rows of surface.ts: cases name them. */
+export const limitRows: readonly Row[] = [
+  row(
+    "N3",
+    "operations of a txn",
+    cases("small-limits: three operations and four", "kv-txn-check: the budget of nested txns"),
+  ),
+  row("N4", "the quota", cases("small-quota: a full store"), flags("defaults are etcd's")),
+  row(
+    "N5",
+    "entries between snapshots",
+    otherwise("the store flushes by its own rule; a snapshot is made when a member needs one"),
+  ),
+  row(
+    "N6",
+    "entries that are kept for who is behind",
+    flags("defaults are etcd's"),
+    inFile("server/replica/cluster")("a follower that fell behind the log"),
+  ),
+  row("N7", "heartbeats and elections", flags("defaults are etcd's"), flags("timing follows etcd's bounds")),
+  row("N8", "the time of a request", inFile("server/replica/read-index")("without a leader a read waits for one")),
+  row(
+    "N9",
+    "how long members are connected before others change",
+    inFile("server/replica/cluster")("strict reconfiguration"),
+  ),
+  row(
+    "N10",
+    "when a learner is ready",
+    inFile("server/replica/cluster")("a learner is added, caught up, promoted only when it is"),
+  ),
+  row("N11", "what may wait to be applied", inFile("server/replica/admission")("beyond five thousand commands")),
+  row(
+    "N12",
+    "commits of the store",
+    inFile("server/replica/alone")("rows go to disk by themselves after some seconds"),
+    otherwise("the log is what makes writes safe, so the store is written every few seconds, in large batches"),
+  ),
+  row(
+    "N13",
+    "steps of a compaction",
+    inFile("server/replica/alone")("compaction is swept"),
+    otherwise("steps go by the time they take, so that others get their turn on any machine"),
+  ),
+  row(
+    "N14",
+    "compactions by the clock",
+    compactor("periodic: after one retention"),
+    compactor("revision: every five minutes"),
+  ),
+  row(
+    "N15",
+    "batches and buffers of watches",
+    cases("quick-progress: an idle watcher hears of progress"),
+    inFile("server/watch/limits")("many clients that do not read hold little together"),
+    otherwise("buffers are counted in bytes and shared, not in messages for each stream"),
+  ),
+  row(
+    "N16",
+    "times of leases, and how many end at once",
+    lessor("a hundred thousand leases that end together"),
+    lessor("what long leases have left"),
+  ),
+  row(
+    "N17",
+    "raft's messages, and elections that ask before",
+    inFile("server/raft/mutations", "stress-test")("the rules hold where nothing is planted"),
+    flags("defaults are etcd's"),
+  ),
+  row(
+    "N18",
+    "files of the log",
+    inFile("server/wal/release")("files that are given up while others still go"),
+    otherwise("files are given up by what members still need, and used again"),
+  ),
+  row("N19", "simple tokens", cases("accounts: logins"), flags("defaults are etcd's")),
+  row(
+    "N20",
+    "leases that locks make themselves",
+    inFile("server/services/ownership")("a lock under no lease gets one of a minute"),
+  ),
+  row("N21", "what a Go client sends at most", otherwise("a limit of that client, not of the server")),
+  row("N22", "ids in hexadecimal", inFile("e2e/cli/etcdctl-same")("quorate answers as etcdctl")),
+];

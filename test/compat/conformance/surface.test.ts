@@ -1,0 +1,133 @@
+// That each thing an etcd does is shown by somebody: by a case of the table, by a test elsewhere, or it is said why not. Where
+// the page with etcd's surface is at hand, that none of its rows is forgotten.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { commands } from "../../../server/cli/client/commands-table.ts";
+import { globalFlags } from "../../../server/cli/client/global-flags.ts";
+import { flagsByName } from "../../../server/cli/serve/flags-table.ts";
+import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+import { findShared } from "../../support/shared.ts";
+import { errorsOfTheSurface, shownElsewhere } from "./rows.ts";
+import { surface } from "./surface.ts";
+import { commandFlags, commandRows, globalFlagNames, missingCommands } from "./surface-commands.ts";
+import { otherErrors } from "./surface-errors.ts";
+import { shownFlags } from "./surface-flags.ts";
+import { etcdMethods } from "./surface-methods.ts";
+import { missingMetrics } from "./surface-metrics.ts";
+import { observedRows } from "./surface-observed.ts";
+import { commandLineRows, limitRows } from "./surface-programs.ts";
+import { inFile, type Shown } from "./surface-row.ts";
+import { caseName, groups } from "./table.ts";
+
+const rows = [...observedRows, ...commandLineRows, ...limitRows, ...commandRows];
+const caseNames = new Set(groups.flatMap((group) => group.cases.map((item) => caseName(group, item))));
+const pagePath = findShared("spec/etcd-surface.md");
+const page = pagePath === undefined ? undefined : readFileSync(pagePath, "utf8");
+if (page === undefined) console.log("# the page with etcd's surface is not there: what it has is not compared");
+
+/** What is said to show something and does not exist. */
+function faultsOf(what: string, shown: Shown): readonly string[] {
+  if (shown.kind === "cases")
+    return shown.names.filter((name) => !caseNames.has(name)).map((name) => `${what}: no such case: ${name}`);
+  if (shown.kind !== "test") return [];
+  // Titles stand behind the name of a function that makes a test, and may be followed by more.
+  const source = readFileSync(join(repositoryRoot, "test", shown.file), "utf8");
+  const isThere = ['"', "`"].some(
+    (quote) => source.includes(`(${quote}${shown.test}`) || source.includes(`\n  ${quote}${shown.test}`),
+  );
+  return isThere ? [] : [`${what}: no such test in ${shown.file}: ${shown.test}`];
+}
+
+test("every row is shown by cases or tests that exist, or differs for a reason", (t) => {
+  const ids = [...surface.keys(), ...rows.map(({ id }) => id)];
+  assert.equal(new Set(ids).size, ids.length, "two rows have one name");
+  const older = Object.entries(shownElsewhere).map(([id, { file, test }]) => {
+    const name = file.replace(/^test\//, "").replace(/\.test\.ts$/, "");
+    return [id, inFile(name)(test)] as const;
+  });
+  const shown = [
+    ...older,
+    ...rows.flatMap(({ id, shown }) => shown.map((one) => [id, one] as const)),
+    ...shownFlags.flatMap(([names, ...shown]) => shown.map((one) => [names.replace(/\s+/g, " "), one] as const)),
+    ...Object.entries(otherErrors),
+  ];
+  assert.deepEqual(
+    shown.flatMap(([what, one]) => faultsOf(what, one)),
+    [],
+  );
+  for (const [what, one] of shown) {
+    if (one.kind === "otherwise" || one.kind === "not shown") t.diagnostic(`${what}, ${one.kind}: ${one.reason}`);
+  }
+  // Services have rows for what they do; that their methods are called is shown below.
+  const wanted = [...(page ?? "").matchAll(/^\| ([A-Z]+\d+) \|/gm)]
+    .map(([, id]) => id!)
+    .filter((id) => !/^S[2-8]$/.test(id));
+  assert.deepEqual(
+    wanted.filter((id) => !ids.includes(id)),
+    [],
+    "rows of the page that are not here",
+  );
+});
+
+test("every RPC is called by a case", () => {
+  const elsewhere = ["Maintenance/Hash", "Maintenance/Snapshot"]; // M4 and M7 of rows.ts
+  const steps = groups.flatMap(({ cases }) => cases).flatMap(({ setup = [], steps }) => [...setup, ...steps]);
+  const called = new Set(steps.flatMap((step) => (step.kind !== "http" && "method" in step ? [step.method] : [])));
+  assert.deepEqual(
+    etcdMethods.map(({ name }) => name).filter((name) => !called.has(name)),
+    elsewhere,
+  );
+});
+
+test("every flag that does something is shown to do it", () => {
+  const used = [...flagsByName.values()].filter(({ effect }) => effect.kind === "used").map(({ name }) => name);
+  const shown = shownFlags.flatMap(([names]) => names.split(/\s+/));
+  assert.deepEqual(shown.toSorted(), used.filter((name) => name !== "help").toSorted());
+});
+
+test("the commands of etcdctl and etcdutl are there with their flags", () => {
+  const ours = new Map<string, readonly string[]>(
+    commands.map(({ name, flags }) => [name, flags.map((flag) => flag.name)]),
+  );
+  const missing = [...commandFlags].flatMap(([name, flags]) => {
+    const known = ours.get(name);
+    if (known === undefined) return [name];
+    return flags.filter((flag) => !known.includes(flag)).map((flag) => `${name} --${flag}`);
+  });
+  assert.deepEqual(missing.toSorted(), Object.keys(missingCommands).toSorted());
+  const global = globalFlags.map(({ name }) => name as string);
+  assert.deepEqual(
+    globalFlagNames.filter((name) => !global.includes(name)),
+    [],
+  );
+});
+
+test("etcd's metrics are there, or it is said why not", async (t) => {
+  const metrics = new PrometheusMetrics();
+  t.after(() => metrics.close());
+  const offered = new Set([...(await metrics.scrape()).matchAll(/^# TYPE (\S+) /gm)].map(([, name]) => name!));
+  assert.deepEqual(
+    [...missingMetrics.keys()].filter((name) => offered.has(name)),
+    [],
+    "said to be missing, and there",
+  );
+  const section = page?.slice(page.indexOf("## 8. "), page.indexOf("## 9. ")) ?? "";
+  const firstColumns = [...section.matchAll(/^\|([^|]*)\|/gm)].map(([, column]) => column!);
+  const wanted = firstColumns.flatMap((column) => [...column.matchAll(/`([a-z0-9_]+)`/g)].map(([, name]) => name!));
+  assert.deepEqual(
+    wanted.filter((name) => !offered.has(name) && !missingMetrics.has(name)),
+    [],
+  );
+});
+
+test("every error of etcd is brought out by a case, or stands with where it is shown", () => {
+  const known = new Set([...errorsOfTheSurface, ...Object.keys(otherErrors).map((text) => `etcdserver: ${text}`)]);
+  const wanted = [...(page ?? "").matchAll(/^\| `ErrGRPC\w+` \| (\w+) \(\d+\) \| \d+ \| `([^`]+)` \|/gm)];
+  assert.deepEqual(
+    wanted.filter(([, code, text]) => !known.has(`${code}: ${text}`) && !known.has(text!)).map(([, , text]) => text),
+    [],
+  );
+});

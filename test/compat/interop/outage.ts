@@ -1,0 +1,96 @@
+// Every way to ask `quorate discovery`, while an instance dies and while the whole store is away. All are processes of their own,
+// and time is the real one.
+import assert from "node:assert/strict";
+import { Resolver } from "node:dns/promises";
+import Consul from "consul";
+import { pause, until } from "../../sdk/harness.ts";
+import { ask } from "../../server/discovery/http-support.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { quorateProgram } from "../../support/paths.ts";
+import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { BackgroundProgram } from "./background-program.ts";
+import { type Outcome, outcomeOf } from "./outcomes.ts";
+
+const ttlSeconds = 5;
+const outageMs = 60_000;
+/** Leases from before an outage end in this time, and instances come back under new ones. */
+const aftermathMs = 4 * ttlSeconds * 1000;
+
+export async function tryOutage(members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
+  const endpoints = `--endpoints=${members.map(({ endpoint }) => endpoint).join(",")}`;
+  const start = (...args: readonly string[]): BackgroundProgram =>
+    new BackgroundProgram({ program: process.execPath, args: [quorateProgram, ...args, endpoints] });
+  const register = (service: string, number: number): BackgroundProgram =>
+    start("service", "register", service, `--address=10.0.0.${number}:80`, `--ttl=${ttlSeconds}`);
+  const [dnsPort, httpPort] = (await freePorts(2)) as [number, number];
+  await using _discovery = start("discovery", `--dns-addr=127.0.0.1:${dnsPort}`, `--http-addr=127.0.0.1:${httpPort}`);
+  await using _first = register("web", 1);
+  await using _second = register("web", 2);
+  await using dying = register("web", 3);
+  await using _only = register("db", 4);
+
+  const count = counterAt(dnsPort, httpPort);
+  const untilAllFind = (service: string, instances: number): Promise<void> =>
+    until(`all find ${instances} of ${service}`, async () => (await count(service)) === `${instances}`);
+  const expectNoChange = async (when: string, forMs: number): Promise<void> => {
+    for (const endMs = performance.now() + forMs; performance.now() < endMs; await pause(20)) {
+      assert.deepEqual([when, await count("web"), await count("db")], [when, "2", "1"]);
+    }
+  };
+  type Step = (member: ServerUnderTest) => unknown;
+  const outage = async (begin: Step, end: Step): Promise<void> => {
+    await Promise.all(members.map(begin));
+    try {
+      await expectNoChange("meanwhile", outageMs);
+    } finally {
+      await Promise.all(members.map(end));
+    }
+    await expectNoChange("afterwards", aftermathMs);
+    // A view that has stopped following would have passed as well.
+    await using late = register("web", 5);
+    await untilAllFind("web", 3);
+    await late.stop();
+    await untilAllFind("web", 2);
+  };
+  await untilAllFind("db", 1);
+  await untilAllFind("web", 3);
+  return [
+    // How long that takes is for the reader to judge.
+    await outcomeOf(`gone from every answer after a kill (TTL ${ttlSeconds} s)`, async () => {
+      await dying.stop("SIGKILL");
+      await untilAllFind("web", 2);
+    }),
+    await outcomeOf("all members dead for a minute", () =>
+      outage(
+        (member) => member.kill(),
+        (member) => member.restart(),
+      ),
+    ),
+    await outcomeOf("all members frozen for a minute", () =>
+      outage(
+        (member) => member.pause(),
+        (member) => member.resume(),
+      ),
+    ),
+  ];
+}
+
+/** Asks in every way how many instances a service has: one number where all agree, else all that was said, errors too. */
+function counterAt(dnsPort: number, httpPort: number): (service: string) => Promise<string> {
+  const consul = new Consul({ host: "127.0.0.1", port: httpPort });
+  return async (service) => {
+    // A new one remembers nothing.
+    const resolver = new Resolver();
+    resolver.setServers([`127.0.0.1:${dnsPort}`]);
+    const name = `${service}.service.quorate`;
+    const answers = await Promise.allSettled([
+      resolver.resolve4(name),
+      resolver.resolveSrv(name),
+      resolver.resolveTxt(name),
+      consul.health.service({ service, passing: true }),
+      consul.catalog.service.nodes(service),
+      ask(`http://127.0.0.1:${httpPort}/prometheus/targets/${service}`).then(({ json }) => json),
+    ]);
+    return [...new Set(answers.map((one) => (one.status === "fulfilled" ? one.value.length : one.reason)))].join();
+  };
+}

@@ -1,0 +1,235 @@
+// Our recipes and those of other languages under one name: whoever holds, the other side waits, and both take turns.
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn } from "node:child_process";
+import {
+  Barrier,
+  Counter,
+  DoubleBarrier,
+  Election,
+  type Lockable,
+  Mutex,
+  Queue,
+  ReadWriteLock,
+} from "../../../recipes/index.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { until } from "../../sdk/harness.ts";
+import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { type Launch, type Outcome, outcomeOf } from "./outcomes.ts";
+
+/** Somebody's program that uses its recipes as it is told. */
+class Peer implements AsyncDisposable {
+  readonly #child: ChildProcess;
+  readonly #answers = new Map<string, (line: string) => void>();
+  #asked = 0;
+
+  constructor({ program, args, env }: Launch) {
+    const child = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"], env: { ...process.env, ...env } });
+    let rest = "";
+    child.stdout.setEncoding("utf8").on("data", (text: string) => {
+      const lines = (rest + text).split("\n");
+      rest = lines.pop() ?? "";
+      for (const line of lines) this.#answers.get(line.split(" ")[0]!)?.(line);
+    });
+    this.#child = child;
+  }
+
+  /** Resolves when it has done so, with what it says. */
+  async ask(...command: readonly string[]): Promise<string> {
+    const id = String(++this.#asked);
+    const answer = new Promise<string>((resolve) => this.#answers.set(id, resolve));
+    this.#child.stdin?.write(`${id} ${command.join(" ")}\n`);
+    const [, status, ...words] = (await answer).split(" ");
+    if (status !== "ok") throw new Error(words.join(" "));
+    return words.join(" ");
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const ended = new Promise((resolve) => this.#child.once("exit", resolve));
+    this.#child.stdin?.end();
+    this.#child.kill("SIGTERM");
+    await ended;
+  }
+}
+
+/** What one side of a pair can hold. */
+interface Side {
+  take(): Promise<() => Promise<unknown>>;
+}
+
+const theirs = (peer: Peer, kind: string, name: string, ...more: readonly string[]): Side => ({
+  take: async () => {
+    await peer.ask(kind, name, ...more);
+    return () => peer.ask("release", name, kind);
+  },
+});
+
+const ours = (lock: Lockable): Side => ({
+  take: async () => {
+    const held = await lock.acquire();
+    return () => held.release();
+  },
+});
+
+/** One holds, the other comes and waits until that one has released. `prefix`: where those who wait are seen. */
+async function takeTurns(client: Client, prefix: string, holder: Side, waiter: Side): Promise<void> {
+  const release = await holder.take();
+  let isIn = false;
+  const waiting = waiter.take().then((done) => {
+    isIn = true;
+    return done;
+  });
+  waiting.catch(() => undefined);
+  await until("it waits", async () => (await client.kv.keys({ prefix })).length === 2, 60_000);
+  assert.equal(isIn, false, "both are in");
+  await release();
+  const releaseWaiter = await waiting;
+  await releaseWaiter();
+}
+
+type Pairs = (client: Client, peer: Peer) => readonly (readonly [name: string, work: () => Promise<void>])[];
+
+/** Locks and elections, which all clients have. */
+const common =
+  (language: string): Pairs =>
+  (client, peer) => {
+    const lock = `pairs/${language}/lock`;
+    const leadership = `pairs/${language}/election`;
+    const lead: Side = {
+      take: async () => {
+        const held = await new Election(client, leadership).campaign("ours");
+        return () => held.resign();
+      },
+    };
+    const theirLock = theirs(peer, "lock", lock);
+    const theirLead = theirs(peer, "campaign", leadership, "theirs");
+    return [
+      [`${language} waits for our lock`, () => takeTurns(client, `${lock}/`, ours(new Mutex(client, lock)), theirLock)],
+      [
+        `we wait for the lock of ${language}`,
+        () => takeTurns(client, `${lock}/`, theirLock, ours(new Mutex(client, lock))),
+      ],
+      [`${language} waits for our leader`, () => takeTurns(client, `${leadership}/`, lead, theirLead)],
+      [`we wait for the leader of ${language}`, () => takeTurns(client, `${leadership}/`, theirLead, lead)],
+    ];
+  };
+
+/** What only Go has, in its experimental recipes. */
+const experimental: Pairs = (client, peer) => {
+  const name = "pairs/go/catalogue";
+  const lock = new ReadWriteLock(client, name);
+  const turns = (holder: Side, waiter: Side) => () => takeTurns(client, `${name}/`, holder, waiter);
+  return [
+    ["Go reads while we want to write", turns(theirs(peer, "read", name), ours(lock.write))],
+    ["Go writes while we want to read", turns(theirs(peer, "write", name), ours(lock.read))],
+    ["we read while Go wants to write", turns(ours(lock.read), theirs(peer, "write", name))],
+    ["we write while Go wants to read", turns(ours(lock.write), theirs(peer, "read", name))],
+    ["Go waits at our barrier", () => waitAtOurs(client, peer)],
+    ["we wait at the barrier of Go", () => waitAtTheirs(client, peer)],
+    ["both enter and leave a double barrier", () => meet(client, peer)],
+    ["Go takes what we add to a queue", () => theyTake(client, peer)],
+    ["we take what Go adds to a queue", () => weTake(client, peer)],
+    ["both count on one counter", () => count(client, peer)],
+  ];
+};
+
+async function waitAtOurs(client: Client, peer: Peer): Promise<void> {
+  const barrier = new Barrier(client, "pairs/go/barrier");
+  await barrier.hold();
+  let hasPassed = false;
+  const passing = peer.ask("wait", barrier.name).then(() => {
+    hasPassed = true;
+  });
+  // Nothing in the store tells that somebody waits at a barrier: a question behind it gives it time to get there.
+  for (let i = 0; i < 20; i++) await peer.ask("add", "pairs/go/ticks");
+  assert.equal(hasPassed, false);
+  await barrier.release();
+  await passing;
+}
+
+async function waitAtTheirs(client: Client, peer: Peer): Promise<void> {
+  const barrier = new Barrier(client, "pairs/go/barrier");
+  await peer.ask("hold", barrier.name);
+  let hasPassed = false;
+  const passing = barrier.wait().then(() => {
+    hasPassed = true;
+  });
+  await until("it waits", () => client.inspect().watches.some(({ keys }) => keys === barrier.name));
+  assert.equal(hasPassed, false);
+  await peer.ask("release", barrier.name, "hold");
+  await passing;
+}
+
+async function meet(client: Client, peer: Peer): Promise<void> {
+  const barrier = new DoubleBarrier(client, "pairs/go/round", { count: 2 });
+  for (const comesFirst of ["we", "they"]) {
+    const prefix = `${barrier.name}/waiters/`;
+    const there = () => until("one has come", async () => (await client.kv.keys({ prefix })).length === 1);
+    let entering: ReturnType<DoubleBarrier["enter"]>;
+    let theirEntering: Promise<string>;
+    if (comesFirst === "we") {
+      entering = barrier.enter();
+      await there();
+      theirEntering = peer.ask("enter", barrier.name, "2");
+    } else {
+      theirEntering = peer.ask("enter", barrier.name, "2");
+      await there();
+      entering = barrier.enter();
+    }
+    const [place] = await Promise.all([entering, theirEntering]);
+    await Promise.all([place.leave(), peer.ask("release", barrier.name, "enter")]);
+  }
+}
+
+async function theyTake(client: Client, peer: Peer): Promise<void> {
+  await using queue = new Queue(client, "pairs/go/queue");
+  const waiting = peer.ask("dequeue", queue.name);
+  await queue.add("a", { priority: 5 });
+  assert.equal(await waiting, "a");
+  await queue.addAll(["b", "c"], { priority: 5 });
+  await queue.add("first", { priority: 1 });
+  const taken = [await peer.ask("dequeue", queue.name), await peer.ask("dequeue", queue.name)];
+  assert.deepEqual([...taken, await peer.ask("dequeue", queue.name)], ["first", "b", "c"]);
+}
+
+async function weTake(client: Client, peer: Peer): Promise<void> {
+  await using queue = new Queue(client, "pairs/go/queue");
+  const waiting = queue.take();
+  await peer.ask("enqueue", queue.name, "a", "5");
+  const values: string[] = [];
+  const done = async (item: Awaited<typeof waiting>): Promise<void> => {
+    values.push(item.value);
+    await item.done();
+  };
+  await done(await waiting);
+  await peer.ask("enqueue", queue.name, "b", "5");
+  await queue.add("c", { priority: 5 });
+  await peer.ask("enqueue", queue.name, "d", "5");
+  for (let i = 0; i < 3; i++) await done(await queue.take());
+  assert.deepEqual(values, ["a", "b", "c", "d"]);
+}
+
+async function count(client: Client, peer: Peer): Promise<void> {
+  const counter = new Counter(client, "pairs/go/counter");
+  const numbers = await Promise.all(
+    Array.from({ length: 40 }, async (_, index) =>
+      index % 2 === 0 ? counter.add() : BigInt(await peer.ask("add", counter.name)),
+    ),
+  );
+  assert.equal(new Set(numbers).size, numbers.length);
+  assert.equal(await counter.get(), BigInt(numbers.length));
+}
+
+const tryPairs = async (launch: Launch, members: readonly ServerUnderTest[], pairs: Pairs) => {
+  const hosts = members.map(({ endpoint }) => new URL(endpoint).host).join(",");
+  await using client = await connect(members.map(({ endpoint }) => endpoint));
+  await using peer = new Peer({ ...launch, args: [...launch.args, hosts] });
+  const outcomes: Outcome[] = [];
+  for (const [name, work] of pairs(client, peer)) outcomes.push(await outcomeOf(name, work));
+  return outcomes;
+};
+
+export const tryGoPairs = (launch: Launch, members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> =>
+  tryPairs(launch, members, (client, peer) => [...common("Go")(client, peer), ...experimental(client, peer)]);
+
+export const tryJetcdPairs = (launch: Launch, members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> =>
+  tryPairs(launch, members, common("jetcd"));

@@ -1,0 +1,201 @@
+// Patroni keeps one PostgreSQL leader with a cluster's help, over the JSON gateway: also while the cluster's
+// members die in turn, and it hands over when PostgreSQL's leader ends.
+import assert from "node:assert/strict";
+import { execFile, spawnSync } from "node:child_process";
+import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { pause, until } from "../../sdk/harness.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { BackgroundProgram } from "./background-program.ts";
+import { whileEachIsAway } from "./dying-members.ts";
+import { type Outcome, outcomeOf } from "./outcomes.ts";
+
+const patienceMs = 180_000;
+/** The least that Patroni takes: for so long its leader stays without the cluster's word. */
+const leaderTtlSeconds = 20;
+/** Debian keeps PostgreSQL's server programs off PATH, in a folder for each version. */
+const debianFolder = "/usr/lib/postgresql";
+
+/** Where PostgreSQL's server programs are. */
+export function findPostgres(): string | undefined {
+  const versions = existsSync(debianFolder) ? readdirSync(debianFolder).sort((a, b) => Number(b) - Number(a)) : [];
+  return [...(process.env["PATH"] ?? "").split(":"), ...versions.map((version) => join(debianFolder, version, "bin"))]
+    .filter((folder) => folder !== "")
+    .find((folder) => ["initdb", "postgres", "psql"].every((program) => existsSync(join(folder, program))));
+}
+
+/** PostgreSQL does not run as root: root runs it in a namespace where it has another number. */
+const asOrdinaryUser = process.getuid?.() === 0 ? ["unshare", "--map-user=1000", "--map-group=1000"] : [];
+
+export function canRunPostgres(): boolean {
+  const [program, ...args] = [...asOrdinaryUser, "true"];
+  return spawnSync(program!, args).status === 0;
+}
+
+/** One PostgreSQL server with its Patroni. */
+interface Node {
+  readonly name: string;
+  readonly patroni: BackgroundProgram;
+  readonly restPort: number;
+  readonly postgresPort: number;
+}
+
+/** What Patroni's own API says of a node. */
+interface NodeStatus {
+  readonly state: string;
+  /** Of a replica. */
+  readonly replication_state?: string;
+  readonly role: string;
+  readonly timeline: number;
+}
+
+export async function tryPatroni(
+  python: string,
+  postgresFolder: string,
+  members: readonly ServerUnderTest[],
+): Promise<readonly Outcome[]> {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-patroni-"));
+  const nodes: Node[] = [];
+  const query = queryWith(join(postgresFolder, "psql"));
+  try {
+    const start = async (name: string): Promise<void> => {
+      nodes.push(await startNode(name, folder, python, postgresFolder, members));
+    };
+    const outcomes = [
+      await outcomeOf("one leader and its replica", async () => {
+        await start("one");
+        await untilSo("the first node leads", nodes, async () => (await leadersOf(nodes)).length === 1);
+        await query(nodes[0]!, "CREATE TABLE events (name text)");
+        await start("two");
+        await untilSo("the second one follows", nodes, async () => {
+          return (await statusOf(nodes[1]!))?.replication_state === "streaming";
+        });
+      }),
+    ];
+    if (outcomes[0]!.fault !== null) return outcomes;
+    outcomes.push(
+      await outcomeOf("each member dies in turn", () => membersDie(nodes, members, query)),
+      await outcomeOf("PostgreSQL's leader ends", () => postgresLeaderEnds(nodes, query)),
+    );
+    return outcomes;
+  } finally {
+    await Promise.all(nodes.map(({ patroni }) => patroni.stop()));
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+type Query = (node: Node, sql: string) => Promise<string>;
+
+const queryWith =
+  (psql: string): Query =>
+  async ({ postgresPort }, sql) => {
+    const address = `host=127.0.0.1 port=${postgresPort} user=postgres dbname=postgres`;
+    return (await promisify(execFile)(psql, ["-X", "-A", "-t", "-c", sql, address])).stdout.trim();
+  };
+
+async function startNode(
+  name: string,
+  folder: string,
+  python: string,
+  postgresFolder: string,
+  members: readonly ServerUnderTest[],
+): Promise<Node> {
+  const [restPort, postgresPort] = (await freePorts(2)) as [number, number];
+  const rest = `127.0.0.1:${restPort}`;
+  const postgres = `127.0.0.1:${postgresPort}`;
+  const configuration = {
+    scope: "interop",
+    name,
+    restapi: { listen: rest, connect_address: rest },
+    etcd3: { hosts: members.map(({ endpoint }) => new URL(endpoint).host) },
+    bootstrap: {
+      dcs: { ttl: leaderTtlSeconds, loop_wait: 2, retry_timeout: 8 },
+      initdb: [{ auth: "trust" }, { encoding: "UTF8" }, "no-sync"],
+    },
+    postgresql: {
+      listen: postgres,
+      connect_address: postgres,
+      data_dir: join(folder, name),
+      bin_dir: postgresFolder,
+      pgpass: join(folder, `${name}.pgpass`),
+      authentication: { superuser: { username: "postgres" }, replication: { username: "replicator" } },
+      parameters: { unix_socket_directories: folder, fsync: "off" },
+      pg_hba: ["host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust", "local all all trust"],
+    },
+  };
+  // JSON is YAML too.
+  const configurationFile = join(folder, `${name}.yml`);
+  writeFileSync(configurationFile, JSON.stringify(configuration));
+  const [program, ...args] = [...asOrdinaryUser, python, "-m", "patroni", configurationFile];
+  const patroni = new BackgroundProgram({ program: program!, args });
+  return { name, patroni, restPort, postgresPort };
+}
+
+async function statusOf({ restPort }: Node): Promise<NodeStatus | undefined> {
+  try {
+    return (await (await fetch(`http://127.0.0.1:${restPort}/patroni`)).json()) as NodeStatus;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Those whose PostgreSQL takes writes. There must never be two. */
+async function leadersOf(nodes: readonly Node[]): Promise<readonly Node[]> {
+  const statuses = await Promise.all(nodes.map(statusOf));
+  const leaders = nodes.filter((_, index) => {
+    const status = statuses[index];
+    return status?.role === "primary" && status.state === "running";
+  });
+  assert.ok(leaders.length <= 1, `PostgreSQL has ${leaders.length} leaders`);
+  return leaders;
+}
+
+async function untilSo(what: string, nodes: readonly Node[], condition: () => Promise<boolean>): Promise<void> {
+  const check = async (): Promise<boolean> => {
+    const ended = nodes.find(({ patroni }) => !patroni.isRunning);
+    if (ended !== undefined) throw new Error(`Patroni ended: ${ended.patroni.log}`);
+    await pause(100);
+    return condition();
+  };
+  try {
+    await until(what, check, patienceMs);
+  } catch (error) {
+    throw new Error([(error as Error).message, ...nodes.map(({ patroni }) => patroni.log.slice(-1_000))].join("\n"));
+  }
+}
+
+/**
+ * Each member is away for longer than PostgreSQL's leadership lasts by itself: the same PostgreSQL leads and takes writes.
+ * One of the members is the one that Patroni speaks to.
+ */
+async function membersDie(nodes: readonly Node[], members: readonly ServerUnderTest[], query: Query): Promise<void> {
+  const before = await statusOf(nodes[0]!);
+  let writes = 0;
+  await whileEachIsAway(members, async () => {
+    const endMs = performance.now() + leaderTtlSeconds * 1_250;
+    while (performance.now() < endMs) {
+      assert.deepEqual(
+        (await leadersOf(nodes)).map(({ name }) => name),
+        ["one"],
+        nodes[0]!.patroni.log.slice(-1_000),
+      );
+      await query(nodes[0]!, `INSERT INTO events VALUES ('${writes++}')`);
+      await pause(200);
+    }
+  });
+  assert.equal((await statusOf(nodes[0]!))?.timeline, before?.timeline, "nobody else led meanwhile");
+  await untilSo("the replica has every write", nodes, async () => {
+    return Number(await query(nodes[1]!, "SELECT count(*) FROM events")) === writes;
+  });
+}
+
+async function postgresLeaderEnds([one, two]: readonly Node[], query: Query): Promise<void> {
+  const writes = await query(one!, "SELECT count(*) FROM events");
+  await one!.patroni.stop();
+  await untilSo("the other one leads", [two!], async () => (await leadersOf([two!])).length === 1);
+  await query(two!, "INSERT INTO events VALUES ('after')");
+  assert.equal(Number(await query(two!, "SELECT count(*) FROM events")), Number(writes) + 1);
+}

@@ -1,0 +1,43 @@
+// Fetches and builds what interop runs. It is kept in the user's cache folder, so that the second run is quick and works
+// without a network.
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdirSync } from "node:fs";
+import { homedir } from "node:os";
+import { join } from "node:path";
+import { repositoryRoot } from "../../support/paths.ts";
+
+export const sources = join(repositoryRoot, "test/compat/interop");
+
+export function cacheFolder(name: string): string {
+  const root = process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache");
+  const folder = join(root, "quorate", "interop", name);
+  mkdirSync(folder, { recursive: true });
+  return folder;
+}
+
+/** How programs are asked for their version that do not take `--version`. */
+const versionArguments: { readonly [program: string]: string } = { dig: "-v", go: "version", unbound: "-V" };
+
+const isInstalled = (program: string): boolean =>
+  spawnSync(program, [versionArguments[program] ?? "--version"]).status === 0;
+
+export function firstMissing(...programs: readonly string[]): string | undefined {
+  return programs.find((program) => !isInstalled(program));
+}
+
+/** @throws Error with what the command said when it fails. */
+export function run(program: string, args: readonly string[], cwd: string): void {
+  const { error, status, stdout, stderr } = spawnSync(program, args, { cwd, encoding: "utf8" });
+  if (error !== undefined) throw error;
+  if (status !== 0) throw new Error(`${program} ${args.join(" ")} failed:\n${stdout}${stderr}`);
+}
+
+/** A Python of its own for one of the folders here, with that folder's requirements. Returns its path. */
+export function pythonWith(name: string): string {
+  const folder = cacheFolder(name);
+  const environment = join(folder, "venv");
+  const program = join(environment, "bin", "python");
+  if (!existsSync(program)) run("python3", ["-m", "venv", environment], folder);
+  run(program, ["-m", "pip", "install", "--quiet", "-r", join(sources, name, "requirements.txt")], folder);
+  return program;
+}

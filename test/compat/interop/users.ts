@@ -1,0 +1,167 @@
+// Programs and libraries that people run on etcd: how each is found, prepared and run against a cluster.
+import { join } from "node:path";
+import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { tryCoreDns } from "./coredns.ts";
+import { prepareReaders } from "./discovery.ts";
+import { tryOutage } from "./outage.ts";
+import { type Outcome, runCases } from "./outcomes.ts";
+import { tryGoPairs, tryJetcdPairs } from "./pairs.ts";
+import { canRunPostgres, findPostgres, tryPatroni } from "./patroni.ts";
+import { cacheFolder, firstMissing, pythonWith, run, sources } from "./prepare.ts";
+import { tryResolvers } from "./resolvers.ts";
+
+export interface User {
+  /** Also its folder here. */
+  readonly name: string;
+  /** What of others' is tried. */
+  readonly implementation: string;
+  /** What is missing on this machine, if anything. */
+  missing(): string | undefined;
+  /** Fetches and builds; throws when that fails. Returns what tries it on the members of one cluster. */
+  prepare(): Trial;
+}
+
+export type Trial = (members: readonly ServerUnderTest[]) => Promise<readonly Outcome[]>;
+
+const hostsOf = (members: readonly ServerUnderTest[]): string =>
+  members.map(({ endpoint }) => new URL(endpoint).host).join(",");
+
+/** Builds the Go program of one of the folders here. Returns its path. */
+function buildGo(name: string): string {
+  const program = join(cacheFolder(name), "interop");
+  run("go", ["build", "-o", program, "."], join(sources, name));
+  return program;
+}
+
+const go: User = {
+  name: "go",
+  implementation: "etcd's client/v3 and its packages",
+  missing: () => firstMissing("go"),
+  prepare() {
+    const program = buildGo("go");
+    return (members) => runCases({ program, args: [] }, [hostsOf(members)]);
+  },
+};
+
+/** Our recipes beside Go's, under one name. */
+const recipes: User = {
+  name: "recipes",
+  implementation: "Go's concurrency and experimental recipes, each waiting behind ours and before it",
+  missing: () => firstMissing("go"),
+  prepare() {
+    const program = buildGo("recipes");
+    return (members) => tryGoPairs({ program, args: [] }, members);
+  },
+};
+
+const jetcd: User = {
+  name: "jetcd",
+  implementation: "Java's jetcd, also beside our recipes",
+  missing: () => firstMissing("java", "mvn"),
+  prepare() {
+    const folder = cacheFolder("jetcd");
+    run("mvn", ["--quiet", "--batch-mode", `-Dbuild.folder=${folder}`, "package"], join(sources, "jetcd"));
+    const launch = (main: string) => ({
+      program: "java",
+      args: ["-cp", `${join(folder, "interop.jar")}:${join(folder, "lib")}/*`, main],
+    });
+    return async (members) => [
+      ...(await runCases(launch("Jetcd"), [hostsOf(members)])),
+      ...(await tryJetcdPairs(launch("Neighbour"), members)),
+    ];
+  },
+};
+
+/** A Python library, with its program `main.py`. */
+const pythonLibrary = (name: string, implementation: string): User => ({
+  name,
+  implementation,
+  missing: () => firstMissing("python3"),
+  prepare() {
+    const launch = { program: pythonWith(name), args: [join(sources, name, "main.py")], env: { PYTHONPATH: sources } };
+    return (members) => runCases(launch, [hostsOf(members)]);
+  },
+});
+
+const rust: User = {
+  name: "rust",
+  implementation: "Rust's etcd-client",
+  missing: () => firstMissing("cargo", "protoc"),
+  prepare() {
+    const folder = cacheFolder("rust");
+    run("cargo", ["build", "--quiet", "--locked", "--target-dir", folder], join(sources, "rust"));
+    const launch = { program: join(folder, "debug", "interop"), args: [] };
+    return (members) => runCases(launch, [hostsOf(members)]);
+  },
+};
+
+const coreDns: User = {
+  name: "coredns",
+  implementation: "CoreDNS, with its etcd plugin",
+  missing: () => firstMissing("go"),
+  prepare() {
+    const program = buildGo("coredns");
+    return (members) => tryCoreDns(program, members);
+  },
+};
+
+const patroni: User = {
+  name: "patroni",
+  implementation: "Patroni with PostgreSQL, over the JSON gateway",
+  missing() {
+    if (findPostgres() === undefined) return "PostgreSQL's server";
+    return canRunPostgres() ? firstMissing("python3") : "a user that is not root";
+  },
+  prepare() {
+    const python = pythonWith("patroni");
+    return (members) => tryPatroni(python, findPostgres()!, members);
+  },
+};
+
+/** Everybody who asks DNS finds services that are registered in the cluster. */
+const resolvers: User = {
+  name: "resolvers",
+  implementation: "dig, Unbound, and the resolvers of glibc, musl and Node, on `quorate discovery`",
+  missing() {
+    const missing = firstMissing("dig", "gcc", "musl-gcc", "unshare", "unbound");
+    return missing ?? (process.getuid?.() === 0 ? undefined : "root, to put a file in the place of /etc/resolv.conf");
+  },
+  prepare() {
+    const folder = cacheFolder("resolvers");
+    const build = (compiler: string): string => {
+      const program = join(folder, compiler);
+      run(compiler, ["-o", program, "lookup.c"], join(sources, "resolvers"));
+      return program;
+    };
+    const programs = { glibc: build("gcc"), musl: build("musl-gcc") };
+    return (members) => tryResolvers(programs, members);
+  },
+};
+
+const discovery: User = {
+  name: "discovery",
+  implementation: "Prometheus, Traefik and consul-template, over HTTP",
+  missing: () => firstMissing("go"),
+  prepare: prepareReaders,
+};
+
+const outage: User = {
+  name: "outage",
+  implementation: "Node's resolver, npm's consul and Prometheus' list, while instances and the store die",
+  missing: () => undefined,
+  prepare: () => tryOutage,
+};
+
+export const users: readonly User[] = [
+  go,
+  recipes,
+  jetcd,
+  pythonLibrary("etcd3gw", "Python's etcd3gw, over the JSON gateway"),
+  pythonLibrary("etcd3", "Python's etcd3"),
+  rust,
+  coreDns,
+  resolvers,
+  discovery,
+  outage,
+  patroni,
+];

@@ -1,0 +1,60 @@
+// `check perf|datascale` and `completion`, run in this process.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { lineOf } from "../../../server/cli/client/progress-bar.ts";
+import { Latencies } from "../../../server/cli/load/latencies.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { runInProcess } from "./run-program.ts";
+
+test("check writes, judges, and leaves nothing behind", async (t) => {
+  const member = await startHere(scratchFolder(t));
+  t.after(() => member.close());
+  const run = (...args: string[]) => runInProcess(["--endpoints", member.clientUrls[0]!, ...args]);
+
+  const perf = await run("check", "perf", "--duration=500ms", "--auto-compact");
+  const shown = perf.stdout.toString().replace(/\d+(\.\d+)?/g, "N");
+  // A busy machine may fail the check; what it says has the same form.
+  assert.match(
+    shown,
+    /^Compacting with revision N\nCompacted with revision N\n(PASS|FAIL): Throughput [a-z ]+:? N writes\/s\n.*lowest request took.* Ns\n.*(Stddev is|Stddev too high:) Ns\n(PASS|FAIL)\n$/,
+  );
+  assert.equal(perf.status, shown.endsWith("\nPASS\n") ? 0 : 1);
+
+  const scale = await run("check", "datascale", "--keys=200");
+  assert.match(
+    scale.stdout.toString(),
+    /^Start data scale check for work load \[200 key-value pairs, 1024 bytes per key-value, 50 concurrent clients\]\.\nPASS: Approximate system memory used : -?[\d.]+ MB\.\n$/,
+  );
+  assert.equal((await run("get", "/etcdctl", "--prefix", "--keys-only")).stdout.length, 0);
+
+  await run("put", "/etcdctl-check-perf/mine", "x");
+  const refused = await run("check", "perf");
+  assert.equal(refused.status, 3);
+  assert.match(refused.stderr, /has keys\. Delete with quorate del --prefix \/etcdctl-check-perf\/ first/);
+});
+
+test("latencies are summed up without being kept", () => {
+  const latencies = new Latencies();
+  for (const latencyMs of [2, 4, 4, 4, 5, 5, 7, 9]) latencies.add(latencyMs);
+  latencies.elapsedMs = 2000;
+  const { count, perSecond, slowestMs, deviationMs } = latencies;
+  assert.deepEqual([count, perSecond, slowestMs, deviationMs], [8, 4, 9, 2]);
+});
+
+test("a progress line says how much is left", () => {
+  assert.equal(
+    lineOf(30, 60, "seconds", 30_000),
+    `${"█".repeat(20)}${"░".repeat(20)} 50 %  30 of 60 seconds, 30 s left`,
+  );
+});
+
+test("every shell gets a script, and the words that may follow", async () => {
+  for (const shell of ["bash", "zsh", "fish", "powershell"]) {
+    const { status, stdout } = await runInProcess(["completion", shell]);
+    assert.deepEqual([status, stdout.includes("quorate completion words")], [0, true], shell);
+  }
+  const words = async (...typed: string[]): Promise<string> =>
+    (await runInProcess(["completion", "words", "--", ...typed])).stdout.toString();
+  assert.equal(await words("check", ""), "datascale\nperf\n");
+  assert.equal(await words("make-mirror", "--dest-p"), "--dest-prefix\n--dest-password\n");
+});

@@ -1,0 +1,64 @@
+// The console and the DNS server that a member was asked for live with it, and die with it.
+import assert from "node:assert/strict";
+import { Resolver } from "node:dns/promises";
+import { test } from "node:test";
+import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import type { SessionState } from "../../../server/console/shared/session.ts";
+import { until } from "../../sdk/harness.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { targets } from "../../support/server-under-test.ts";
+
+test("what was asked for runs beside the member, and is gone when that was killed", async () => {
+  const [consolePort, dnsPort, httpPort] = (await freePorts(3)) as [number, number, number];
+  const quorate = targets().find(({ name }) => name === "quorate")!;
+  const server = await quorate.start({
+    // As in the shell of somebody who uses etcdctl.
+    env: { ETCDCTL_USER: "root:secret" },
+    args: [
+      "--console",
+      "--console-write",
+      `--console-addr=127.0.0.1:${consolePort}`,
+      `--registry-dns-addr=127.0.0.1:${dnsPort}`,
+      `--registry-http-addr=127.0.0.1:${httpPort}`,
+      "--registry-domain=shop.example",
+    ],
+  });
+  const resolver = new Resolver({ timeout: 500, tries: 1 });
+  resolver.setServers([`127.0.0.1:${dnsPort}`]);
+  const isConsoleThere = async (): Promise<boolean> => {
+    const headers = { "quorate-console": "page" };
+    const response = await fetch(`http://127.0.0.1:${consolePort}/ui/api/session`, { headers }).catch(() => undefined);
+    // It may end in the middle of an answer.
+    const state = (await response?.json().catch(() => undefined)) as SessionState | undefined;
+    return response?.status === 200 && state?.mayWrite === true;
+  };
+  const isDnsThere = async (): Promise<boolean> => {
+    const soa = await resolver.resolveSoa("shop.example").catch(() => undefined);
+    return soa?.nsname === "ns.shop.example";
+  };
+  const isCatalogueThere = async (): Promise<boolean> =>
+    (await fetch(`http://127.0.0.1:${httpPort}/v1/catalog/services`).catch(() => undefined))?.status === 200;
+  try {
+    await until("the console is there", isConsoleThere);
+    await until("DNS is answered", isDnsThere);
+    await until("Consul's clients are answered", isCatalogueThere);
+    await server.kill("SIGKILL");
+    for (const isThere of [isConsoleThere, isDnsThere, isCatalogueThere]) {
+      await until("it is gone", async () => !(await isThere()));
+    }
+  } finally {
+    await server.dispose();
+  }
+});
+
+test("what is no address or domain for a companion keeps the member from starting", async () => {
+  const resolved = await resolveConfig(
+    ["--registry-dns-addr=8600", "--registry-http-addr=http://127.0.0.1:8500", "--registry-domain=a..b"],
+    {},
+  );
+  assert(resolved.kind === "problems");
+  assert.deepEqual(
+    resolved.problems.map(({ type }) => type),
+    ["--registry-dns-addr=127.0.0.1:8600", "--registry-http-addr=127.0.0.1:8500", "--registry-domain=quorate"],
+  );
+});

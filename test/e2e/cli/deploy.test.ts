@@ -1,0 +1,107 @@
+// The files of server/deploy say what members understand: every flag, variable and key in them is read as a member reads
+// it, and the members of one file agree about their cluster.
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { parse, parseAllDocuments } from "yaml";
+import type { Environment } from "../../../server/cli/serve/environment.ts";
+import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { formatProblems } from "../../../server/cli/serve/setting.ts";
+import type { MemberConfig } from "../../../server/config.ts";
+import { scratchFolder } from "../../robustness/crash/local-member.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+
+const folder = join(repositoryRoot, "server", "deploy");
+const textOf = (name: string): string => readFileSync(join(folder, name), "utf8");
+
+async function memberOf(args: readonly string[], environment: Environment = {}): Promise<MemberConfig> {
+  const resolved = await resolveConfig(args, environment);
+  assert(resolved.kind === "config", resolved.kind === "problems" ? formatProblems(resolved.problems) : resolved.kind);
+  assert.deepEqual(resolved.config.warnings, []);
+  return resolved.config.member;
+}
+
+function expectOneCluster(members: readonly MemberConfig[], size: number): void {
+  assert.equal(members.length, size);
+  assert.equal(new Set(members.map(({ name }) => name)).size, size);
+  for (const { initialCluster, initialClusterToken } of members) {
+    assert.deepEqual(
+      [initialCluster, initialClusterToken],
+      [members[0]!.initialCluster, members[0]!.initialClusterToken],
+    );
+    assert.equal(initialCluster.length, size);
+  }
+}
+
+/** The variables that the image sets. */
+function imageEnvironment(): Environment {
+  const [, block = ""] = /^ENV ((?:.*\\\n)*.*)$/m.exec(textOf("Dockerfile")) ?? [];
+  return Object.fromEntries([...block.matchAll(/(QUORATE_\w+)=(\S+)/g)].map(([, name, value]) => [name, value]));
+}
+
+test("the image starts a member by itself, and three of them are a cluster under compose", async () => {
+  const image = imageEnvironment();
+  assert.equal((await memberOf([], image)).dataDir, "/var/lib/quorate");
+  const { services } = parse(textOf("compose.yaml"), { merge: true }) as {
+    readonly services: { readonly [name: string]: { readonly environment: Environment } };
+  };
+  const members = await Promise.all(
+    Object.values(services).map(({ environment }) => memberOf([], { ...image, ...environment })),
+  );
+  expectOneCluster(members, 3);
+});
+
+test("a config file and ETCD_ variables override the image's defaults", async (t) => {
+  const url = "https://10.0.0.1:2379";
+  const tls = { "cert-file": "c.pem", "key-file": "k.pem", "trusted-ca-file": "ca.pem", "client-cert-auth": "true" };
+  const others = { "data-dir": "/data", "listen-client-urls": url, "advertise-client-urls": url };
+  const file = join(scratchFolder(t), "etcd.yml");
+  writeFileSync(file, JSON.stringify({ ...others, "client-transport-security": tls }));
+  const variables = Object.entries({ ...others, ...tls }).map(([name, value]) => [
+    `ETCD_${name.toUpperCase().replaceAll("-", "_")}`,
+    value,
+  ]);
+  for (const own of [{ ETCD_CONFIG_FILE: file }, Object.fromEntries(variables)]) {
+    const { dataDir, listenClientUrls, advertiseClientUrls } = await memberOf([], { ...imageEnvironment(), ...own });
+    assert.deepEqual([dataDir, listenClientUrls, advertiseClientUrls], ["/data", [url], [url]]);
+  }
+});
+
+test("the image does not serve plaintext on all interfaces for a side that has TLS settings", async () => {
+  for (const [prefix, expected] of [
+    ["", ["http://localhost:2379", "http://0.0.0.0:2380"]],
+    ["peer-", ["http://0.0.0.0:2379", "http://localhost:2380"]],
+  ] as const) {
+    const args = [`--${prefix}cert-file=c.pem`, `--${prefix}key-file=k.pem`, `--${prefix}client-cert-auth`];
+    const resolved = await resolveConfig(args, imageEnvironment());
+    assert(resolved.kind === "config");
+    const { member, warnings } = resolved.config;
+    assert.deepEqual([...member.listenClientUrls, ...member.listenPeerUrls], expected);
+    assert.match(warnings.join("\n"), /LISTEN_\w+_URLS=\S+ is ignored, because TLS is configured/);
+  }
+});
+
+test("the service's configuration file starts a member", async () => {
+  const [, file] = /^ExecStart=\/\S+ serve --config-file (\S+)$/m.exec(textOf("quorate.service")) ?? [];
+  assert.equal(file, "/etc/quorate/quorate.yml");
+  assert.equal((await memberOf(["--config-file", join(folder, "quorate.yml")])).name, "m1");
+});
+
+test("the pods of the StatefulSet are one cluster", async () => {
+  const documents = parseAllDocuments(textOf(join("kubernetes", "quorate.yaml"))).map((document) => document.toJS());
+  const { spec } = documents.find(({ kind }) => kind === "StatefulSet");
+  const [{ args }] = spec.template.spec.containers as [{ readonly args: readonly string[] }];
+  assert.equal(args[0], "serve");
+  const members = await Promise.all(
+    Array.from({ length: spec.replicas }, (_, index) =>
+      memberOf(
+        args.slice(1).map((arg) => arg.replaceAll("$(POD_NAME)", `quorate-${index}`)),
+        imageEnvironment(),
+      ),
+    ),
+  );
+  expectOneCluster(members, 3);
+  const services = documents.filter(({ kind }) => kind === "Service").map(({ metadata }) => metadata.name);
+  assert(services.includes(spec.serviceName));
+});

@@ -1,0 +1,118 @@
+// make-mirror: the destination ends up with what the source has, whatever happens to the connections and the history
+// meanwhile, and no key is touched that is not the mirror's.
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { Mirror, type MirrorOptions } from "../../../server/cli/mirror/mirror.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
+
+const quick = { liveness: { probeAfter: 200, deadAfter: 1_000 }, deadline: 2_000, connectTimeout: 500 } as const;
+
+interface Side {
+  readonly proxy: TcpProxy;
+  /** Goes to the member directly. */
+  readonly client: Client;
+  /** Goes through the proxy. */
+  readonly mirrorClient: Client;
+}
+
+async function startSide(t: TestContext): Promise<Side> {
+  const member = await startHere(scratchFolder(t));
+  const proxy = await TcpProxy.start(member.clientUrls[0]!);
+  const client = await connect(member.clientUrls[0]!);
+  const mirrorClient = await connect({ endpoints: proxy.endpoint, ...quick });
+  t.after(async () => {
+    await Promise.all([client.close(), mirrorClient.close()]);
+    await proxy.close();
+    await member.close();
+  });
+  return { proxy, client, mirrorClient };
+}
+
+const text = (value: string): Buffer => Buffer.from(value);
+
+async function contentOf(client: Client, prefix = ""): Promise<string> {
+  const { items } = await client.kv.list({ prefix });
+  return items.map(({ key, value }) => `${key.slice(prefix.length)}=${value}`).join(" ");
+}
+
+async function until(what: () => Promise<boolean>): Promise<void> {
+  while (!(await what())) await new Promise((resolve) => setTimeout(resolve, 20));
+}
+
+test("a mirror copies, follows, and survives lost connections and compactions on either side", async (t) => {
+  const [source, destination] = [await startSide(t), await startSide(t)];
+  for (const key of ["a1", "a2", "a3", "b"]) await source.client.kv.put(key, "first");
+  await destination.client.kv.put("m/2", "first");
+  await destination.client.kv.put("m/other", "foreign");
+  await destination.client.kv.put("zz", "foreign");
+
+  const said: string[] = [];
+  const stop = new AbortController();
+  const options: MirrorOptions = {
+    source: source.mirrorClient,
+    destination: destination.mirrorClient,
+    prefix: text("a"),
+    destinationPrefix: text("m/"),
+    startRevision: 0n,
+    operationsMax: 2,
+    deletesOthers: false,
+    signal: stop.signal,
+    say: (line) => said.push(line),
+  };
+  const mirror = new Mirror(options);
+  const running = mirror.run();
+  await until(async () => (await contentOf(destination.client, "m/")) === "1=first 2=first 3=first other=foreign");
+  assert.equal(mirror.written, 2, "what is there already is not written again");
+
+  await t.test("transactions, deletes and keys that change often arrive", async () => {
+    await source.client.kv.delete("a1");
+    for (let version = 0; version < 50; version++) await source.client.kv.put("a2", String(version));
+    await until(async () => (await contentOf(destination.client, "m/")) === "2=49 3=first other=foreign");
+  });
+
+  await t.test("a destination that goes away is waited for", async () => {
+    await destination.proxy.refuse();
+    await source.client.kv.put("a4", "while away");
+    await until(async () => said.some((line) => line.startsWith("the destination does not answer")));
+    await source.client.kv.delete("a3");
+    await destination.proxy.accept();
+    await until(async () => (await contentOf(destination.client, "m/")) === "2=49 4=while away other=foreign");
+  });
+
+  await t.test("what was compacted while the source was away is made up for, deletes too", async () => {
+    await source.proxy.refuse();
+    await source.client.kv.delete("a4");
+    const { revision } = await source.client.kv.put("a5", "new");
+    await source.client.kv.compact(revision);
+    await source.proxy.accept();
+    await until(async () => (await contentOf(destination.client, "m/")) === "2=49 5=new other=foreign");
+  });
+  stop.abort();
+  await assert.rejects(running);
+  assert.equal(await contentOf(destination.client, "zz"), "=foreign");
+
+  await t.test("it goes on from a revision, deletes included", async () => {
+    await source.client.kv.delete("a5");
+    const again = new AbortController();
+    const next = new Mirror({ ...options, startRevision: mirror.revision! + 1n, signal: again.signal });
+    const following = next.run();
+    await until(async () => (await contentOf(destination.client, "m/")) === "2=49 other=foreign");
+    again.abort();
+    await assert.rejects(following);
+  });
+
+  await t.test("with --delete, what only the destination has goes", async () => {
+    const again = new AbortController();
+    const cleaning = new Mirror({ ...options, deletesOthers: true, signal: again.signal }).run();
+    await until(async () => (await contentOf(destination.client, "")) === "m/2=49 zz=foreign");
+    again.abort();
+    await assert.rejects(cleaning);
+  });
+
+  await t.test("a revision that is compacted is refused with what to do", async () => {
+    const late = new Mirror({ ...options, startRevision: 2n, signal: new AbortController().signal }).run();
+    await assert.rejects(late, /without --rev everything is copied anew/);
+  });
+});

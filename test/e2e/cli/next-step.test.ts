@@ -1,0 +1,71 @@
+// What goes wrong first, for whoever is new here, ends with what to type next, in words that work where they are read.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { test } from "node:test";
+import { asCalled } from "../../../server/cli/program-name.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
+import { until } from "../../sdk/harness.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { runInProcess, runQuorate } from "./run-program.ts";
+
+const fromNpx = { npm_command: "exec" };
+
+test("where no member listens, a command says how to start one and how to name another", async () => {
+  const [port] = await freePorts(1);
+  const get = ["--endpoints", `127.0.0.1:${port}`, "--dial-timeout=1s", "get", "a"];
+  const plain = await runInProcess(get);
+  assert.equal(plain.status, 2);
+  assert.match(plain.stderr, /\nTo start a member, type quorate; .* --endpoints\.\n$/);
+  const { stderr } = await runInProcess(get, { env: fromNpx });
+  assert.match(stderr, /\nTo start a member, type npx quorate; /);
+});
+
+test("whoever has the program from npx is told commands that npx finds", async () => {
+  const { stderr } = await runInProcess(["explain", "lock"], { env: fromNpx });
+  assert.match(stderr, /type npx quorate explain lock NAME/);
+  const usage = await runInProcess(["lok"], { env: fromNpx });
+  assert.match(usage.stderr, /\nRun 'npx quorate --help' for usage\.\n$/);
+  const advice = "quorate --user=root compaction 7 && quorate defrag";
+  assert.equal(asCalled(advice, fromNpx), "npx quorate --user=root compaction 7 && npx quorate defrag");
+  assert.equal(asCalled(advice, {}), advice);
+  const others = "ssh 10.0.0.2 systemctl status quorate etcd";
+  assert.equal(asCalled(others, fromNpx), others);
+});
+
+test("a cluster with accounts: whoever gives no name is told how to", async () => {
+  await using server = await startTestServer();
+  const run = (...args: readonly string[]) => runInProcess([`--endpoints=${server.endpoint}`, ...args]);
+  assert.equal((await run("user", "add", "root:secret")).status, 0);
+  assert.equal((await run("auth", "enable")).status, 0);
+  const { stderr } = await run("get", "a");
+  assert.match(stderr, /^Error: .*user name is empty\nThe cluster has accounts: .* --user NAME\.\n$/);
+});
+
+test("who held a lock when the accounts were turned on hears one reason, and no stack", async () => {
+  await using server = await startTestServer();
+  const run = (...args: readonly string[]) => runInProcess([`--endpoints=${server.endpoint}`, ...args]);
+  const held = run("lock", "deploy", "--ttl=4");
+  await until("the lock is held", async () => (await run("get", "deploy/", "--prefix")).stdout.length > 0);
+  await run("user", "add", "root:secret");
+  await run("auth", "enable");
+  const { status, stderr } = await held;
+  assert.notEqual(status, 0);
+  assert.match(stderr, /^Error: lock deploy \(token \d+\) is lost: .*\n$/);
+});
+
+test("an address that is taken: the console says so, and what to do", async () => {
+  const other = createServer().listen(0, "127.0.0.1");
+  await once(other, "listening");
+  try {
+    const { port } = other.address() as AddressInfo;
+    const { status, stderr } = await runQuorate(["console", `--listen-addr=127.0.0.1:${port}`]);
+    assert.equal(status, 1);
+    assert.match(
+      stderr,
+      /^Error: cannot listen: .*EADDRINUSE.*: stop the process that listens there, or choose another/m,
+    );
+  } finally {
+    other.close();
+  }
+});

@@ -1,0 +1,43 @@
+// Commands that operators type now and then: a snapshot that begins at a later revision, the hash of a file, a way back to
+// an older version.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { runInProcess } from "./run-program.ts";
+
+async function run(...args: readonly string[]): Promise<string> {
+  const { status, stdout, stderr } = await runInProcess(args);
+  assert.equal(status, 0, `${args.join(" ")}: ${stderr}`);
+  return stdout.toString();
+}
+
+test("a snapshot has its member's hash, and what is restored may begin at a later revision", async (t) => {
+  const folder = scratchFolder(t);
+  const [file, dataDir] = [join(folder, "a.db"), join(folder, "b")];
+  await using member = await startHere(join(folder, "a"));
+  const endpoint = `--endpoints=${member.clientUrls[0]}`;
+  for (const value of ["1", "2"]) await run("put", "k", value, endpoint);
+  await run("snapshot", "save", file, endpoint);
+  const [{ HashKV }] = JSON.parse(await run("endpoint", "hashkv", "-w", "json", endpoint)) as [
+    { readonly HashKV: { readonly hash: number } },
+  ];
+  assert.equal((JSON.parse(await run("hashkv", file, "-w", "json")) as { readonly hash: number }).hash, HashKV.hash);
+
+  await run("snapshot", "restore", file, "--data-dir", dataDir, "--bump-revision=1000", "--mark-compacted");
+  await using restored = await startHere(dataDir);
+  await using client = await connect(restored.clientUrls[0] as string);
+  assert.equal((await client.kv.get("k"))?.value, "2");
+  assert((await client.kv.put("k", "3")).revision > 1000n);
+  await assert.rejects(client.kv.get("k", { revision: 3n }), /compacted/);
+});
+
+test("a downgrade is asked about, begun and called off by command", async (t) => {
+  await using member = await startHere(scratchFolder(t));
+  const downgrade = (...args: readonly string[]): Promise<string> =>
+    run("downgrade", ...args, `--endpoints=${member.clientUrls[0]}`);
+  assert.equal(await downgrade("validate", "3.5.0"), "Downgrade validate success, cluster version 3.6.0\n");
+  assert.equal(await downgrade("enable", "3.5.0"), "Downgrade enable success, cluster version 3.6.0\n");
+  assert.equal(await downgrade("cancel"), "Downgrade cancel success, cluster version 3.5.0\n");
+});

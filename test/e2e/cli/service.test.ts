@@ -1,0 +1,318 @@
+// `quorate service`: what it shows, and instances that are listed exactly while their program serves.
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import * as grpc from "@grpc/grpc-js";
+import { Registry, type Resolver } from "../../../recipes/index.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { until } from "../../sdk/harness.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { quorateProgram } from "../../support/paths.ts";
+import { type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
+import { cleanEnvironment, patience, runInProcess } from "./run-program.ts";
+
+const scratch = mkdtempSync(join(tmpdir(), "quorate-service-"));
+after(() => rmSync(scratch, { recursive: true, force: true }));
+
+/** A program that serves HTTP on a port, is as healthy as a file says, and writes down what happens to it. */
+const program = `
+const { appendFileSync, readFileSync } = require("node:fs");
+const [port, log, health] = process.argv.slice(1);
+const say = (text) => appendFileSync(log, text + "\\n");
+const server = require("node:http").createServer((_, response) => {
+  response.statusCode = Number(readFileSync(health, "utf8"));
+  response.end();
+});
+server.listen(Number(port), "127.0.0.1", () => say("serving " + process.pid));
+for (const name of ["SIGTERM", "SIGHUP"]) process.on(name, () => say(name));
+process.on("SIGINT", () => process.exit(7));
+`;
+
+const isAlive = (pid: number): boolean => {
+  try {
+    process.kill(pid, 0);
+    return true;
+  } catch {
+    return false;
+  }
+};
+
+for (const target of targets()) commandsOn(target);
+
+function commandsOn(target: Target): void {
+  let server: ServerUnderTest;
+  let client: Client;
+  let registry: Registry;
+  before(async () => {
+    server = await target.start();
+    client = await connect(server.endpoint);
+    registry = new Registry(client);
+  });
+  after(async () => {
+    await client.close();
+    await server.dispose();
+  });
+  const on = (name: string, body: () => Promise<void>): void => void test(`${name} (${target.name})`, body);
+  const run = (...args: readonly string[]) => runInProcess(["--endpoints", server.endpoint, "service", ...args]);
+
+  interface Running {
+    readonly child: ChildProcess;
+    readonly ended: Promise<readonly [number | null, NodeJS.Signals | null]>;
+    errors(): string;
+  }
+
+  function start(...args: readonly string[]): Running {
+    const child = spawn(process.execPath, [quorateProgram, "--endpoints", server.endpoint, "service", ...args], {
+      stdio: ["ignore", "ignore", "pipe"],
+      env: { ...cleanEnvironment(), ...patience },
+    });
+    let errors = "";
+    child.stderr!.on("data", (chunk: Buffer) => {
+      errors += chunk.toString();
+    });
+    after(() => child.kill("SIGKILL"));
+    const ended = new Promise<readonly [number | null, NodeJS.Signals | null]>((resolve) => {
+      child.once("exit", (status, signal) => resolve([status, signal]));
+    });
+    return { child, ended, errors: () => errors };
+  }
+
+  /** Starts the program above under `service run`. */
+  async function startProgram(service: string, ...flags: readonly string[]) {
+    const [port] = await freePorts(1);
+    const files = mkdtempSync(join(scratch, "p-"));
+    const [log, health] = [join(files, "log"), join(files, "health")];
+    writeFileSync(log, "");
+    writeFileSync(health, "200");
+    const address = `127.0.0.1:${port}`;
+    const running = start(
+      ...["run", service, "--address", address, "--check-http", `http://${address}/`, "--check-interval=50ms"],
+      ...["--check-timeout=20s", ...flags, "--", process.execPath, "-e", program, `${port}`, log, health],
+    );
+    const lines = (): string[] => readFileSync(log, "utf8").trim().split("\n");
+    const setHealth = (status: number): void => writeFileSync(health, String(status));
+    const pid = (): number => Number(lines()[0]!.split(" ")[1]);
+    return { ...running, address, lines, setHealth, pid };
+  }
+
+  const isListed = (resolver: Resolver): boolean => resolver.list.length === 1;
+  const resolve = (service: string): Promise<Resolver> => registry.resolve(service, { whenEmpty: "empty" });
+
+  on("list and show: JSON in a pipe, a table or names alone where asked for", async () => {
+    const one = await registry.register({ service: "shop/a", address: "10.0.0.1:80", zone: "eu-1", weight: 2 });
+    const two = await registry.register({ service: "shop/b", address: "10.0.0.2:80" });
+    const list = await run("list", "shop/");
+    assert.equal(list.status, 0, list.stderr);
+    const [a, b] = JSON.parse(list.stdout.toString()) as { name: string; instances: number; revision: number }[];
+    assert.deepEqual([a?.name, a?.instances, b?.name], ["shop/a", 1, "shop/b"]);
+    assert(a!.revision > 0);
+    assert.equal((await run("list", "shop/", "-w", "simple")).stdout.toString(), "shop/a\nshop/b\n");
+    assert.match(
+      (await run("list", "-w", "table")).stdout.toString(),
+      /│ SERVICE │ INSTANCES │.*\n.*\n│ +shop\/a │ +1 │/,
+    );
+    const show = JSON.parse((await run("show", "shop/a")).stdout.toString()) as {
+      instances: { [name: string]: unknown }[];
+    };
+    const { since, lease, expiresInSeconds, revision, key, ...rest } = show.instances[0]!;
+    assert.deepEqual(rest, {
+      address: "10.0.0.1:80",
+      zone: "eu-1",
+      weight: 2,
+      state: "listed",
+      metadata: { zone: "eu-1" },
+      instanceId: one.instanceId,
+      ttlSeconds: 15,
+    });
+    assert(!Number.isNaN(Date.parse(String(since))) && revision === Number(a!.revision) && key === one.key);
+    assert.equal(lease, one.session!.id.toString(16));
+    assert(Number(expiresInSeconds) > 0);
+    assert.match(
+      (await run("show", "shop/a", "-w=table")).stdout.toString(),
+      /│ 10\.0\.0\.1:80 │ eu-1 │ +2 │ listed │/,
+    );
+    const unknown = await run("show", "shop/c");
+    assert.deepEqual([unknown.status, unknown.stdout.length], [1, 0]);
+    assert.match(unknown.stderr, /shop\/c has no instances: type quorate service list/);
+    await Promise.all([one.close(), two.close()]);
+  });
+
+  on("what cannot be registered is refused before anything is begun, with what to type", async () => {
+    const marker = join(scratch, "never");
+    const program = ["--", "sh", "-c", `echo > ${marker}`];
+    for (const [args, expected] of [
+      [["run", "s", ...program], /type quorate service run billing --address HOST:PORT -- PROGRAM/],
+      [["run", "s", "--address=a:1"], /and a program after --: type quorate service run/],
+      [["run", "s", "--address=0.0.0.0:80", ...program], /address: "0\.0\.0\.0:80" .*give the one under which others/],
+      [["run", "s", "--address=a:1", "--metadata={", ...program], /--metadata: expected JSON/],
+      [["run", "s", "--address=a:1", "--zone=z", "--metadata=1", ...program], /type --metadata as an object/],
+      [["run", "s", "--address=a:1", "--weight=-1", ...program], /--weight: expected a number/],
+      [["run", "s", "--address=a:1", "--check-http=x", ...program], /--check-http: expected a URL/],
+      [["run", "s", "--address=a:1", "--check-tcp=a:1", "--check-command=x", ...program], /exclude each other/],
+      [["run", "s/", "--address=a:1", ...program], /leave out the slash at the end/],
+      [["register", "s"], /type quorate service register billing --address HOST:PORT\n/],
+      [["show"], /type quorate service list/],
+    ] as const) {
+      const { status, stderr } = await run(...args);
+      assert.equal(status, 128, stderr);
+      assert.match(stderr, expected);
+    }
+    assert.throws(() => readFileSync(marker), /ENOENT/);
+    const missing = await run("run", "s", "--address=a:1", "--", "/no/such/program");
+    assert.deepEqual(
+      [missing.status, missing.stderr],
+      [1, "Error: cannot run /no/such/program: spawn /no/such/program ENOENT\n"],
+    );
+  });
+
+  on("register keeps an instance listed until it is interrupted", async () => {
+    await using resolver = await resolve("registered");
+    const running = start("register", "registered", "--address=10.0.0.1:80", "--zone=eu-1", '--metadata={"version":2}');
+    await until("it is listed", () => isListed(resolver));
+    assert.deepEqual(resolver.list[0]!.metadata, { version: 2, zone: "eu-1" });
+    running.child.kill("SIGINT");
+    assert.deepEqual(await running.ended, [0, null], running.errors());
+    assert.equal((await registry.inspect("registered")).length, 0);
+  });
+
+  on("a program is listed while its check passes, and leaves the list before it hears of a signal", async () => {
+    await using resolver = await resolve("web");
+    const running = await startProgram("web", "--drain=1h");
+    await until("it is listed", () => isListed(resolver));
+    assert.equal(resolver.list[0]!.address, running.address);
+    running.setHealth(503);
+    await until("it is off the list", () => !isListed(resolver));
+    await until("it is told", () =>
+      /web at .* is off the list: its check fails: .* answers with 503/.test(running.errors()),
+    );
+    running.setHealth(302);
+    await until("it is back", () => isListed(resolver));
+    running.child.kill("SIGHUP");
+    await until("the program hears of what is for it", () => running.lines().includes("SIGHUP"));
+    running.child.kill("SIGTERM");
+    await until("it leaves the list", () => !isListed(resolver));
+    assert.equal(running.lines().includes("SIGTERM"), false, "clients have time to notice");
+    running.child.kill("SIGTERM");
+    await until("a second signal hurries it up", () => running.lines().includes("SIGTERM"));
+    // It takes its time, and is waited for.
+    assert(isAlive(running.pid()));
+    running.child.kill("SIGINT");
+    assert.deepEqual(await running.ended, [7, null], running.errors());
+    assert.equal(isAlive(running.pid()), false);
+  });
+
+  on("a program that ends by itself is off the list at once; its status is passed on", async () => {
+    await using resolver = await resolve("short");
+    const running = await startProgram("short", "--ttl=600");
+    await until("it is listed", () => isListed(resolver));
+    process.kill(running.pid(), "SIGKILL");
+    assert.deepEqual(await running.ended, [137, null], running.errors());
+    await until("it is off the list", () => !isListed(resolver));
+    const { status } = await run("run", "s", "--address=a:1", "--", "sh", "-c", "exit 3");
+    assert.equal(status, 3);
+  });
+
+  on("when the command itself is killed nothing of the program stays", async () => {
+    await using resolver = await resolve("orphan");
+    const log = join(mkdtempSync(join(scratch, "o-")), "log");
+    const script = `sleep 1000 & echo "$$ $!" > ${log}; wait`;
+    const running = start("run", "orphan", "--address=a:1", "--", "sh", "-c", script);
+    await until("it is listed", () => isListed(resolver));
+    await until("the program runs", () => {
+      try {
+        return readFileSync(log, "utf8").endsWith("\n");
+      } catch {
+        return false;
+      }
+    });
+    const pids = readFileSync(log, "utf8").trim().split(" ").map(Number);
+    assert.deepEqual(pids.map(isAlive), [true, true]);
+    running.child.kill("SIGKILL");
+    await running.ended;
+    await until("both are gone", () => !pids.some(isAlive));
+  });
+
+  on("who may not is told what to type, and a program that nobody could find is ended", async () => {
+    await using guarded = await target.start();
+    await using root = await connect(guarded.endpoint);
+    await root.auth.users.add("root", "root");
+    await root.auth.users.grantRole("root", "root");
+    await root.auth.users.add("guest", "guest");
+    await root.auth.enable();
+    const asGuest = (...args: readonly string[]) =>
+      runInProcess(["--endpoints", guarded.endpoint, "--user=guest:guest", "service", ...args]);
+    for (const [args, permission] of [
+      [["list"], 'read "" --prefix, or give a prefix that you may read'],
+      [["list", "shop/"], 'read "shop/" --prefix'],
+      [["show", "shop"], 'read "shop/" --prefix'],
+      [["register", "shop", "--address=a:1"], 'readwrite "shop/" --prefix'],
+      [["run", "shop", "--address=a:1", "--", "sleep", "1000"], 'readwrite "shop/" --prefix'],
+    ] as const) {
+      const { status, stderr } = await asGuest(...args);
+      assert.equal(status, 1);
+      assert(stderr.endsWith(`type quorate role grant-permission ROLE ${permission}\n`), stderr);
+    }
+  });
+
+  on("checks of each kind say yes, and why not", async () => {
+    const service = new grpc.Server();
+    let answer = 1;
+    const identity = (bytes: Buffer): Buffer => bytes;
+    const check = { path: "/grpc.health.v1.Health/Check", requestStream: false, responseStream: false } as const;
+    const coded = {
+      requestSerialize: identity,
+      requestDeserialize: identity,
+      responseSerialize: identity,
+      responseDeserialize: identity,
+    };
+    const handler: grpc.handleUnaryCall<Buffer, Buffer> = ({ request }, callback) => {
+      // Field 1: the name of the service.
+      if (request.subarray(2).toString() === "known") callback(null, Buffer.from([0x08, answer]));
+      else callback({ code: grpc.status.NOT_FOUND });
+    };
+    service.addService({ check: { ...check, ...coded } }, { check: handler });
+    const port = await new Promise<number>((resolve, reject) => {
+      service.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (error, bound) =>
+        error === null ? resolve(bound) : reject(error),
+      );
+    });
+    try {
+      const [closed] = await freePorts(1);
+      const cases = [
+        [`--check-grpc=127.0.0.1:${port}/known`, undefined],
+        [`--check-grpc=127.0.0.1:${port}/other`, /it does not know the service "other"/],
+        [`--check-grpc=127.0.0.1:${closed}`, /ECONNREFUSED/],
+        [`--check-tcp=127.0.0.1:${port}`, undefined],
+        [`--check-tcp=127.0.0.1:${closed}`, /ECONNREFUSED/],
+        ["--check-command=test 1 = 1", undefined],
+        ["--check-command=echo too hot >&2; exit 4", /exit status 4: too hot/],
+      ] as const;
+      await Promise.all(
+        cases.map(async ([flag, reason], index) => {
+          await using resolver = await resolve(`checked-${index}`);
+          const running = start("register", `checked-${index}`, "--address=a:1", "--check-timeout=20s", flag);
+          if (reason === undefined) await until(flag, () => isListed(resolver));
+          // A warning tells of whoever waits in vain.
+          else await until(flag, () => reason.test(running.errors()));
+          assert.equal(isListed(resolver), reason === undefined);
+          running.child.kill("SIGTERM");
+          assert.deepEqual(await running.ended, [0, null], running.errors());
+        }),
+      );
+      await using resolver = await resolve("serving");
+      const flags = ["--check-interval=50ms", "--check-timeout=20s", `--check-grpc=127.0.0.1:${port}/known`];
+      const running = start("register", "serving", "--address=a:1", ...flags);
+      await until("it serves", () => isListed(resolver));
+      answer = 2;
+      await until("it does not", () => !isListed(resolver));
+      await until("it is told", () => running.errors().includes("its check fails: it says NOT_SERVING"));
+      running.child.kill("SIGTERM");
+      await running.ended;
+    } finally {
+      service.forceShutdown();
+    }
+  });
+}

@@ -1,0 +1,37 @@
+// Types the session with etcdctl and etcdutl on genuine etcd members and keeps what they answer:
+// `node dist/test/e2e/cli/tutorial/record.js`, with etcd's programs on PATH or in $QUORATE_ETCD_DIR. Takes two minutes.
+import { spawnSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { repositoryRoot } from "../../../support/paths.ts";
+import { findEtcd } from "../../../support/server-under-test.ts";
+import { readSteps, Session } from "./session.ts";
+
+/** After this long, a cluster at rest answers what it will answer from then on. */
+const settleMs = 1500;
+
+const [etcd, etcdctl] = [findEtcd("etcd"), findEtcd("etcdctl")];
+if (etcd === undefined || etcdctl === undefined) throw new Error("etcd and etcdctl are needed");
+const version = /version: (\S+)/.exec(spawnSync(etcdctl, ["version"], { encoding: "utf8" }).stdout)?.[1] ?? "unknown";
+// etcd 3.5 has its first API only when it is asked for it; here it needs no asking.
+const server = { command: [etcd] as const, env: {}, moreConfig: "enable-v2: true\n" };
+const answers = [];
+{
+  await using session = await Session.begin({
+    server,
+    etcd: { etcdctl, etcdutl: join(dirname(etcdctl), "etcdutl") },
+  });
+  for (const step of readSteps()) {
+    if (step.isEventual) await sleep(settleMs);
+    let answer = await session.type(step);
+    for (let i = 0; i < 30 && step.isEventual && answer.status !== 0; i++) {
+      await sleep(settleMs);
+      answer = await session.type(step);
+    }
+    console.log(`${step.text}\n${answer.stdout}${answer.error}`);
+    answers.push({ step: step.text, ...answer });
+  }
+}
+const path = join(repositoryRoot, "test/e2e/cli/tutorial/etcd-3.5.recorded.json");
+writeFileSync(path, `${JSON.stringify({ version, answers }, undefined, 1)}\n`);

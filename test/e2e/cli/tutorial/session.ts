@@ -1,0 +1,246 @@
+// Types the lines of session.txt, either with quorate or with etcd's programs, and says what each of them answered.
+import { type ChildProcess, spawn } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { splitWords } from "../../../../server/cli/client/txn-words.ts";
+import { freePorts } from "../../../support/free-ports.ts";
+import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
+import { type Answered, answeredBy } from "../etcdctl-rows.ts";
+import { cleanEnvironment, type Ended, patience, runInProcess, runProgram, runQuorate } from "../run-program.ts";
+import { curl } from "./curl.ts";
+import { Machine, type ServerProgram } from "./machine.ts";
+
+/** With what the session is typed. */
+export interface Tools {
+  readonly server: ServerProgram;
+  /** Where etcdctl and etcdutl lie; undefined for quorate. */
+  readonly etcd?: { readonly etcdctl: string; readonly etcdutl: string };
+}
+
+export interface Step {
+  /** As it stands in the file. */
+  readonly text: string;
+  readonly at: string;
+  readonly command: string;
+  readonly input: string;
+  readonly isEventual: boolean;
+  readonly linesMax: number | undefined;
+  readonly isBackground: boolean;
+  readonly ourFlags: string;
+}
+
+const lineForm =
+  /^(?<eventually>eventually )?(?<at>\w+)\$ (?<command>.*?)(?: <<< (?<input>.*?))?(?: \| head -(?<lines>\d+))?(?<background> &)?(?: # ours: (?<ours>.*))?$/;
+
+export function readSteps(): readonly Step[] {
+  return readFileSync(join(repositoryRoot, "test/e2e/cli/tutorial/session.txt"), "utf8")
+    .split("\n")
+    .filter((line) => line !== "" && !line.startsWith("#"))
+    .map((text) => {
+      const found = lineForm.exec(text)?.groups;
+      if (found === undefined) throw new Error(`session.txt: what is this line? ${text}`);
+      return {
+        text,
+        at: found["at"]!,
+        command: found["command"]!,
+        input: splitWords(found["input"] ?? "")[0] ?? "",
+        isEventual: found["eventually"] !== undefined,
+        linesMax: found["lines"] === undefined ? undefined : Number(found["lines"]),
+        isBackground: found["background"] !== undefined,
+        ourFlags: found["ours"] ?? "",
+      };
+    });
+}
+
+/** A busy machine may not spoil a recording. */
+const etcdPatience = { ETCDCTL_DIAL_TIMEOUT: "20s", ETCDCTL_COMMAND_TIMEOUT: "30s" };
+
+/** `etcdctl check perf` takes a minute. */
+const commandTimeoutMs = 180_000;
+
+const founders = ["m1", "m2", "m3"];
+/** Who a member's configuration file names as its cluster. */
+const clusters: { readonly [name: string]: readonly string[] } = {
+  m1: founders,
+  m2: founders,
+  m3: founders,
+  m4: [...founders, "m4"],
+  r1: ["r1"],
+};
+
+export class Session implements AsyncDisposable {
+  readonly #tools: Tools;
+  readonly #machines = new Map<string, Machine>();
+  readonly #variables = new Map<string, string>();
+  readonly #folder: string;
+  #background: Running | undefined;
+
+  private constructor(tools: Tools, folder: string) {
+    this.#tools = tools;
+    this.#folder = folder;
+    this.#variables.set("dir", folder);
+  }
+
+  static async begin(tools: Tools): Promise<Session> {
+    const session = new Session(tools, mkdtempSync(join(tmpdir(), "quorate-test-tutorial-")));
+    const names = Object.keys(clusters);
+    const ports = await freePorts(names.length * 2);
+    const peerUrl = (name: string): string => `http://127.0.0.1:${ports[names.indexOf(name) * 2 + 1]}`;
+    for (const name of names) {
+      const clientUrl = `http://127.0.0.1:${ports[names.indexOf(name) * 2]}`;
+      const machine = new Machine(tools.server, {
+        name,
+        folder: session.#folder,
+        clientUrl,
+        peerUrl: peerUrl(name),
+        initialCluster: clusters[name]!.map((each) => `${each}=${peerUrl(each)}`).join(),
+        initialClusterState: name === "m4" ? "existing" : "new",
+        initialClusterToken: name === "r1" ? "restored" : "tutorial",
+      });
+      session.#machines.set(name, machine);
+      session.#variables.set(name, clientUrl).set(`${name}_peer`, peerUrl(name));
+    }
+    return session;
+  }
+
+  async type(step: Step): Promise<Answered> {
+    const words = splitWords(step.command).map((word) => this.#fill(word));
+    const machines = (step.at === "all" ? founders : [step.at]).map((name) => this.#machines.get(name)!);
+    const done: Answered = { status: 0, stdout: "", error: "" };
+    if (words[0] === "start" || words[0] === "stop") {
+      await Promise.all(machines.map((machine) => (words[0] === "start" ? machine.start() : machine.stop())));
+      return done;
+    }
+    if (words[0] === "curl") {
+      const body = await curl(machines[0]!.options.clientUrl, words.slice(1), step.linesMax);
+      return this.#compared({ status: 0, stdout: Buffer.from(body), stderr: "" });
+    }
+    if (words[0] === "fg") {
+      const running = this.#background!;
+      this.#background = undefined;
+      return this.#compared(await running.lines(step.linesMax!));
+    }
+    if (this.#tools.etcd === undefined) words.push(...splitWords(step.ourFlags));
+    const isFileCommand = words[0] === "snapshot" && words[1] !== "save";
+    if (!isFileCommand) words.unshift(`--endpoints=${machines.map(({ options }) => options.clientUrl).join()}`);
+    const program = this.#tools.etcd?.[isFileCommand ? "etcdutl" : "etcdctl"];
+    if (step.isBackground || step.linesMax !== undefined) {
+      const running = new Running(program === undefined ? [process.execPath, quorateProgram] : [program], words);
+      if (!step.isBackground) return this.#compared(await running.lines(step.linesMax!));
+      this.#background = running;
+      return done;
+    }
+    const { input } = step;
+    if (program !== undefined) {
+      return this.#compared(
+        await runProgram(program, words, { input, env: etcdPatience, timeoutMs: commandTimeoutMs }),
+      );
+    }
+    // What a command runs writes where the command does.
+    const run = words.includes("lock") ? runQuorate : runInProcess;
+    return this.#compared(await run(words, { input }));
+  }
+
+  /** Keeps in mind what later lines name, and takes out what differs by nature. */
+  #compared(ended: Omit<Ended, "signal">): Answered {
+    const text = ended.stdout.toString();
+    for (const [, id, name] of text.matchAll(/^([0-9a-f]+), started, (\w+),/gm)) this.#variables.set(`${name}_id`, id!);
+    const lease = /^lease ([0-9a-f]+) granted/m.exec(text)?.[1];
+    if (lease !== undefined) this.#variables.set("lease", lease);
+    const added = /^Member +([0-9a-f]+) added/m.exec(text)?.[1];
+    if (added !== undefined) this.#variables.set("m4_id", added);
+    const { status, stdout, error } = answeredBy({ ...ended, stdout: Buffer.from(this.#nameless(text)) });
+    const shown = sameForm(stdout);
+    // `check perf` ends with what it thinks of the machine.
+    const isVerdict = /^VERDICT$/m.test(shown);
+    return { status: isVerdict ? 0 : status, stdout: shown, error: isVerdict ? "" : sameForm(this.#nameless(error)) };
+  }
+
+  #fill(word: string): string {
+    return word.replace(/\$(\w+)/g, (_, name: string) => {
+      const value = this.#variables.get(name);
+      if (value === undefined) throw new Error(`session.txt: nothing has said yet what $${name} is`);
+      return value;
+    });
+  }
+
+  #nameless(text: string): string {
+    return text.replaceAll(this.#folder, "DIR");
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#background?.child.kill("SIGKILL");
+    await Promise.all([...this.#machines.values()].map((machine) => machine.kill()));
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+}
+
+/** A program that goes on until it is interrupted. */
+class Running {
+  readonly child: ChildProcess;
+  #stdout = "";
+  #stderr = "";
+
+  constructor([program, ...before]: readonly string[], args: readonly string[]) {
+    this.child = spawn(program!, [...before, ...args], { env: { ...cleanEnvironment(), ...patience } });
+    this.child.stdout!.setEncoding("utf8").on("data", (chunk: string) => {
+      this.#stdout += chunk;
+    });
+    this.child.stderr!.setEncoding("utf8").on("data", (chunk: string) => {
+      this.#stderr += chunk;
+    });
+  }
+
+  /** Interrupts it when it has written that much, or after a minute. */
+  async lines(count: number): Promise<Omit<Ended, "signal">> {
+    const deadline = performance.now() + 60_000;
+    const isRunning = (): boolean => this.child.exitCode === null && this.child.signalCode === null;
+    while (this.#stdout.split("\n").length <= count && isRunning() && performance.now() < deadline) await sleep(10);
+    if (isRunning()) {
+      const ended = new Promise((resolve) => this.child.once("close", resolve));
+      this.child.kill("SIGINT");
+      await ended;
+    }
+    const shown = this.#stdout.split("\n").slice(0, count).join("\n");
+    return { status: 0, stdout: Buffer.from(shown), stderr: this.#stderr };
+  }
+}
+
+const replacements: readonly (readonly [RegExp, string])[] = [
+  // A progress bar, which etcdctl writes into the answer, and etcdutl's log.
+  [/^[^\n]*\r[^\n]*\n/gm, ""],
+  [/^\d{4}-\d\d-\S+Z\t.*(\n|$)/gm, ""],
+  // Go puts blanks into its JSON or not, by the program's build.
+  [/(?<=[\w"\]}]), (?=["{])/g, ","],
+  [/"(raft_term|raftTerm|cluster_id|member_id)":"\d+"/g, '"$1":"N"'],
+  [/(true|false), false, \d+, \d+, \d+, /g, "$1, false, N, N, N, "],
+  [/remaining\(\d+s\)/g, "remaining(N)"],
+  [/"(modifiedIndex|createdIndex|index)":\d+/g, '"$1":N'],
+  [/Compact(ing|ed) with revision \d+/g, "Compact$1 with revision N"],
+  [/^[0-9a-f]{1,8}, (.*, )\d+ kB$/gm, "HASH, $1SIZE"],
+  [/│[0-9a-f]{1,8} │(.*)SIZE │/g, "│HASH │$1SIZE │"],
+  // How fast it was; a busy machine may even fail.
+  [/(PASS|FAIL): Throughput (is|too low:) \d+/g, "Throughput N"],
+  [/(PASS: )?Slowest request took (too long: )?[\d.]+s/g, "Slowest request took N"],
+  [/(PASS: )?Stddev (is|too high:) [\d.]+s/g, "Stddev N"],
+  [/^(PASS|FAIL)$/gm, "VERDICT"],
+  [/\d+ key-value pairs/g, "N key-value pairs"],
+  [/used : -?[\d.]+ MB/g, "used : N MB"],
+];
+
+/** Members stand in the order of their ids, which chance decides: lists of them, and what one of them is. */
+const memberLists: readonly (readonly [list: RegExp, member: RegExp])[] = [
+  [/(^.*127\.0\.0\.1:PORT.*\n)+/gm, /.*\n/g],
+  [/(\{"ID":0[^}]*\}(, ?)?)+/g, /\{.*?\}/g],
+  [/(\w+=http:[^",]*,?)+/g, /[^,]+/g],
+];
+
+function sameForm(text: string): string {
+  const replaced = replacements.reduce((result, [pattern, replacement]) => result.replace(pattern, replacement), text);
+  return memberLists.reduce(
+    (result, [list, member]) => result.replace(list, (found) => found.match(member)!.sort().join("")),
+    replaced,
+  );
+}

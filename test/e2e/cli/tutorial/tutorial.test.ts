@@ -1,0 +1,58 @@
+// A tutorial's session, typed with quorate on three members of ours, reads as it does with etcdctl and etcdutl on three of
+// etcd's. What those answered lies in etcd-3.5.recorded.json; record.ts makes it anew.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
+import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
+import { type Answered, answeredBy } from "../etcdctl-rows.ts";
+import { withoutDifferences } from "./differences.ts";
+import { readSteps, Session, type Step } from "./session.ts";
+
+interface Recorded {
+  readonly version: string;
+  readonly answers: readonly ({ readonly step: string } & Answered)[];
+}
+
+const recorded = JSON.parse(
+  readFileSync(join(repositoryRoot, "test/e2e/cli/tutorial/etcd-3.5.recorded.json"), "utf8"),
+) as Recorded;
+
+/** For what may take a moment, on a machine that is busy with other things. */
+const patienceMs = 60_000;
+
+test(`a tutorial's session reads as on etcd ${recorded.version}`, async () => {
+  const steps = readSteps();
+  assert.deepEqual(
+    recorded.answers.map(({ step }) => step),
+    steps.map(({ text }) => text),
+    "session.txt has changed: record it anew",
+  );
+  // The version that a member reports is shown, so ours report the recorded one.
+  const env = { QUORATE_API_VERSION: recorded.version };
+  const server = { command: [process.execPath, quorateProgram] as const, env, moreConfig: "" };
+  await using session = await Session.begin({ server });
+  const differences: unknown[] = [];
+  for (const [index, step] of steps.entries()) {
+    const { step: text, ...expected } = recorded.answers[index]!;
+    const found = await answerOf(session, step, expected);
+    if (!isDeepStrictEqual(found, expected)) differences.push({ step: text, found, expected });
+  }
+  assert.deepEqual(differences, []);
+});
+
+test("a snapshot's revision and keys are compared also where its hash has digits alone", () => {
+  const stdout = Buffer.from("│ 12345678 │       23 │         28 │      20 kB │");
+  assert.equal(answeredBy({ status: 0, stdout, stderr: "" }).stdout, "│HASH │23 │28 │SIZE │");
+});
+
+async function answerOf(session: Session, step: Step, expected: Answered): Promise<Answered> {
+  const deadline = performance.now() + patienceMs;
+  for (;;) {
+    const found = withoutDifferences(step.text, await session.type(step));
+    if (!step.isEventual || isDeepStrictEqual(found, expected) || performance.now() > deadline) return found;
+    await sleep(50);
+  }
+}

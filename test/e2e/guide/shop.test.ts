@@ -1,0 +1,64 @@
+// The example system of the guide, as a user starts it: it sells, goes on without the processes that die, and ends in order.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { until } from "../../sdk/harness.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+
+const program = join(repositoryRoot, "dist", "recipes", "examples", "main.js");
+
+interface Instance {
+  readonly service: string;
+  readonly url: string;
+  readonly pid: number;
+}
+
+test("the shop sells, survives the death of processes, follows its configuration, and ends in order", async () => {
+  const main = spawn(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
+  let output = "";
+  main.stdout.setEncoding("utf8").on("data", (text: string) => {
+    output += text;
+  });
+  const instances = (): readonly Instance[] =>
+    [...output.matchAll(/(\w+) serves at (\S+) \(process (\d+)\)/g)].map(([, service = "", url = "", pid]) => ({
+      service,
+      url,
+      pid: Number(pid),
+    }));
+  try {
+    await until("all services serve", () => instances().length === 4);
+    const shops = instances().filter(({ service }) => service === "shop");
+    const order = async ({ url }: Instance): Promise<{ number: number; price: number }> => {
+      const response = await fetch(`${url}/orders/apple`, { method: "POST" });
+      assert.equal(response.status, 200, await response.clone().text());
+      return (await response.json()) as { number: number; price: number };
+    };
+    assert.deepEqual(await order(shops[0]!), { number: 1, price: 100 });
+    assert.deepEqual(await order(shops[1]!), { number: 2, price: 101 });
+
+    const doomed = instances().find(({ service }) => service === "prices");
+    process.kill(doomed!.pid, "SIGKILL");
+    process.kill(shops[0]!.pid, "SIGKILL");
+    assert.deepEqual(await order(shops[1]!), { number: 3, price: 102 });
+    assert.deepEqual(await order(shops[1]!), { number: 4, price: 103 });
+
+    await using client = await connect(/the store is at (\S+)/.exec(output)![1]!);
+    await client.kv.put("config/shop/discountPercent", "50");
+    await until("the discount is given", async () => (await order(shops[1]!)).price < 100);
+    await until("everything sold is shipped and counted", async () => {
+      const { shipped } = JSON.parse((await client.kv.get("shop/report"))?.value ?? "{}") as { shipped?: number };
+      return shipped === Number((await client.kv.get("shop/numbers"))?.value);
+    });
+    await client.close();
+
+    const ended = once(main, "exit");
+    main.kill("SIGTERM");
+    assert.deepEqual(await ended, [0, null]);
+    assert.match(output, /everything has ended\n$/);
+  } finally {
+    main.kill("SIGTERM");
+  }
+});

@@ -1,0 +1,41 @@
+// Real members keep renewed leases while a write waits behind a large deletion, and with it everything else to be applied.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { fill } from "../../support/fill.ts";
+import { isLongRun } from "../../support/trials.ts";
+import { until } from "../../support/until.ts";
+import { Cluster } from "./cluster/cluster.ts";
+
+// Only at full size does the deletion outlast a TTL. test/server/replica/lease-renewal.test.ts covers the mechanism.
+const [keys, ttl] = isLongRun ? [400_000, "2s" as const] : [2000, "30s" as const];
+
+test("renewed leases survive a put that waits behind a large deletion", async () => {
+  await using cluster = await Cluster.start({ size: 3, hasNetwork: false });
+  const { endpoint } = await cluster.untilLeader();
+  await using setup = await connect(endpoint);
+  await Promise.all([0, 1, 2, 3].map((part) => fill(setup, `many/${part}/`, keys / 4)));
+  await setup.auth.users.add("root", "secret");
+  await setup.auth.users.grantRole("root", "root");
+  await setup.auth.enable();
+  await using client = await connect({ endpoints: [endpoint], credentials: { name: "root", password: "secret" } });
+  const ids = await Promise.all(Array.from({ length: 20 }, async () => (await client.lease.grant({ ttl })).id));
+
+  let isDone = false;
+  const renewals = Promise.allSettled(
+    ids.map((id) =>
+      until("the deletion ends", () => client.lease.keepAliveOnce(id, { deadline: "1m" }).then(() => isDone), 120_000),
+    ),
+  );
+  const deletion = client.kv.delete({ prefix: "many/" }, { deadline: "2m" });
+  await until("the deletion is visible", async () => (await client.kv.get("many/3/0")) === undefined);
+  // The put may time out on the server; it blocks apply all the same.
+  await Promise.allSettled([client.kv.put("many/3/99", "x")]);
+  await deletion;
+  isDone = true;
+  assert.deepEqual(
+    (await renewals).filter(({ status }) => status === "rejected"),
+    [],
+  );
+  assert.equal((await client.lease.list()).length, ids.length);
+});

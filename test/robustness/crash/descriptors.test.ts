@@ -1,0 +1,59 @@
+// A process may have so many files and sockets open and no more. Clients are turned away before the member lacks one.
+import assert from "node:assert/strict";
+import { connect, type Socket } from "node:net";
+import { type TestContext, test } from "node:test";
+import { StartError } from "../../../server/datadir/identity.ts";
+import { shareConnections } from "../../../server/member/connection-limits.ts";
+import { scratchFolder } from "./local-member.ts";
+import { startProcess } from "./process-member.ts";
+import { openWire } from "./wire.ts";
+
+/** Opens connections and says nothing on them. Resolves once each is accepted, or closed already. */
+async function openIdle(t: TestContext, url: string, count: number): Promise<readonly Socket[]> {
+  const { hostname, port } = new URL(url);
+  const sockets = Array.from({ length: count }, () => connect(Number(port), hostname).on("error", () => undefined));
+  t.after(() => {
+    for (const socket of sockets) socket.destroy();
+  });
+  await Promise.all(
+    sockets.map((socket) => new Promise((resolve) => socket.once("connect", resolve).once("close", resolve))),
+  );
+  return sockets;
+}
+
+test("idle connections, more than the process may have files open, cost the member nothing", async (t) => {
+  const member = await startProcess(t, scratchFolder(t), 160);
+  const wire = openWire(member.url);
+  const value = Buffer.alloc(1_000_000, "v");
+  await wire.kv.put({ key: Buffer.from("before"), value });
+  await openIdle(t, member.url, 300);
+  await openIdle(t, member.peerUrl, 300);
+  // Enough for several files of the log, and for the thread that writes the store.
+  for (let i = 0; i < 60; i++) await wire.kv.put({ key: Buffer.from(`k${i}`), value });
+  const { header } = await wire.kv.put({ key: Buffer.from("after"), value });
+  await wire.kv.compact({ revision: header!.revision, physical: true });
+  assert.equal((await wire.kv.range({ key: Buffer.from("before") })).count, 1n);
+  wire.close();
+  assert.equal(member.child.exitCode, null, member.log());
+});
+
+test("every port has a share, and the member a reserve", () => {
+  assert.deepEqual(shareConnections({ max: Number.POSITIVE_INFINITY, inUse: 40 }), {
+    clients: 20_000,
+    metrics: 1000,
+    peers: 1000,
+  });
+  for (let max = 0; max < 70_000; max += 7) {
+    let shares: ReturnType<typeof shareConnections>;
+    try {
+      shares = shareConnections({ max, inUse: 40 });
+    } catch (error) {
+      assert(error instanceof StartError && max < 130, `${max}: ${error}`);
+      assert.match(error.message, /needs at least \d+.*ulimit -n/);
+      continue;
+    }
+    const { clients, metrics, peers } = shares;
+    assert(clients >= 8 && metrics >= 4 && peers >= 16);
+    assert(clients + metrics + peers + 40 + 40 < max, `${max}: ${JSON.stringify(shares)}`);
+  }
+});

@@ -1,0 +1,164 @@
+// One process has a data directory at a time, wherever the others run, and the next one gets it as soon as it is dead.
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { lstatSync, readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { FolderLockedError, lockFolder, type Surroundings } from "../../../server/datadir/dir-lock.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+import { scratchFolder } from "./local-member.ts";
+
+const program = `
+  import { lockFolder } from ${JSON.stringify(new URL("../../../server/datadir/dir-lock.js", import.meta.url).href)};
+  import { systemClock } from ${JSON.stringify(new URL("../../../server/lib/system-clock.js", import.meta.url).href)};
+  setInterval(() => undefined, 1000);
+  try {
+    await lockFolder(process.argv[1], { clock: systemClock, onLost: () => process.exit(5) });
+    console.log("has it");
+  } catch (error) {
+    console.log(error.message);
+    process.exit();
+  }
+`;
+
+interface Contender {
+  readonly child: ChildProcess;
+  /** "has it", or why not. */
+  readonly word: string;
+}
+
+/** Another process that wants the folder, and keeps it until it is killed. */
+async function contend(t: TestContext, folder: string, around: readonly string[] = []): Promise<Contender> {
+  const command = [...around, process.execPath, "--input-type=module", "-e", program, folder];
+  const child = spawn(command[0]!, command.slice(1), { stdio: ["ignore", "pipe", "inherit"] });
+  t.after(() => child.kill("SIGKILL"));
+  const [chunk] = await once(child.stdout!.setEncoding("utf8"), "data");
+  return { child, word: String(chunk).trim() };
+}
+
+async function kill({ child }: Contender): Promise<void> {
+  child.kill("SIGKILL");
+  await once(child, "close");
+}
+
+test("a folder is one process's until that one is dead, and then at once the next one's", async (t) => {
+  const folder = scratchFolder(t);
+  for (let round = 0; round < 3; round++) {
+    const first = await contend(t, folder);
+    assert.equal(first.word, "has it");
+    const second = await contend(t, folder);
+    assert.match(second.word, new RegExp(`is in use by process ${first.child.pid}$`));
+    const here = lockFolder(folder, { clock: systemClock, onLost: assert.fail });
+    await assert.rejects(here, FolderLockedError);
+    await kill(first);
+  }
+  const lock = await lockFolder(folder, { clock: systemClock, onLost: assert.fail });
+  await assert.rejects(lockFolder(folder, { clock: systemClock, onLost: assert.fail }), /this very process/);
+  assert.match((await contend(t, folder)).word, new RegExp(`in use by process ${process.pid}$`));
+  await lock.release();
+  await lock.release();
+  assert.equal((await contend(t, folder)).word, "has it");
+});
+
+test("of many that come at the same moment one gets the folder", async (t) => {
+  const folder = scratchFolder(t);
+  for (let round = 0; round < 3; round++) {
+    const all = await Promise.all(Array.from({ length: 8 }, () => contend(t, folder)));
+    assert.equal(all.filter(({ word }) => word === "has it").length, 1, all.map(({ word }) => word).join("\n"));
+    const late = await contend(t, folder);
+    assert.match(late.word, /in use by process/);
+    await Promise.all(all.filter(({ word }) => word === "has it").map(kill));
+  }
+});
+
+test("containers whose processes have the same ids keep one another out", async (t) => {
+  const container = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"];
+  if (spawnSync(container[0]!, [...container.slice(1), "true"]).status !== 0) {
+    t.diagnostic("left out: no process of its own numbering can be started here");
+    return;
+  }
+  const folder = scratchFolder(t);
+  const first = await contend(t, folder, container);
+  assert.equal(first.word, "has it");
+  for (let i = 0; i < 3; i++) {
+    assert.match((await contend(t, folder, container)).word, /in use by process 1$/);
+    assert.match((await contend(t, folder)).word, /in use by process 1$/);
+  }
+  await kill(first);
+  // The process within goes with the one around it, a moment later.
+  let next = await contend(t, folder, container);
+  for (let tries = 0; next.word !== "has it" && tries < 100; tries++) next = await contend(t, folder, container);
+  assert.equal(next.word, "has it");
+});
+
+test("the lock is made of files, which every file system has", async (t) => {
+  const folder = scratchFolder(t);
+  const lock = await lockFolder(folder, { clock: systemClock, onLost: assert.fail });
+  for (const name of readdirSync(folder, { recursive: true }) as string[]) {
+    const kind = lstatSync(join(folder, name));
+    assert(kind.isFile() || kind.isDirectory(), `${name} is neither file nor folder`);
+  }
+  await lock.release();
+});
+
+/** A machine to which the system's locks on others do not reach. */
+const machineCalled = (machine: string): Surroundings => ({
+  machine,
+  isShared: () => true,
+  take: async () => ({ release: async () => undefined }),
+});
+
+test("from another machine a folder is taken only when its holder has fallen silent", async (t) => {
+  const folder = scratchFolder(t);
+  const clock = new VirtualClock();
+  const lost: string[] = [];
+  const lockOn = (machine: string) =>
+    lockFolder(folder, {
+      clock,
+      surroundings: machineCalled(machine),
+      onLost: (error) => lost.push(`${machine}: ${error.message}`),
+    });
+  const outcomeOf = async (taking: Promise<unknown>): Promise<string> => {
+    let outcome = "";
+    taking.then(
+      () => (outcome = "has it"),
+      (error: unknown) => (outcome = String((error as Error).message)),
+    );
+    for (let waitedMs = 0; outcome === "" && waitedMs < 60_000; waitedMs += 100) await clock.advance(100);
+    return outcome;
+  };
+
+  const first = await lockOn("a");
+  assert.match(await outcomeOf(lockOn("b")), /in use by process \d+ on /);
+  assert.match(await outcomeOf(lockOn("c")), /in use by process \d+ on /);
+  await first.release();
+  assert.equal(await outcomeOf(lockOn("b")), "has it", "it was given back");
+
+  // "b" stands still: its clock is not the one that goes on.
+  const still = new VirtualClock();
+  const frozenFolder = scratchFolder(t);
+  await lockFolder(frozenFolder, {
+    clock: still,
+    surroundings: machineCalled("b"),
+    onLost: (error) => lost.push(error.message),
+  });
+  const startedMs = clock.nowMs();
+  const taking = lockFolder(frozenFolder, { clock, surroundings: machineCalled("a"), onLost: assert.fail });
+  assert.equal(await outcomeOf(taking), "has it");
+  assert(clock.nowMs() - startedMs >= 8000, "it was waited for");
+  assert.deepEqual(lost, []);
+  await still.advance(2000);
+  assert.equal(lost.length, 1, "whoever was taken for dead learns of it");
+});
+
+test("a process with nothing else pending waits out a holder that died while taking the lock", (t) => {
+  const folder = scratchFolder(t);
+  writeFileSync(join(folder, "door"), "");
+  const idleProgram = program.replace(/setInterval.*/, "");
+  const { stdout } = spawnSync(process.execPath, ["--input-type=module", "-e", idleProgram, folder], {
+    encoding: "utf8",
+  });
+  assert.equal(stdout.trim(), "has it");
+});

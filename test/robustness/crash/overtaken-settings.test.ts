@@ -1,0 +1,40 @@
+// Settings that contradict a member's data: the data counts, and the log says so.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
+import { scratchFolder, startHere } from "./local-member.ts";
+
+test("a member that is started with the settings of another cluster says that its data counts", async (t) => {
+  const dataDir = join(scratchFolder(t), "data");
+  const start = async (...flags: readonly string[]): Promise<string> => {
+    const warnings: string[] = [];
+    const logger: Logger = {
+      ...silentLogger,
+      log: (level, message) => {
+        if (level === "warn") warnings.push(message);
+      },
+    };
+    const member = await startHere(dataDir, undefined, flags, logger);
+    await member.close();
+    return warnings.join("\n");
+  };
+  const own = "http://127.0.0.1:4001";
+  const asItBegan = ["--name=a", `--initial-advertise-peer-urls=${own}`, `--initial-cluster=a=${own}`];
+  assert.doesNotMatch(await start(...asItBegan), /--data-dir|--peer-urls/);
+  assert.doesNotMatch(await start(...asItBegan), /--data-dir|--peer-urls/);
+  assert.doesNotMatch(await start("--name=a"), /--data-dir|--peer-urls/);
+
+  const other = `--initial-cluster=a=${own},b=http://127.0.0.1:4002`;
+  const joining = await start(
+    "--name=a",
+    `--initial-advertise-peer-urls=${own}`,
+    other,
+    "--initial-cluster-state=existing",
+  );
+  assert.match(joining, /none of the other members .*4002.* start with an empty --data-dir/);
+
+  const moved = "http://127.0.0.1:4003";
+  const elsewhere = await start("--name=a", `--initial-advertise-peer-urls=${moved}`, `--initial-cluster=a=${moved}`);
+  assert.match(elsewhere, /at http:\S*4001, not at http:\S*4003.* quorate member update \w+ --peer-urls=http:\S*4003/);
+});

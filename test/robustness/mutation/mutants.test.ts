@@ -1,0 +1,46 @@
+// The tables of planted bugs keep up with the product: whoever changes a line that one replaces changes both.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { repositoryRoot } from "../../support/paths.ts";
+import { plantedBugs } from "./all.ts";
+import { editsOf } from "./mutant.ts";
+import { plantBugs } from "./mutate.ts";
+
+test("each line that a planted bug replaces is in its file exactly once", () => {
+  const wrong: string[] = [];
+  for (const bug of plantedBugs) {
+    for (const { file, line, broken } of editsOf(bug)) {
+      const count = readFileSync(join(repositoryRoot, file), "utf8").split(line).length - 1;
+      if (count !== 1) wrong.push(`${bug.name}: ${count} times in ${file}: ${line}`);
+      if (broken === line) wrong.push(`${bug.name} changes nothing in ${file}`);
+    }
+  }
+  assert.deepEqual(wrong, []);
+});
+
+test("each planted bug has a name of its own, a room and a sentence", () => {
+  const names = plantedBugs.map(({ name }) => name);
+  assert.deepEqual(
+    names.filter((name, at) => names.indexOf(name) !== at),
+    [],
+  );
+  for (const { name, sentence } of plantedBugs) {
+    assert.match(name, /^[a-z]+\/[a-z]+(-[a-z]+)*$/);
+    assert.match(sentence, /^[A-Z].*\.$/);
+  }
+});
+
+test("a bug is in the build that it was planted in, and in no other", async () => {
+  const url = (build: URL): string => new URL("server/raft/inflights.js", build).href;
+  const isFull = async (build: URL): Promise<boolean> => {
+    const { Inflights }: typeof import("../../../server/raft/inflights.ts") = await import(url(build));
+    const inflights = new Inflights(1, 1000);
+    inflights.add(1, 1);
+    return inflights.full;
+  };
+  assert.equal(await isFull(plantBugs(["raft/inflight-limit-ignored"])), false);
+  assert.equal(await isFull(plantBugs([])), true);
+  assert.throws(() => plantBugs(["raft/no-such-bug"]), /no planted bug raft\/no-such-bug/);
+});

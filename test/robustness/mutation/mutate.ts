@@ -1,0 +1,121 @@
+// Plants bugs: makes a copy of the build in which their lines, and nothing else, differ. Whoever hunts one imports the
+// copy's modules, or starts a thread or a process from there. Copies lie below dist/, where packages are found, and go
+// when the process ends that made them; what a killed one leaves goes with the next build.
+import { spawnSync } from "node:child_process";
+import {
+  copyFileSync,
+  existsSync,
+  linkSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join, relative } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import { repositoryRoot } from "../../support/paths.ts";
+import { plantedBug } from "./all.ts";
+import { type Edit, editsOf } from "./mutant.ts";
+
+const ownBuild = new URL("../../../", import.meta.url);
+const ownFolder = fileURLToPath(ownBuild);
+
+/**
+ * Plants these bugs together and returns the top of that build: `new URL("server/cli/main.js", plantBugs(names))`.
+ * Without a name it is the build as it is.
+ * @throws Error for a name that is not known, or a line that is not in its file exactly once.
+ */
+export function plantBugs(names: readonly string[]): URL {
+  return names.length === 0 ? ownBuild : (buildWithEdits([names.map(plantedBug).flatMap(editsOf)])[0] as URL);
+}
+
+/** Plants each of these bugs in a build of its own, which is much quicker than one call for each. */
+export function plantEach(names: readonly string[]): ReadonlyMap<string, URL> {
+  const builds = buildWithEdits(names.map((name) => editsOf(plantedBug(name))));
+  return new Map(names.map((name, at) => [name, builds[at] as URL]));
+}
+
+/** Makes one copy of the build for each list of edits, and returns the top of each. */
+export function buildWithEdits(plans: readonly (readonly Edit[])[]): URL[] {
+  if (plans.length === 0) return [];
+  const scratch = mkdtempSync(join(ownScratch(), "plans-"));
+  // A copy looks like a checkout, with package.json above dist/.
+  const folders = plans.map((_, at) => join(scratch, String(at), "dist"));
+  for (const [at, edits] of plans.entries()) {
+    for (const [file, text] of brokenSources(edits)) {
+      const path = join(folders[at] as string, file);
+      mkdirSync(dirname(path), { recursive: true });
+      writeFileSync(path, text);
+    }
+  }
+  compile(scratch);
+  const files = compiledFiles();
+  for (const folder of folders) {
+    shareFile(join(repositoryRoot, "package.json"), join(folder, "..", "package.json"));
+    for (const file of files) shareFile(join(ownFolder, file), join(folder, file));
+  }
+  return folders.map((folder) => pathToFileURL(`${folder}/`));
+}
+
+let scratchOfProcess: string | undefined;
+
+function ownScratch(): string {
+  if (scratchOfProcess !== undefined) return scratchOfProcess;
+  const planted = join(ownFolder, "planted");
+  mkdirSync(planted, { recursive: true });
+  const scratch = mkdtempSync(join(planted, "process-"));
+  process.once("exit", () => rmSync(scratch, { recursive: true, force: true }));
+  scratchOfProcess = scratch;
+  return scratch;
+}
+
+/** The files that bugs change, as they are with them. */
+function brokenSources(edits: readonly Edit[]): ReadonlyMap<string, string> {
+  const sources = new Map<string, string>();
+  for (const { file, line, broken } of edits) {
+    const parts = (sources.get(file) ?? readFileSync(join(repositoryRoot, file), "utf8")).split(line);
+    if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} times, not once: ${line}`);
+    sources.set(file, parts.join(broken));
+  }
+  return sources;
+}
+
+/** Compiles each source below a folder in its place, by itself: what it imports is not looked at. */
+function compile(folder: string): void {
+  const config = {
+    extends: join(repositoryRoot, "tsconfig.json"),
+    compilerOptions: {
+      ...{ rootDir: ".", outDir: ".", types: [], declaration: false, sourceMap: false },
+      ...{ noCheck: true, noResolve: true, allowUnreachableCode: true },
+    },
+    include: ["."],
+    exclude: [],
+  };
+  writeFileSync(join(folder, "tsconfig.json"), JSON.stringify(config));
+  const compiler = join(repositoryRoot, "node_modules", "typescript", "bin", "tsc");
+  const { status, stdout, stderr } = spawnSync(process.execPath, [compiler, "-p", folder], { encoding: "utf8" });
+  if (status !== 0) throw new Error(`a planted bug does not compile:\n${stdout}${stderr}`);
+}
+
+/** What a build needs to run, from its top. */
+function compiledFiles(): string[] {
+  return ["server", "sdk", "recipes", "proto", "test"].flatMap((top) =>
+    readdirSync(join(ownFolder, top), { withFileTypes: true, recursive: true })
+      .filter(({ name }) => name.endsWith(".js") && !/\.([a-z]+-)?test\.js$/.test(name))
+      .map((entry) => relative(ownFolder, join(entry.parentPath ?? entry.path, entry.name))),
+  );
+}
+
+/** One file in two places, unless something is there already. */
+function shareFile(from: string, to: string): void {
+  if (existsSync(to)) return;
+  mkdirSync(dirname(to), { recursive: true });
+  try {
+    linkSync(from, to);
+  } catch {
+    // Not every file system has links.
+    copyFileSync(from, to);
+  }
+}

@@ -1,0 +1,169 @@
+// Bugs to plant in the recipes, each named after the rule that it breaks, with the test that has to find it.
+import type { PlantedBug } from "./mutant.ts";
+
+/** A bug, and who finds it: a file of `test/recipes` and the beginning of a test's name. */
+export type HuntedBug = PlantedBug & {
+  readonly hunt: readonly [file: string, test: string];
+  /** The test waits for something that does not come. */
+  readonly isSlow?: true;
+};
+
+// Lines of the recipes have placeholders of their own.
+// biome-ignore-start lint/suspicious/noTemplateCurlyInString: text of another file
+export const recipeBugs: readonly HuntedBug[] = [
+  {
+    name: "recipes/lease-from-keys-only-read",
+    sentence: "Rivals are judged by what a keys-only read returns on etcd 3.7, so a lock has two holders.",
+    file: "recipes/internal/ownership/waiter-spec.ts",
+    line: "place.isRival(info));",
+    broken: "place.isRival({ ...info, leaseId: 0n }));",
+    hunt: ["exclusion", "a mutex has one holder"],
+  },
+  {
+    name: "recipes/missing-leases-go-unnoticed",
+    sentence: "A lock is acquired although the server returns no lease IDs.",
+    file: "recipes/internal/ownership/queue-entry.ts",
+    line: "this.#checkOwnKey(keys);",
+    broken: "",
+    hunt: ["exclusion", "a mutex is not acquired if responses omit leases"],
+  },
+  {
+    name: "recipes/page-skips-revision",
+    sentence: "The search for rivals skips the remaining keys of the revision at which a page ends.",
+    file: "recipes/internal/ownership/queue-entry.ts",
+    line: "this.#readRivals(pageSize, last.createRevision)",
+    broken: "this.#readRivals(pageSize, last.createRevision - 1n)",
+    hunt: ["exclusion", "a holder is found among keys created at the same revision"],
+  },
+  {
+    name: "recipes/any-name-contends",
+    sentence: "Data below a lock's name counts as somebody who holds it.",
+    file: "recipes/internal/ownership/contenders.ts",
+    line: "return version > 1n && key.startsWith(prefix) && generatedLeaseId.test(key.slice(prefix.length));",
+    broken: "return /^-?[0-9a-f]+$/.test(key.slice(prefix.length));",
+    hunt: ["neighbours", "data below an election's name"],
+  },
+  {
+    name: "recipes/lost-session-lives-on",
+    sentence: "A session that is lost here goes on holding things on the server.",
+    file: "recipes/session/session.ts",
+    line: 'if (reason === "deadline") void this.#leaveNothing();',
+    broken: "",
+    isSlow: true,
+    hunt: ["neighbours", "a session that is lost here is ended on the server"],
+  },
+  {
+    name: "recipes/one-permit-too-many",
+    sentence: "A semaphore lets one more in than it has permits.",
+    file: "recipes/lock/semaphore.ts",
+    line: "capacity: permits,",
+    broken: "capacity: permits + 1,",
+    hunt: ["shared-locks", "a semaphore lets so many in"],
+  },
+  {
+    name: "recipes/readers-ignore-writers",
+    sentence: "Whoever wants to read does not wait for a writer.",
+    file: "recipes/lock/read-write-lock.ts",
+    line: 'rivals: { prefix: side === "read" ? `${name}/write` : `${name}/` },',
+    broken: 'rivals: { prefix: side === "read" ? `${name}/nobody` : `${name}/` },',
+    hunt: ["shared-locks", "readers hold together, a writer alone"],
+  },
+  {
+    name: "recipes/some-locks-stay",
+    sentence: "When one of several locks is not to be had, the others stay held.",
+    file: "recipes/lock/multi-lock.ts",
+    line: "await Promise.allSettled(held.reverse().map((lock) => lock.release()));",
+    broken: "",
+    hunt: ["shared-locks", "several locks are taken in one order"],
+  },
+  {
+    name: "recipes/barrier-forgets-its-closer",
+    sentence: "Who closed a barrier and lost the answer is told that somebody else did.",
+    file: "recipes/barrier/barrier.ts",
+    line: "return result.succeeded || result.responses[0]?.value === mark;",
+    broken: "return result.succeeded;",
+    hunt: ["barrier", "closing a barrier whose answer is lost"],
+  },
+  {
+    name: "recipes/old-round-counts",
+    sentence: "Those who are leaving a round count as having come to the next.",
+    file: "recipes/barrier/double-barrier.ts",
+    line: "if (readyRevision > entry.token) return readyRevision;",
+    broken: "if (readyRevision > 0n) return readyRevision;",
+    hunt: ["barrier", "one too many is refused"],
+  },
+  {
+    name: "recipes/late-write-not-barred",
+    sentence: "A change that was made again is carried out a second time when the first request arrives late.",
+    file: "recipes/values/idempotent-writer.ts",
+    line: '...wanted.conditions, compare(key).modRevision("==", receipts.revision))',
+    broken: "...wanted.conditions)",
+    hunt: ["queue", "an item that is held up on its way"],
+  },
+  {
+    name: "recipes/late-write-finds-no-receipt",
+    sentence: "What keeps a late request out is tidied away, and it is carried out after all.",
+    file: "recipes/values/idempotency-keys.ts",
+    line: 'unanswered === "none" ? setTimeout',
+    broken: 'unanswered !== "unknown" ? setTimeout',
+    hunt: ["made-per-use", "but where a request may still come late"],
+  },
+  {
+    name: "recipes/late-worker-is-believed",
+    sentence: "What a consumer says of an item counts, though another has the item by now.",
+    file: "recipes/queue/item.ts",
+    line: "const settling = txn.if(this.ifOwner()).then(",
+    broken: "const settling = txn.then(",
+    hunt: ["queue", "the items of a consumer that is cut off"],
+  },
+  {
+    name: "recipes/dead-worker-keeps-items",
+    sentence: "Nobody gets the items of a consumer that has died.",
+    file: "recipes/queue/fetcher.ts",
+    line: "if (owned.has(text) || record === undefined) continue;",
+    broken: "if (record !== undefined) continue;",
+    isSlow: true,
+    hunt: ["queue", "the items of a consumer that is cut off"],
+  },
+  {
+    name: "recipes/message-read-before-its-time",
+    sentence: "A message counts as read when it is handed out, so that a crash loses it.",
+    file: "recipes/topic/topic-reader.ts",
+    line: "this.#position = kv.createRevision;",
+    broken: "this.#position = kv.createRevision; this.#read = kv.createRevision;",
+    hunt: ["topic", "a reader with a name goes on where it was"],
+  },
+  {
+    name: "recipes/singleton-runs-everywhere",
+    sentence: "Work that belongs to one instance begins without being elected.",
+    file: "recipes/jobs/singleton.ts",
+    line: "new Election(client, name, {",
+    broken: "new Election(client, `${name}/${Math.random()}`, {",
+    hunt: ["jobs", "a singleton runs on one instance at a time"],
+  },
+  {
+    name: "recipes/slot-not-written-down",
+    sentence: "What ran is not written down, so the next instance runs it again.",
+    file: "recipes/jobs/schedule.ts",
+    line: "await untilAnswered(patience, (signal) => leadership.commit(txn, { signal }));",
+    broken: "void txn;",
+    hunt: ["jobs", "a schedule runs each slot once in the cluster"],
+  },
+  {
+    name: "recipes/mark-apart-from-work",
+    sentence: "The mark that something is done is written whatever became of the lock.",
+    file: "recipes/jobs/once.ts",
+    line: ".if(lock.ifOwner(), compare(name).missing())",
+    broken: ".if(compare(name).missing())",
+    hunt: ["jobs", "once: what fails is tried by the next"],
+  },
+  {
+    name: "recipes/wishes-unheard",
+    sentence: "An instance that is asked to leave its list does not hear it.",
+    file: "recipes/registry/registration.ts",
+    line: "onAddressed: (value) => this.#follow(readEndpoint(value)?.instance?.ask),",
+    broken: "",
+    hunt: ["order", "an instance that somebody else drains"],
+  },
+];
+// biome-ignore-end lint/suspicious/noTemplateCurlyInString: as above

@@ -1,0 +1,42 @@
+// Bugs in what looks after a member's data are found by tests that are there for it anyway.
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { copyFileSync } from "node:fs";
+import { test } from "node:test";
+import { plantEach } from "./mutate.ts";
+
+const hunts: readonly (readonly [bug: string, file: string, test: string])[] = [
+  ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd gave for it"],
+  [
+    "state/scrub-stale-version-unseen",
+    "server/state/scrub",
+    "rows that come back as they were some time ago are found",
+  ],
+  ["state/scrub-end-unseen", "server/state/scrub", "rows that come back as they were some time ago are found"],
+  ["replica/majority-of-answers", "server/replica/corruption-checks", "whoever differs from a majority"],
+  ["replica/first-hash-is-right", "server/replica/corruption-checks", "whoever differs from a majority"],
+  ["storage/oldest-files-count", "robustness/crash/defragment", "whatever a crash leaves of it"],
+  ["storage/commit-failure-ignored", "server/storage/generations", "a store rejects writes after a failure"],
+  ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
+];
+
+const builds = plantEach(hunts.map(([bug]) => bug));
+// The child is a run of its own, and no part of this one.
+const { NODE_TEST_CONTEXT: _, ...environment } = process.env;
+
+for (const [bug, file, name] of hunts) {
+  test(`${bug} is found`, () => {
+    const path = `test/${file}.test.js`;
+    const planted = new URL(path, builds.get(bug));
+    copyFileSync(new URL(`../../../${path}`, import.meta.url), planted);
+    const { status, stdout } = spawnSync(
+      process.execPath,
+      ["--test-reporter=tap", `--test-name-pattern=${name}`, planted.pathname],
+      { encoding: "utf8", env: environment },
+    );
+    assert.equal(status, 1, stdout);
+    // Not one that failed because it could not be run.
+    assert.match(stdout, new RegExp(`^not ok \\d+ - ${name}`, "m"));
+    assert.match(stdout, /code: 'ERR_ASSERTION'/);
+  });
+}

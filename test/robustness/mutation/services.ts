@@ -1,0 +1,12 @@
+// Bugs to plant in the services, each named after the rule that it breaks.
+import type { PlantedBug } from "./mutant.ts";
+
+export const servicesBugs: readonly PlantedBug[] = [
+  {
+    name: "services/reads-without-room",
+    sentence: "Large answers are made however many of them wait for their client already.",
+    file: "server/services/grpc/fair-queue.ts",
+    line: "if (isShort ? client.room?.isFlooded : client.room?.isCrowded) {",
+    broken: "if (client === undefined) {",
+  },
+];

@@ -1,0 +1,62 @@
+// A plain judge of who might write what: it follows the accounts in the log, and says of simple writes whether their author had
+// the right where they stand in it. Every member, in every life, must have decided the same.
+import type { ByteString } from "../../../server/lib/byte-string.ts";
+import type { Permission } from "../../../server/state/auth/account-codec.ts";
+import type { Author } from "../../../server/state/auth/auth-command.ts";
+import { rootName } from "../../../server/state/auth/auth-store.ts";
+import type { Command } from "../../../server/state/command.ts";
+import type { KeyRange } from "../../../server/state/key-range.ts";
+
+const isIn = (key: ByteString, range: KeyRange): boolean =>
+  range.kind === "key" ? key === range.key : key >= range.from && (range.to === undefined || key < range.to);
+
+export class AccountsJudge {
+  readonly #roles = new Map<ByteString, Map<string, Permission>>();
+  readonly #users = new Map<ByteString, Set<ByteString>>();
+  #isEnabled = false;
+
+  /** An account command has had its effect. Commands come in the order of the log. */
+  follow(command: Command): void {
+    switch (command.kind) {
+      case "auth-enable":
+      case "auth-disable":
+        this.#isEnabled = command.kind === "auth-enable";
+        return;
+      case "user-add":
+        this.#users.set(command.name, new Set());
+        return;
+      case "user-grant-role":
+        this.#users.get(command.name)?.add(command.role);
+        return;
+      case "user-revoke-role":
+        this.#users.get(command.name)?.delete(command.role);
+        return;
+      case "role-add":
+        this.#roles.set(command.name, new Map());
+        return;
+      case "role-grant-permission":
+        this.#roles.get(command.name)?.set(JSON.stringify(command.permission.range), command.permission);
+        return;
+      case "role-revoke-permission":
+        this.#roles.get(command.name)?.delete(JSON.stringify(command.range));
+        return;
+      default:
+    }
+  }
+
+  /** Whether the author may do it now; undefined for what is not simple enough to say. */
+  allows(command: Command, author: Author): boolean | undefined {
+    // Proposed while accounts did not count, it has no author: whoever asked must ask again.
+    if (command.kind !== "put" || command.lease !== 0n || command.wantsPrevious) return undefined;
+    if (!this.#isEnabled) return true;
+    if (author === undefined) return false;
+    const own = this.#users.get(author);
+    if (own === undefined) return false;
+    if (own.has(rootName)) return true;
+    return [...own].some((role) =>
+      [...(this.#roles.get(role)?.values() ?? [])].some(
+        ({ type, range }) => type !== "read" && isIn(command.key, range),
+      ),
+    );
+  }
+}

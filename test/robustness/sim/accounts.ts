@@ -1,0 +1,55 @@
+// Accounts that change while others work.
+import type { ByteString } from "../../../server/lib/byte-string.ts";
+import type { Random } from "../../../server/lib/random.ts";
+import type { AuthCommand } from "../../../server/state/auth/auth-command.ts";
+import { rootName } from "../../../server/state/auth/auth-store.ts";
+import type { KeyRange } from "../../../server/state/key-range.ts";
+import { pick, serving, type World } from "./world.ts";
+
+const users = ["user1", "user2", "user3"] as const;
+const roles = ["role1", "role2"] as const;
+const everything: KeyRange = { kind: "interval", from: "\0", to: undefined };
+
+/** In whose name a client works. */
+export const userOfClient = (index: number): ByteString => users[index % users.length]!;
+
+/** Sets accounts up, switches them on, and goes on changing who may do what. */
+export async function runAdministrator(world: World, random: Random, keys: readonly string[]): Promise<void> {
+  const { scheduler, door, isStormy, note } = world;
+  /** Returns whether the command was carried out, as far as is known. */
+  const tell = async (command: AuthCommand): Promise<boolean> => {
+    const member = pick(random, serving(world));
+    if (member === undefined) return false;
+    const answer = await door.ask(member, 4000, ({ replica }) => replica.proposeInternal(command, rootName));
+    return answer.kind === "value";
+  };
+  const insist = async (command: AuthCommand): Promise<void> => {
+    while (isStormy() && !(await tell(command))) await scheduler.sleep(100);
+  };
+  const drawRange = (): KeyRange => (random.below(3) === 0 ? everything : { kind: "key", key: pick(random, keys) });
+
+  for (const name of roles) {
+    await insist({ kind: "role-add", name });
+    await insist({ kind: "role-grant-permission", name, permission: { type: "read-write", range: everything } });
+  }
+  for (const name of [rootName, ...users]) {
+    await insist({ kind: "user-add", name, passwordHash: "", hasNoPassword: true });
+    await insist({ kind: "user-grant-role", name, role: name === rootName ? rootName : pick(random, roles) });
+  }
+  await insist({ kind: "auth-enable" });
+  while (isStormy()) {
+    await scheduler.sleep(50 + random.next() * 600);
+    const [name, role, range] = [pick(random, users), pick(random, roles), drawRange()];
+    const type = pick(random, ["read", "write", "read-write", "read-write"] as const);
+    const changes: readonly AuthCommand[] = [
+      { kind: "user-grant-role", name, role },
+      { kind: "user-grant-role", name, role },
+      { kind: "user-revoke-role", name, role },
+      { kind: "role-grant-permission", name: role, permission: { type, range } },
+      { kind: "role-grant-permission", name: role, permission: { type: "read-write", range: everything } },
+      { kind: "role-revoke-permission", name: role, range },
+      { kind: random.below(3) === 0 ? "auth-disable" : "auth-enable" },
+    ];
+    if (await tell(pick(random, changes))) note("accounts changed");
+  }
+}

@@ -1,0 +1,31 @@
+// What a disk does in time: a bit of a log is not what was written.
+
+import type { Random } from "../../../server/lib/random.ts";
+import { emptyHardState, noEntryId } from "../../../server/raft/types.ts";
+import { recoverLog } from "../../../server/wal/recover.ts";
+import type { SimMember } from "./sim-member.ts";
+import { pick } from "./world.ts";
+
+/** Flips a bit in a place of the log that was written. */
+export function damageLog(member: SimMember, random: Random): boolean {
+  const folder = "/member/log";
+  let names: string[];
+  try {
+    names = member.disk.list(folder).filter((name) => name.endsWith(".log"));
+  } catch {
+    // It has not come so far as to have a log.
+    return false;
+  }
+  const path = `${folder}/${random.below(2) === 0 ? names.at(-1) : pick(random, names)}`;
+  if (names.length === 0) return false;
+  const nothing = { base: noEntryId, hardState: emptyHardState };
+  const { index } = recoverLog(member.disk.copy(), folder, nothing);
+  const bytes = member.disk.fileBytes(path);
+  let end = bytes.length;
+  while (end > 0 && bytes[end - 1] === 0) end--;
+  if (end <= 600) return false;
+  bytes[512 + random.below(end - 512)]! ^= 1 << random.below(8);
+  member.disk.replaceFile(path, bytes);
+  member.damagedAfter = index.lastIndex;
+  return true;
+}

@@ -1,0 +1,30 @@
+// The rare coincidence in which a forgetful voter costs an acknowledged write: it has acknowledged what a minority never
+// heard of, loses its disk, and is back with that minority before the others are. If it counted, they would be a quorum.
+import type { Random } from "../../../server/lib/random.ts";
+import type { SimMember } from "./sim-member.ts";
+import { leaderOf, running, type World } from "./world.ts";
+
+export function emptyDisk(world: World, random: Random, victim: SimMember): void {
+  const { scheduler, network, weather } = world;
+  const members = running(world);
+  const others = members.filter((member) => member !== victim && member !== leaderOf(world));
+  const behind = others.slice(0, Math.floor((members.length - 1) / 2));
+  const ahead = members.filter((member) => member !== victim && !behind.includes(member));
+  for (const { id } of behind) {
+    for (const { id: other } of [victim, ...ahead]) {
+      network.cut(id, other);
+      network.cut(other, id);
+    }
+  }
+  scheduler.after(300 + random.next() * 1500, () => {
+    if (!world.isStormy()) return;
+    const backMs = weather.electionTimeoutMs * (3 + random.next() * 4);
+    for (const member of ahead) {
+      member.crash("power");
+      scheduler.after(backMs, () => member.start());
+    }
+    victim.empty();
+    network.healAll();
+    victim.start();
+  });
+}

@@ -1,0 +1,56 @@
+// Looks on while a state machine applies the log, at once or in steps: one report for each entry, once it is over.
+import type { Author } from "../../../server/state/auth/auth-command.ts";
+import type { Command } from "../../../server/state/command.ts";
+import type { ApplyOutcome } from "../../../server/state/outcome.ts";
+import type { StateMachine } from "../../../server/state/state-machine.ts";
+
+export interface Applied {
+  readonly index: number;
+  readonly term: number;
+  readonly command: Command | undefined;
+  readonly author: Author;
+  readonly outcome: ApplyOutcome;
+  /** Since when it counts for readers. */
+  readonly atMs: number;
+  /** Positions of the state right after it, whatever was applied since. */
+  readonly state: string;
+}
+
+type Begun = Pick<Applied, "index" | "term" | "command" | "author">;
+
+export function observeApplies(machine: StateMachine, nowMs: () => number, report: (applied: Applied) => void): void {
+  const stateNow = (): string =>
+    `${machine.mvcc.currentRevision}/${machine.mvcc.compactRevision}/${machine.leases.size}`;
+  const begin = machine.begin.bind(machine);
+  const step = machine.step.bind(machine);
+  const stepDeletion = machine.stepDeletion.bind(machine);
+  let running: Begun | undefined;
+  let deleting: (Begun & Pick<Applied, "atMs" | "state">) | undefined;
+  const end = (outcome: ApplyOutcome): void => {
+    if (running === undefined) return;
+    const begun = running;
+    running = undefined;
+    report({ ...begun, outcome, atMs: nowMs(), state: stateNow() });
+  };
+  machine.begin = (index, term, command, author) => {
+    running = { index, term, command, author };
+    const begun = begin(index, term, command, author);
+    if (begun === "deleting") deleting = { index, term, command, author, atMs: nowMs(), state: stateNow() };
+    if (typeof begun !== "string") end(begun);
+    else if (begun !== "stepping") running = undefined;
+    return begun;
+  };
+  machine.step = () => {
+    const outcome = step();
+    if (outcome !== undefined) end(outcome);
+    return outcome;
+  };
+  machine.stepDeletion = () => {
+    const outcome = stepDeletion();
+    if (outcome === undefined || deleting === undefined) return outcome;
+    const begun = deleting;
+    deleting = undefined;
+    report({ ...begun, outcome });
+    return outcome;
+  };
+}

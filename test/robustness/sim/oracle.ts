@@ -1,0 +1,123 @@
+// What really happened: every entry that was applied anywhere, every revision and what it changed, every lease that
+// ended. It sees all members at once, and complains as soon as two of them do not apply the same to the same effect.
+import { crc32 } from "../../../server/lib/crc32.ts";
+import type { Event } from "../../../server/state/mvcc/events.ts";
+import type { StateMachine } from "../../../server/state/state-machine.ts";
+import type { KeyValue, RevisionChanges } from "../linearizability/operation.ts";
+import type { WatchTruth } from "../linearizability/watch-check.ts";
+import { AccountsJudge } from "./accounts-judge.ts";
+import { type Applied, observeApplies } from "./observe-applies.ts";
+import { toKeyValue } from "./requests.ts";
+
+interface AppliedEntry {
+  readonly digest: string;
+  /** Who applied it first. */
+  readonly by: string;
+}
+
+export interface LeaseEnd {
+  readonly at: number;
+  readonly kind: "expired" | "revoked";
+}
+
+export class Truth implements WatchTruth {
+  readonly changes = new Map<number, RevisionChanges>();
+  readonly compactions: { readonly revision: number; readonly time: number }[] = [];
+  readonly leaseEnds = new Map<bigint, LeaseEnd>();
+  /** Of each lease that expired, the revision of the store after it. */
+  readonly expiries = new Map<bigint, number>();
+  readonly #nowMs: () => number;
+  readonly #entries = new Map<number, AppliedEntry>();
+  readonly #digestOfRevision = new Map<number, number>();
+  /** Versions of each key, oldest first. */
+  readonly #versions = new Map<string, { readonly revision: number; readonly keyValue: KeyValue | undefined }[]>();
+  readonly #onViolation: (what: string) => void;
+  readonly #onRefusedWriter: () => void;
+  readonly #accounts = new AccountsJudge();
+  /** The newest entry that was applied anywhere. */
+  appliedIndex = 0;
+  revision = 1;
+  appliedCount = 0;
+
+  /** @param onRefusedWriter Somebody wanted to write what it had no right to. */
+  constructor(nowMs: () => number, onViolation: (what: string) => void, onRefusedWriter: () => void) {
+    this.#nowMs = nowMs;
+    this.#onViolation = onViolation;
+    this.#onRefusedWriter = onRefusedWriter;
+  }
+
+  /** Looks on while a member's state machine applies the log. */
+  watch(machine: StateMachine, name: string): void {
+    observeApplies(machine, this.#nowMs, (applied) => this.#onApply(name, applied));
+  }
+
+  #onApply(name: string, applied: Applied): void {
+    const { index, command, outcome, atMs } = applied;
+    this.appliedCount++;
+    const digest = digestOf(applied);
+    const known = this.#entries.get(index);
+    if (known !== undefined) {
+      if (known.digest !== digest)
+        this.#onViolation(`members differ at entry ${index}: ${known.by} has ${known.digest}, ${name} has ${digest}`);
+      return;
+    }
+    this.#entries.set(index, { digest, by: name });
+    this.appliedIndex = Math.max(this.appliedIndex, index);
+    this.#judgeAuthor(applied);
+    const { result } = outcome;
+    if (result.kind === "compact" && command?.kind === "compact")
+      this.compactions.push({ revision: command.revision, time: atMs });
+    if (result.kind !== "lease-revoke" || command?.kind !== "lease-revoke") return;
+    const kind = command.expiry === undefined ? "revoked" : "expired";
+    this.leaseEnds.set(command.id, { at: atMs, kind });
+    if (kind === "expired") this.expiries.set(command.id, result.revision);
+  }
+
+  #judgeAuthor({ index, command, author, outcome: { result } }: Applied): void {
+    if (command === undefined) return;
+    const wasRefused = result.kind === "refused" && /^(permission-denied|user-empty)$/.test(result.error.code);
+    const isAllowed = this.#accounts.allows(command, author);
+    if (isAllowed === wasRefused)
+      this.#onViolation(`entry ${index} of ${author} was ${wasRefused ? "refused" : "carried out"} against its rights`);
+    if (wasRefused) this.#onRefusedWriter();
+    if (result.kind !== "refused") this.#accounts.follow(command);
+  }
+
+  /** A member told its watchers of a revision. */
+  onEvents(name: string, revision: number, events: readonly Event[]): void {
+    const digest = events.reduce((sum, { keyValue }) => crc32(keyValue, 0, keyValue.length, sum), 0);
+    const known = this.#digestOfRevision.get(revision);
+    if (known !== undefined) {
+      if (known !== digest) this.#onViolation(`member ${name} has other changes in revision ${revision} than others`);
+      return;
+    }
+    if (revision !== this.revision + 1)
+      this.#onViolation(`member ${name} is the first with revision ${revision}, after ${this.revision}`);
+    this.revision = revision;
+    this.#digestOfRevision.set(revision, digest);
+    const changes = events.map(({ kind, keyValue }) => ({ kind, keyValue: toKeyValue(keyValue) }));
+    this.changes.set(revision, { revision, changes });
+    for (const { kind, keyValue } of changes) {
+      const versions = this.#versions.get(keyValue.key) ?? [];
+      this.#versions.set(keyValue.key, versions);
+      versions.push({ revision, keyValue: kind === "put" ? keyValue : undefined });
+    }
+  }
+
+  keyAt(key: string, revision: number): KeyValue | undefined {
+    return this.#versions.get(key)?.findLast((version) => version.revision <= revision)?.keyValue;
+  }
+
+  /** All keys as they are now, in order. */
+  live(): readonly KeyValue[] {
+    return [...this.#versions.keys()].sort().flatMap((key) => this.keyAt(key, this.revision) ?? []);
+  }
+}
+
+/** Everything in which members that apply the same entry must agree. */
+function digestOf({ term, command, outcome: { result, events }, state }: Applied): string {
+  const told = result.kind === "refused" ? result.error.code : "revision" in result ? result.revision : "";
+  const kept = events?.events ?? [];
+  const changed = kept.reduce((sum, { keyValue }) => crc32(keyValue, 0, keyValue.length, sum), events?.eventCount ?? 0);
+  return `${term} ${command?.kind ?? "nothing"} -> ${result.kind} ${told} ${changed} @${state}`;
+}

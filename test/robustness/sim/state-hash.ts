@@ -1,0 +1,63 @@
+// Everything that members must agree on when they have applied the same log, written out: keys at every revision that
+// can be read, leases and what hangs on them, members, alarms, membership, and the positions. How it is laid out in
+// tables is left out where members may rightly differ.
+import { createHash } from "node:crypto";
+import type { KeyVersion } from "../../../server/state/mvcc/record.ts";
+import type { StateMachine } from "../../../server/state/state-machine.ts";
+import type { Backend } from "../../../server/storage/backend.ts";
+import { tableNames } from "../../../server/storage/tables.ts";
+import { eventsOf, finish } from "../../server/state/finish.ts";
+
+/** The newest version of every key. */
+export function allVersions({ mvcc }: StateMachine): readonly KeyVersion[] {
+  const range = { kind: "interval", from: "\0", to: undefined } as const;
+  return finish((pace) => mvcc.versionsIn(range, mvcc.currentRevision, pace));
+}
+
+/** Lines that describe the state of a machine. */
+export function describeState(machine: StateMachine): readonly string[] {
+  const { mvcc, leases, members, alarms } = machine;
+  const lines = [`applied ${machine.appliedIndex} of term ${machine.appliedTerm}`];
+  lines.push(`revision ${mvcc.currentRevision} compacted ${mvcc.compactRevision}`);
+  const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
+  for (const version of allVersions(machine)) lines.push(`key ${hex(mvcc.keyValueOf(version))}`);
+  for (const { revision, events } of mvcc.readEvents(
+    Math.max(1, mvcc.compactRevision),
+    Number.MAX_SAFE_INTEGER,
+    Number.MAX_SAFE_INTEGER,
+  )) {
+    // Of the compact revision itself only what is still current stays, once it is swept.
+    if (revision <= mvcc.compactRevision) continue;
+    for (const event of eventsOf(mvcc, { revision, events })) {
+      const before = mvcc.previousKeyValueOf(event, revision);
+      lines.push(`event ${event.kind} ${hex(event.keyValue)} before ${before === undefined ? "none" : hex(before)}`);
+    }
+  }
+  for (const { id, ttlSeconds, remainingTtlSeconds } of [...leases.list()].sort((a, b) => (a.id < b.id ? -1 : 1)))
+    lines.push(`lease ${id} ${ttlSeconds} ${remainingTtlSeconds} ${finish((pace) => leases.keysOf(id, pace)).join()}`);
+  for (const member of members.list())
+    lines.push(`member ${member.id} ${member.name} ${member.isLearner} ${member.peerUrls.join()}`);
+  lines.push(`removed ${[...members.removedIds()].sort().join()}`);
+  for (const { memberId, type } of alarms.list()) lines.push(`alarm ${memberId} ${type}`);
+  const { auth } = machine;
+  lines.push(`accounts ${auth.isEnabled} at ${auth.revision}`);
+  for (const name of auth.userNames()) lines.push(`user ${inOrder(auth.user(name))}`);
+  for (const name of auth.roleNames()) lines.push(`role ${inOrder(auth.role(name))}`);
+  lines.push(`configuration ${hex(machine.configuration ?? new Uint8Array(0))}`);
+  return lines;
+}
+
+/** Fields in the order of their names: what was read from a store may have them in another one than what was never written. */
+const inOrder = (record: object | undefined): string => JSON.stringify(Object.entries(record ?? {}).sort());
+
+/** Numbers of rows in each table; equal on all members once everything that was compacted is swept. */
+export function countRows(backend: Backend): string {
+  return tableNames
+    .filter((name) => name !== "meta" && !name.startsWith("prefix"))
+    .map((name) => `${name} ${[...backend.scan(name, "", undefined)].length}`)
+    .join(", ");
+}
+
+export function hashLines(lines: readonly string[]): string {
+  return createHash("sha1").update(lines.join("\n")).digest("hex");
+}

@@ -1,0 +1,29 @@
+// Builds an earlier commit of this repository with its own dependencies.
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { homedir } from "node:os";
+import { join } from "node:path";
+import { repositoryRoot } from "../../support/paths.ts";
+
+/** The last commit with data directory format 1, whose store is written by lmdb 3.5.6. */
+export const lastFormat1Commit = "541d338";
+
+/** Returns the main.js of `commit`, cached in the user's cache directory. Needs the git history and the npm registry. */
+export function buildCommit(commit: string): string {
+  const cacheDir = join(process.env["XDG_CACHE_HOME"] ?? join(homedir(), ".cache"), "quorate", "builds");
+  const dir = join(cacheDir, commit);
+  if (!existsSync(dir)) {
+    mkdirSync(cacheDir, { recursive: true });
+    const staging = mkdtempSync(`${dir}-`);
+    try {
+      const input = execFileSync("git", ["archive", commit], { cwd: repositoryRoot, maxBuffer: 2 ** 30 });
+      execFileSync("tar", ["-x", "-C", staging], { input });
+      execFileSync("npm", ["run", "build"], { cwd: staging });
+      // Another test file may have finished the same build meanwhile.
+      if (!existsSync(dir)) renameSync(staging, dir);
+    } finally {
+      rmSync(staging, { recursive: true, force: true });
+    }
+  }
+  return join(dir, "dist", "server", "cli", "main.js");
+}

@@ -1,0 +1,205 @@
+// The long trial of snapshots (`npm run snapshots`): a store of a million keys is saved while a thousand writes a second go
+// on; what that takes of memory and of everybody's patience; both ways between a member and a genuine etcd, where there is
+// one; and a file of which every single bit is turned.
+//
+//   npm run snapshots -- [keys]
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type Client, connect, op } from "../../../sdk/index.ts";
+import { digestOf } from "../../../server/backup/snapshot-file.ts";
+import { DamagedFileError } from "../../../server/bbolt/file-reader.ts";
+import type { Clock } from "../../../server/lib/clock.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { Histogram } from "../../bench/lib/histogram.ts";
+import { Progress } from "../../bench/lib/progress.ts";
+import { quorateProgram } from "../../support/paths.ts";
+import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { fileOf, writtenFile } from "../bbolt/memory-file.ts";
+import { assertSame, findBothSides, run, save, startFrom } from "./move.ts";
+import { withDigest } from "./restored.ts";
+
+const keysInTxn = 100;
+const txnsAtOnce = 20;
+const valueBytes = 100;
+const steadySeconds = 5;
+/** How long things take is told, and is no failure. */
+const patience = { deadline: "2m" } as const;
+const memoryBytesMax = 200 * 1024 * 1024;
+
+/** Memory of a process, in bytes: what it has for itself, and what it shows of files, which the system takes back at will. */
+interface Memory {
+  readonly own: number;
+  readonly files: number;
+}
+
+function memoryOf(pid: number): Memory {
+  try {
+    const status = readFileSync(`/proc/${pid}/status`, "latin1");
+    const field = (name: string): number =>
+      Number(new RegExp(`^${name}:\\s+(\\d+) kB$`, "m").exec(status)?.[1] ?? 0) * 1024;
+    return { own: field("RssAnon"), files: field("RssFile") };
+  } catch {
+    // No such process any more, or no such file system.
+    return { own: 0, files: 0 };
+  }
+}
+
+/** Looks now and then; the function returned ends that and gives the most of each. */
+function watchMemory(pid: number): () => Memory {
+  let most = memoryOf(pid);
+  const timer = setInterval(() => {
+    const { own, files } = memoryOf(pid);
+    most = { own: Math.max(own, most.own), files: Math.max(files, most.files) };
+  }, 20);
+  return () => {
+    clearInterval(timer);
+    return most;
+  };
+}
+
+const mebibytes = (bytes: number): string => `${(bytes / 1024 / 1024).toFixed(0)} MiB`;
+
+async function fill(client: Client, keys: number, progress: Progress): Promise<void> {
+  let next = 0;
+  const fillOn = async (): Promise<void> => {
+    for (;;) {
+      const from = next;
+      next += keysInTxn;
+      if (from >= keys) return;
+      const puts = Array.from({ length: Math.min(keysInTxn, keys - from) }, (_, at) => {
+        const key = `key/${String(from + at).padStart(9, "0")}`;
+        return op.put(key, key.padEnd(valueBytes, "x"));
+      });
+      await client
+        .txn()
+        .then(...puts)
+        .commit(patience);
+      progress.update(from / keys, `${from} keys`);
+    }
+  };
+  await Promise.all(Array.from({ length: txnsAtOnce }, fillOn));
+  progress.done();
+}
+
+/** A thousand puts a second, each at its time whatever became of those before, until `work` is over. */
+async function underWrites<T>(client: Client, work: () => Promise<T>): Promise<{ latencies: Histogram; result: T }> {
+  const latencies = new Histogram();
+  const startMs = performance.now();
+  const underWay = new Set<Promise<void>>();
+  let sent = 0;
+  const timer = setInterval(() => {
+    for (; sent < performance.now() - startMs; sent++) {
+      const dueMs = startMs + sent;
+      const put = client.kv.put(`busy/${sent % 1000}`, "x".repeat(valueBytes), patience).then(() => {
+        latencies.add((performance.now() - dueMs) * 1000);
+        underWay.delete(put);
+      });
+      underWay.add(put);
+    }
+  }, 5);
+  const result = await work();
+  clearInterval(timer);
+  await Promise.all(underWay);
+  return { latencies, result };
+}
+
+const describe = (latencies: Histogram): string =>
+  [0.5, 0.99, 1].map((part) => `${(latencies.quantile(part) / 1000).toFixed(1)} ms`).join(", ");
+
+/** Every bit of a small snapshot, turned by itself, is found. Returns how many there were. */
+async function turnEveryBit(): Promise<number> {
+  const clock: Clock = { ...systemClock, nextTurn: (callback) => callback() };
+  const options = { isCompared: true, clock, signal: new AbortController().signal };
+  const snapshot = withDigest(
+    writtenFile(1024, (file) => file.bucket("meta").add(Buffer.from("key"), Buffer.alloc(100))),
+  );
+  for (let bit = 0; bit < snapshot.length * 8; bit++) {
+    const at = bit >>> 3;
+    const right = snapshot[at] as number;
+    snapshot[at] = right ^ (1 << (bit % 8));
+    await assert.rejects(digestOf(fileOf(snapshot), options), DamagedFileError, `bit ${bit}`);
+    snapshot[at] = right;
+  }
+  return snapshot.length * 8;
+}
+
+/** Memory of the server before a snapshot of it, and the most beside one. */
+interface Disturbance {
+  readonly before: Memory;
+  readonly most: Memory;
+}
+
+interface FullServer {
+  readonly name: string;
+  readonly server: ServerUnderTest;
+  readonly client: Client;
+  /** The program that saves snapshots. */
+  readonly saver: readonly string[];
+}
+
+/** Saves a snapshot of a full store while others write, and says what they noticed. */
+async function saveUnderWrites({ name, server, client, saver }: FullServer, path: string): Promise<Disturbance> {
+  const pid = server.pid as number;
+  const pause = () => new Promise((resolve) => setTimeout(resolve, steadySeconds * 1000));
+  const alone = await underWrites(client, pause);
+  console.log(`${name}: puts without a snapshot: ${describe(alone.latencies)} (half, 99 of 100, all)`);
+  const before = memoryOf(pid);
+  const endWatch = watchMemory(pid);
+  const startedMs = performance.now();
+  const beside = await underWrites(client, () =>
+    run([...saver, "--endpoints", server.endpoint, "snapshot", "save", path]),
+  );
+  const most = endWatch();
+  const tookSeconds = ((performance.now() - startedMs) / 1000).toFixed(1);
+  console.log(`${name}: puts beside a snapshot:  ${describe(beside.latencies)}`);
+  console.log(
+    `${name}: saved ${mebibytes(statSync(path).size)} in ${tookSeconds} s; the member took ` +
+      `${mebibytes(most.own - before.own)} more, and ${mebibytes(most.files - before.files)} more of its files were in memory`,
+  );
+  return { before, most };
+}
+
+async function main(keys: number): Promise<void> {
+  console.log(`${await turnEveryBit()} turned bits, all refused`);
+  const folder = mkdtempSync(join(tmpdir(), "quorate-snapshots-"));
+  const [target] = targets();
+  assert(target !== undefined);
+  await using server = await target.start();
+  await using client = await connect(server.endpoint);
+  try {
+    await fill(client, keys, new Progress("filling"));
+    const path = join(folder, "snapshot");
+    const own = { name: "quorate", server, client, saver: [process.execPath, quorateProgram] };
+    const { before, most } = await saveUnderWrites(own, path);
+    if (keys <= 1_000_000) assert(most.own - before.own <= memoryBytesMax, "more memory than a snapshot may take");
+
+    const sides = findBothSides();
+    if (sides === undefined) return;
+    const { header } = await client.kv.put("last", "x");
+    await save(sides.etcd, server, path);
+    await using etcd = await startFrom(sides.etcd, path, folder);
+    await using there = await connect(etcd.endpoint);
+    await assertSame(client, there, header.revision);
+    console.log("a genuine etcd started from it with the same keys and history");
+
+    await save(sides.quorate, etcd, path);
+    let restoreMemory = (): Memory => ({ own: 0, files: 0 });
+    const restoreStartMs = performance.now();
+    await using back = await startFrom(sides.quorate, path, folder, (restorePid) => {
+      restoreMemory = watchMemory(restorePid);
+    });
+    const restoreSeconds = ((performance.now() - restoreStartMs) / 1000).toFixed(1);
+    await using again = await connect(back.endpoint);
+    await assertSame(client, again, header.revision);
+    console.log(
+      `and a member from etcd's, in ${restoreSeconds} s; restoring took ${mebibytes(restoreMemory().own)} in all`,
+    );
+    await saveUnderWrites({ name: "etcd", server: etcd, client: there, saver: sides.etcd.save }, `${path}-etcd`);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+await main(Number(process.argv[2] ?? 1_000_000));

@@ -1,0 +1,65 @@
+// Three members from one snapshot, each with a folder of its own: they must be one cluster that has everything and goes on.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import type { Member } from "../../../server/server.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { restoreInto } from "./restored.ts";
+
+test("three members restored from one snapshot are one cluster, with its keys, history and leases", async (t) => {
+  const folder = scratchFolder(t);
+  const path = join(folder, "snapshot.db");
+  let last: bigint;
+  {
+    await using member = await startHere(join(folder, "before"));
+    await using client = await connect({ endpoints: member.clientUrls[0]! });
+    const lease = await client.lease.grant({ ttl: "10m" });
+    await client.kv.put("leased", "yes", { leaseId: lease.id });
+    await client.kv.put("k", "old");
+    last = (await client.kv.put("k", "new")).header.revision;
+    const pieces: Uint8Array[] = [];
+    for await (const { blob } of client.maintenance.snapshot()) pieces.push(blob);
+    writeFileSync(path, Buffer.concat(pieces));
+  }
+
+  const ports = await freePorts(3);
+  const members = ports.map((port, index) => ({ name: `m${index + 1}`, peerUrls: [`http://127.0.0.1:${port}`] }));
+  const initialCluster = members.map(({ name, peerUrls }) => `${name}=${peerUrls[0]}`).join(",");
+  const started: Member[] = [];
+  t.after(() => Promise.all(started.map((member) => member.close())));
+  await Promise.all(
+    members.map(async ({ name, peerUrls }) => {
+      const dataDir = join(folder, name);
+      const member = {
+        name,
+        dataDir,
+        initialCluster: members,
+        initialClusterToken: "restored",
+        initialAdvertisePeerUrls: peerUrls,
+        walDir: undefined,
+      };
+      await restoreInto(dataDir, path, { member });
+      const flags = ["--name", name, "--listen-peer-urls", peerUrls[0]!, "--initial-advertise-peer-urls", peerUrls[0]!];
+      const cluster = ["--initial-cluster", initialCluster, "--initial-cluster-token", "restored"];
+      started.push(await startHere(dataDir, undefined, [...flags, ...cluster]));
+    }),
+  );
+
+  const clients = await Promise.all(started.map(({ clientUrls }) => connect({ endpoints: clientUrls[0]! })));
+  t.after(() => Promise.all(clients.map((client) => client.close())));
+  const [one, other] = clients as [(typeof clients)[0], (typeof clients)[0]];
+  assert.equal((await one.cluster.list()).members.length, 3);
+  for (const client of clients) {
+    assert.equal((await client.kv.get("k"))?.value, "new");
+    assert.equal((await client.kv.get("k", { revision: last - 1n }))?.value, "old");
+  }
+  const leaseId = (await one.kv.get("leased"))?.leaseId;
+  assert(leaseId !== undefined && leaseId !== 0n);
+  await one.kv.put("k", "by the first");
+  assert.equal((await other.kv.get("k"))?.value, "by the first");
+  await other.lease.revoke(leaseId);
+  assert.equal(await one.kv.get("leased"), undefined);
+});

@@ -1,0 +1,92 @@
+// A restore gives all of a snapshot or nothing: a file with a single changed bit is refused, and whatever ends the work
+// early leaves no data directory behind.
+import assert from "node:assert/strict";
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { digestOf } from "../../../server/backup/snapshot-file.ts";
+import { DamagedFileError } from "../../../server/bbolt/file-reader.ts";
+import { encodeChangeKey } from "../../../server/bbolt/rows.ts";
+import type { Clock } from "../../../server/lib/clock.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { encodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { fileOf, writtenFile } from "../bbolt/memory-file.ts";
+import { openState, restoreInto, withDigest } from "./restored.ts";
+
+/** A snapshot with `count` keys, each put once. */
+function snapshotOf(count: number, pageBytes = 1024): Buffer {
+  return withDigest(
+    writtenFile(pageBytes, (file) => {
+      for (let main = 2; main < count + 2; main++) {
+        const [key, value] = [`key ${main}`, Buffer.alloc(20, main)];
+        const row = encodeKeyValue({ key, value, createRevision: main, modRevision: main, version: 1, lease: 0n });
+        file.bucket("key").add(encodeChangeKey({ main, sub: 0, isDelete: false }), row);
+      }
+    }),
+  );
+}
+
+test("a snapshot is refused whichever of its bytes has a changed bit", async () => {
+  // Other work may go on whenever it likes: here there is none.
+  const clock: Clock = { ...systemClock, nextTurn: (callback) => callback() };
+  const options = { isCompared: true, clock, signal: new AbortController().signal };
+  const snapshot = snapshotOf(3);
+  await digestOf(fileOf(snapshot), options);
+  for (let at = 0; at < snapshot.length; at++) {
+    // `npm run snapshots` takes every bit of every byte.
+    const mask = 1 << ((at * 5) % 8);
+    snapshot[at] = (snapshot[at] as number) ^ mask;
+    await assert.rejects(digestOf(fileOf(snapshot), options), DamagedFileError, `byte ${at}`);
+    snapshot[at] = (snapshot[at] as number) ^ mask;
+  }
+});
+
+test("a damaged snapshot is refused with the place, and nothing is made of it", async (t) => {
+  const folder = scratchFolder(t);
+  const path = join(folder, "snapshot");
+  const dataDir = join(folder, "data");
+  const snapshot = snapshotOf(200);
+  // The type of the page that all others are found from.
+  const top = snapshot.length - 32 - 1024;
+  snapshot[top + 8] = 0;
+  writeFileSync(path, snapshot);
+  const place = `page ${top / 1024}: it is neither leaf nor branch`;
+  await assert.rejects(restoreInto(dataDir, path), new RegExp(`damaged: expected sha256 .*: ${place}`));
+  await assert.rejects(restoreInto(dataDir, path, { skipsHashCheck: true }), new RegExp(`damaged: ${place}`));
+  assert(!existsSync(dataDir));
+});
+
+test("a restore that is interrupted leaves nothing, and one that was killed is made anew", async (t) => {
+  const folder = scratchFolder(t);
+  const path = join(folder, "snapshot");
+  const dataDir = join(folder, "data");
+  writeFileSync(path, snapshotOf(3000, 4096));
+  const controller = new AbortController();
+  const onProgress = (part: number): void => {
+    if (part > 0.7) controller.abort(new Error("enough"));
+  };
+  await assert.rejects(restoreInto(dataDir, path, { signal: controller.signal, onProgress }), /enough/);
+  assert(!existsSync(dataDir));
+
+  // A process that was killed cannot clean up.
+  mkdirSync(join(dataDir, "member.restoring", "store"), { recursive: true });
+  writeFileSync(join(dataDir, "member.restoring", "store", "data.mdb"), "half of it");
+  await assert.rejects(startHere(dataDir), /restore .* did not end/);
+  await restoreInto(dataDir, path);
+  assert.deepEqual(readdirSync(dataDir), ["member"]);
+  assert.equal(openState(t, dataDir).mvcc.currentRevision, 3001);
+  await assert.rejects(restoreInto(dataDir, path), /not empty/);
+});
+
+test("clients that know a higher revision are told that history was given up", async (t) => {
+  const folder = scratchFolder(t);
+  const path = join(folder, "snapshot");
+  writeFileSync(path, snapshotOf(5));
+  const dataDir = join(folder, "data");
+  await restoreInto(dataDir, path, { bumpRevision: 1000, isCompacted: true });
+  const { mvcc } = openState(t, dataDir);
+  assert.equal(mvcc.currentRevision, 1006);
+  assert.throws(() => mvcc.resolveRevision(6), /compacted/);
+  assert.equal(mvcc.current("key 2")?.modRevision, 2);
+});

@@ -1,0 +1,65 @@
+// Restores a snapshot and opens what came out, without a member around it.
+import { createHash } from "node:crypto";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { packedTables, StorePacker } from "../../../server/backup/snapshot-export.ts";
+import { EtcdFileWriter } from "../../../server/bbolt/file-writer.ts";
+import { type RestoreOptions, restoreMember } from "../../../server/bootstrap/restore.ts";
+import { noMetrics } from "../../../server/lib/metrics.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { StateMachine } from "../../../server/state/state-machine.ts";
+import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
+import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
+
+const peerUrls = ["http://127.0.0.1:2380"];
+
+/** What `snapshot restore FILE --data-dir` does; the rest as given. */
+export function restoreInto(dataDir: string, path: string, changes: Partial<RestoreOptions> = {}) {
+  return restoreMember({
+    path,
+    member: {
+      name: "a",
+      dataDir,
+      initialCluster: [{ name: "a", peerUrls }],
+      initialClusterToken: "etcd-cluster",
+      initialAdvertisePeerUrls: peerUrls,
+      walDir: undefined,
+    },
+    bumpRevision: 0,
+    isCompacted: false,
+    skipsHashCheck: false,
+    clock: systemClock,
+    signal: new AbortController().signal,
+    onProgress: () => undefined,
+    ...changes,
+  });
+}
+
+/** The state in a data directory that no member has open. Closed when the test ends. */
+export function openState(t: TestContext, dataDir: string): StateMachine {
+  const backend = openStore(dataDir);
+  t.after(() => backend.close());
+  return new StateMachine(backend);
+}
+
+function openStore(dataDir: string): BufferedBackend {
+  const folder = join(dataDir, "member", "store");
+  return new BufferedBackend(new LmdbStore({ folder, clock: systemClock, metrics: noMetrics }));
+}
+
+/** The snapshot that a member would give of what is in a data directory, which no member has open. */
+export async function packState(dataDir: string): Promise<Buffer> {
+  const backend = openStore(dataDir);
+  const pages: Buffer[] = [];
+  const file = new EtcdFileWriter((written) => pages.push(Buffer.from(written)));
+  const packer = new StorePacker(file);
+  const dump = await backend.dump(() => undefined, undefined, packedTables);
+  for await (const piece of dump.chunks()) packer.add(Buffer.from(piece));
+  await dump.close();
+  await backend.close();
+  packer.finish();
+  return withDigest(Buffer.concat([file.finish().head, ...pages]));
+}
+
+export const withDigest = (database: Buffer): Buffer =>
+  Buffer.concat([database, createHash("sha256").update(database).digest()]);

@@ -1,0 +1,36 @@
+// Reads files that genuine etcd servers wrote, and compares them with what those servers said of them.
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
+import { keyValueHashOf, statusOf } from "../../../server/bbolt/hashes.ts";
+import { findShared } from "../../support/shared.ts";
+import { fileOf } from "./memory-file.ts";
+
+interface Listing {
+  readonly status: { readonly [tool: string]: { readonly hash: number; readonly revision: number } };
+  readonly hashkv: { readonly hash: number; readonly compact_revision: number };
+  readonly revision: number;
+}
+
+const samples = findShared("data/etcd-snapshots");
+
+test("sums of genuine files are those that etcd's own tools and servers give", (t) => {
+  if (samples === undefined) {
+    t.diagnostic("left out: there are no genuine files beside this checkout");
+    return;
+  }
+  const names = readdirSync(samples).filter((name) => name.endsWith(".snap"));
+  assert(names.length > 0);
+  for (const name of names) {
+    const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
+    const file = new EtcdFileReader(fileOf(readFileSync(join(samples, name))));
+    const { hash, revision, rowCount, sizeBytes } = statusOf(file);
+    const status = { hash, revision, totalKey: rowCount, totalSize: sizeBytes };
+    assert.deepEqual(status, listing.status["etcdutl 3.5.30"], name);
+    const ofKeys = keyValueHashOf(file);
+    assert.deepEqual({ hash: ofKeys.hash, compact_revision: ofKeys.compactRevision }, listing.hashkv, name);
+    assert.equal(ofKeys.revision, listing.revision);
+  }
+});

@@ -1,0 +1,20 @@
+// A file that is a block of memory, and one that is written to memory.
+
+import type { ReadableFile } from "../../../server/bbolt/file-reader.ts";
+import { EtcdFileWriter } from "../../../server/bbolt/file-writer.ts";
+
+export function fileOf(bytes: Buffer): ReadableFile {
+  return {
+    sizeBytes: () => bytes.length,
+    read: (offset, length) => Buffer.from(bytes.subarray(offset, offset + length)),
+  };
+}
+
+/** What `fill` puts into a new file. */
+export function writtenFile(pageBytes: number, fill: (file: EtcdFileWriter) => void): Buffer {
+  const pages: Buffer[] = [];
+  const writer = new EtcdFileWriter((written) => pages.push(Buffer.from(written)), pageBytes);
+  fill(writer);
+  const { head } = writer.finish();
+  return Buffer.concat([head, ...pages]);
+}

@@ -1,0 +1,19 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+
+test("`console` says what is wrong with a flag before it begins", async () => {
+  for (const [flags, words] of [
+    [
+      ["--cert-file=/nonexistent/a.pem", "--key-file=/nonexistent/a.key"],
+      /^Error: cannot read \/nonexistent\/a\.pem: /,
+    ],
+    [["--cert-file=/nonexistent/a.pem"], /--cert-file and --key-file belong together/],
+    [["--user=root:secret"], /whoever opens it logs in/],
+  ] as const) {
+    const { status, stderr } = await runInProcess(["console", "--listen-addr=127.0.0.1:0", ...flags]);
+    assert.notEqual(status, 0);
+    assert.match(stderr, words);
+    assert.doesNotMatch(stderr, /\n {4}at /, "a stack is for faults of ours");
+  }
+});

@@ -1,0 +1,155 @@
+// Who holds what and who waits, as the console finds it without an index.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Election, Mutex, Queue, ReadWriteLock, Semaphore } from "../../../recipes/index.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { readOwnedKey, readQueueKey } from "../../../server/console/live/lock-keys.ts";
+import type { Coordination, OwnedDetail, Party } from "../../../server/console/shared/coordination.ts";
+import type { LeasePage } from "../../../server/console/shared/leases.ts";
+import { patient, until } from "../../sdk/harness.ts";
+import { testEachStore } from "../../support/each-store.ts";
+import { fill } from "../../support/fill.ts";
+import { ask } from "./ask.ts";
+import { startConsole } from "./console.ts";
+
+test("keys of every layout are told apart, and what is something else is left alone", () => {
+  const lease = 0x694d7a1bn;
+  const read = (key: string): string => {
+    const found = readOwnedKey(key, lease);
+    return found === undefined ? "" : [found.kind, found.name, found.wants].filter((part) => part).join(" ");
+  };
+  const expected = {
+    "a/b/694d7a1b": "lock a/b",
+    [`election/a/${lease}`]: "lock election/a",
+    "a/write/694d7a1b": "lock a/write",
+    "a/read/read-694d7a1b-00ff": "sharedLock a read",
+    "a/write/1734000000000000000": "sharedLock a write",
+    "a/write-Lock:abcdefg": "sharedLock a write",
+    "a/holders/694d7a1b-00ff": "semaphore a",
+    "/locks/a": "lock /locks/a",
+    "/tooz/locksa": "lock /tooz/locksa",
+    "billing/10.0.0.7:80": "",
+    "a/694d7a1c": "",
+    "694d7a1b": "",
+    "__a//claims/00100-0-x": "",
+  };
+  for (const [key, found] of Object.entries(expected)) assert.equal(read(key), found, key);
+  const queues = ["__a/b/00100", "__a//claimed/x", "__a//writers/x", "__a/b"].map(readQueueKey);
+  assert.deepEqual(queues, ["a/b", "a", undefined, undefined]);
+});
+
+async function contend(one: Client, two: Client): Promise<void> {
+  await new Mutex(one, "l/lock", { label: "nightly" }).acquire();
+  void new Mutex(two, "l/lock").acquire().catch(() => undefined);
+  await new Election(one, "e/leader").campaign("10.0.0.1:80");
+  const shared = [new ReadWriteLock(one, "l/shared"), new ReadWriteLock(two, "l/shared")] as const;
+  await shared[0].read.acquire();
+  await shared[1].read.acquire();
+  void shared[0].write.acquire().catch(() => undefined);
+  for (const client of [one, two]) await new Semaphore(client, "s/permits", { permits: 3 }).acquire();
+  const queue = new Queue(one, "q/mails");
+  await queue.addAll(["a", "b", "c"]);
+  await queue.take();
+}
+
+testEachStore("everything that is held is found, with who holds it and who waits", async (member) => {
+  await using one = await connect(member.endpoint);
+  await using two = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await contend(one, two);
+  const look = async (): Promise<Coordination> => (await ask<Coordination>(server, "/coordination")).body;
+  await until(
+    "all stand in line",
+    async () => (await look()).owned.reduce((all, { waiting }) => all + waiting, 0) === 2,
+  );
+  const { owned, queues, isCut, isHidden } = await look();
+  assert.deepEqual(
+    owned.map(({ kind, name, held, waiting, permits }) => [kind, name, held, waiting, permits]),
+    [
+      ["election", "e/leader", 1, 0, undefined],
+      ["lock", "l/lock", 1, 1, undefined],
+      ["sharedLock", "l/shared", 2, 1, undefined],
+      ["semaphore", "s/permits", 2, 0, 3],
+    ],
+  );
+  assert.equal(owned[0]?.holders[0]?.value, "10.0.0.1:80");
+  const { host, processId, label } = owned[1]!.holders[0]!;
+  assert.deepEqual([typeof host, processId, label], ["string", process.pid, "nightly"]);
+  assert.deepEqual(queues, [{ name: "q/mails", ready: 2, delayed: 0, claimed: 1, poison: 0 }]);
+  assert.deepEqual([isCut, isHidden], [false, false]);
+});
+
+testEachStore("a holder is made to let go: of one thing, or of all that its session has", async (member) => {
+  await using one = await connect(member.endpoint);
+  await using two = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const detail = async (): Promise<OwnedDetail> => (await ask<OwnedDetail>(server, "/coordination/names/l/lock")).body;
+  const held = await new Mutex(one, "l/lock").acquire();
+  const other = await new Mutex(one, "l/other").acquire();
+  const next = new Mutex(two, "l/lock").acquire();
+  await until("somebody waits", async () => (await detail()).lines[0]?.waiters.length === 1);
+  const order = ({ key, token, leaseId }: Party, scope: string) => ({ body: { key, token, leaseId, scope } });
+
+  const [holder] = (await detail()).lines[0]!.holders;
+  assert.equal(holder?.token, held.token.toString());
+  assert.equal((await ask(server, "/coordination/release", order({ ...holder, token: "1" }, "key"))).status, 409);
+  assert.equal((await ask(server, "/coordination/release", order(holder, "all"))).status, 400);
+  assert.equal((await ask(server, "/coordination/release", order(holder, "key"))).status, 200);
+  await until("its holder knows", () => held.lost !== undefined);
+  assert.equal(other.lost, undefined);
+
+  const taken = await next;
+  const { lines, earlier } = await detail();
+  assert.deepEqual([lines[0]?.holders[0]?.token, lines[0]?.waiters], [taken.token.toString(), []]);
+  assert.equal(typeof lines[0]?.holders[0]?.heldMs, "number");
+  assert.deepEqual(
+    earlier.map(({ party }) => party.token),
+    [holder.token],
+  );
+
+  assert.equal((await ask(server, "/coordination/release", order(lines[0]!.holders[0]!, "lease"))).status, 200);
+  await until("its holder knows", () => taken.lost !== undefined);
+  assert.deepEqual((await detail()).lines, []);
+  // Names without a holder are remembered, and cost nothing.
+  const { owned } = (await ask<Coordination>(server, "/coordination")).body;
+  assert.deepEqual(
+    owned.map(({ name }) => name),
+    ["l/other"],
+  );
+  assert.equal((await detail()).earlier.length, 2);
+});
+
+testEachStore("who may read a part of the store sees what is held there", async (member) => {
+  await using client = await connect(member.endpoint);
+  await using elsewhere = await connect(member.endpoint);
+  const { users, roles } = client.auth;
+  await users.add("root", "r");
+  await roles.add("root");
+  await users.grantRole("root", "root");
+  await users.add("ann", "a");
+  await roles.add("mine");
+  await roles.grantPermission("mine", "read", { prefix: "mine/" });
+  await users.grantRole("ann", "mine");
+  await new Mutex(client, "mine/lock").acquire();
+  await new Mutex(elsewhere, "theirs").acquire();
+  await client.auth.enable();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const { cookie } = await ask(server, "/login", { body: { name: "ann", password: "a" } });
+  const { status, body } = await ask<Coordination>(server, "/coordination", { cookie });
+  assert.equal(status, 200, JSON.stringify(body));
+  assert.deepEqual([body.owned.map(({ name }) => name), body.isHidden], [["mine/lock"], true]);
+  assert.equal((await ask(server, "/coordination/names/theirs", { cookie })).status, 403);
+});
+
+testEachStore("the holder and its lease are found among older data keys", async ({ endpoint }) => {
+  await using client = await connect({ endpoints: endpoint, ...patient });
+  await using server = await startConsole({ endpoints: endpoint });
+  const holder = async () =>
+    (await ask<OwnedDetail>(server, "/coordination/names/orders")).body.lines[0]?.holders[0]?.key;
+  await fill(client, "orders/!", 2500);
+  const { key } = await new Mutex(client, "orders", { session: { ttl: "5m" } }).acquire();
+  assert.equal(await holder(), key);
+  assert.equal((await ask<LeasePage>(server, `/leases?find=${key}`)).body.leases.length, 1);
+  await fill(client, "orders/#", 18_000);
+  assert.equal(await holder(), key);
+});

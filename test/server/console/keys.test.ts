@@ -1,0 +1,188 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { bytes, type Client, connect, op } from "../../../sdk/index.ts";
+import type { ConsoleServer } from "../../../server/console/console-server.ts";
+import type { FolderPage, KeyHistory, SearchNews } from "../../../server/console/shared/keys.ts";
+import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
+import { type Answer, ask, textOf } from "./ask.ts";
+import { startConsole } from "./console.ts";
+
+interface Stage extends AsyncDisposable {
+  readonly member: TestServer;
+  readonly client: Client;
+  readonly server: ConsoleServer;
+}
+
+async function stage(keys: readonly (readonly [key: string | Uint8Array, value: string])[]): Promise<Stage> {
+  const member = await startTestServer();
+  const client = await connect(member.endpoint);
+  const server = await startConsole({ endpoints: member.endpoint });
+  for (let start = 0; start < keys.length; start += 100) {
+    const puts = keys.slice(start, start + 100).map(([key, value]) => op.put(key, value));
+    await client
+      .txn()
+      .then(...puts)
+      .commit();
+  }
+  return {
+    member,
+    client,
+    server,
+    async [Symbol.asyncDispose]() {
+      await server[Symbol.asyncDispose]();
+      await client.close();
+      await member[Symbol.asyncDispose]();
+    },
+  };
+}
+
+async function idsIn(server: ConsoleServer, folder: string): Promise<readonly string[]> {
+  const ids: string[] = [];
+  for (let from: string | undefined = ""; from !== undefined; ) {
+    const query = new URLSearchParams({ folder, ...(from === "" ? {} : { from }) });
+    const { entries, next }: FolderPage = (await ask<FolderPage>(server, `/keys/folder?${query}`)).body;
+    ids.push(...entries.map(({ id }) => id));
+    from = next;
+  }
+  return ids;
+}
+
+test("a folder lists its keys and folders, whatever their names and however much is in them", async () => {
+  const names = ["a", "a/", "a/b", "a//c", "a-b/c", "a0", "b/x/y/z", "ab/1", "ab/2", "é/ü"];
+  const crowd = Array.from({ length: 300 }, (_, index) => `crowd/${index}/x`);
+  const one = Array.from({ length: 300 }, (_, index) => `one/deep/${index}`);
+  await using stood = await stage([...names, ...crowd, ...one].map((name) => [name, "1"]));
+  const { server } = stood;
+  assert.deepEqual(await idsIn(server, ""), ["a", "a-b/", "a/", "a0", "ab/", "b/", "crowd/", "one/", "é/"]);
+  assert.deepEqual(await idsIn(server, "a/"), ["a/", "a//", "a/b"]);
+  const { entries } = (await ask<FolderPage>(server, "/keys/folder?folder=a/")).body;
+  assert.deepEqual(
+    entries.map(({ isFolder }) => isFolder),
+    [false, true, false],
+    "a folder is not in itself",
+  );
+  assert.deepEqual(await idsIn(server, "one/"), ["one/deep/"]);
+  assert.equal((await idsIn(server, "one/deep/")).length, 300);
+  assert.deepEqual([...(await idsIn(server, "crowd/"))].sort(), crowd.map((name) => name.slice(0, -1)).sort());
+});
+
+test("keys that are no text have ids that lead to them, and names that show their bytes", async () => {
+  const key = Uint8Array.of(0x61, 0x2f, 0xff, 0x0a);
+  await using stood = await stage([
+    [key, "1"],
+    ["base64url:x", "2"],
+  ]);
+  const { entries } = (await ask<FolderPage>(stood.server, "/keys/folder?folder=a/")).body;
+  assert.equal(entries[0]?.name, "a/\\xff\\n");
+  for (const [id, value] of [
+    [entries[0]!.id, "1"],
+    [(await idsIn(stood.server, "")).at(-1)!, "2"],
+  ] as const) {
+    const { body } = await ask(stood.server, `/keys/key?${new URLSearchParams({ key: id })}`);
+    assert.equal((body as { readonly value: { readonly text: string } }).value.text, value);
+  }
+});
+
+const linesOf = <Line>(text: string): readonly Line[] =>
+  text
+    .split("\n")
+    .filter((line) => line !== "")
+    .map((line) => JSON.parse(line));
+
+test("a search finds a text anywhere in names, tells how far it is, and stops where it is too much", async () => {
+  const many = Array.from({ length: 1_500 }, (_, index): [string, string] => [`many/Item-${index}`, ""]);
+  await using stood = await stage([...many, ["other/thing", ""]]);
+  const search = async (text: string) =>
+    linesOf<SearchNews>(await textOf(stood.server, `/keys/search?folder=&text=${text}`));
+  const rare = await search("THING");
+  assert.deepEqual(
+    rare.flatMap(({ found }) => found.map(({ id }) => id)),
+    ["other/thing"],
+  );
+  assert.deepEqual({ ...rare.at(-1), found: [] }, { found: [], searched: 1_501, total: 1_501, end: "all" });
+  const frequent = await search("item");
+  assert.equal(frequent.flatMap(({ found }) => found).length, 1_000);
+  assert.equal(frequent.at(-1)?.end, "full");
+});
+
+test("a write that meets another one changes nothing and brings what is there", async () => {
+  await using stood = await stage([["a", "first"]]);
+  const { client, server } = stood;
+  const value = { text: "mine", encoding: "utf-8" };
+  const { modRevision } = (await client.kv.get("a"))!;
+  await client.kv.put("a", "theirs");
+  const refused = await ask(server, "/keys/put", { body: { key: "a", value, revision: Number(modRevision) } });
+  assert.equal(refused.status, 409);
+  assert.equal(currentOf(refused)?.value.text, "theirs");
+  assert.equal((await client.kv.get("a"))?.value, "theirs");
+  const revision = currentOf(refused)?.modRevision;
+  assert.equal((await ask(server, "/keys/put", { body: { key: "a", value, revision } })).status, 200);
+  assert.equal((await ask(server, "/keys/put", { body: { name: "a", value, revision: 0 } })).status, 409);
+  assert.equal((await ask(server, "/keys/delete", { body: { key: "a", revision } })).status, 409);
+  assert.equal((await client.kv.get("a"))?.value, "mine");
+});
+
+interface Current {
+  readonly value: { readonly text: string };
+  readonly modRevision: number;
+}
+
+const currentOf = ({ body }: Answer<unknown>): Current | undefined =>
+  (body as { readonly error: { readonly details: { readonly current: Current } } }).error.details.current;
+
+test("a write keeps the lease, and bytes as they are", async () => {
+  await using stood = await stage([]);
+  const { client, server } = stood;
+  const lease = await client.lease.grant({ ttl: "60s" });
+  const { revision } = await client.kv.put("a", "1", { leaseId: lease.id });
+  const value = { text: Buffer.of(0, 255, 10).toString("base64"), encoding: "base64" };
+  await ask(server, "/keys/put", { body: { key: "a", value, revision: Number(revision) } });
+  const stored = await client.kv.get("a", { codec: bytes });
+  assert.deepEqual([stored?.leaseId, [...stored!.value]], [lease.id, [0, 255, 10]]);
+});
+
+test("the history of a key goes back to its creation, and further when asked to", async () => {
+  await using stood = await stage([]);
+  const { client, server } = stood;
+  for (const value of ["1", "2"]) await client.kv.put("a", value);
+  await client.kv.delete("a");
+  await client.kv.put("a", "3");
+  const history = async (more: string) => {
+    const { versions, before } = (await ask<KeyHistory>(server, `/keys/history?key=a${more}`)).body;
+    return [...versions.map((one) => (one.kind === "put" ? one.value.text : "gone")), before];
+  };
+  assert.deepEqual(await history(""), ["3", "unknown"]);
+  assert.deepEqual(await history("&all"), ["3", "gone", "2", "1", "nothing"]);
+});
+
+test("deleting a folder leaves what was written since it was counted, and everything beside it", async () => {
+  const keys = Array.from({ length: 1_200 }, (_, index): [string, string] => [`f/${index}`, "1"]);
+  await using stood = await stage([...keys, ["f", "1"], ["f0", "1"]]);
+  const { client, server } = stood;
+  const { revision } = (await ask(server, "/keys/folder-size?folder=f/")).body as { readonly revision: number };
+  await client.kv.put("f/7", "newer");
+  await client.kv.put("f/new", "newer");
+  const { body } = await ask(server, "/keys/delete-some", { body: { folder: "f/", revision } });
+  assert.deepEqual(body, { deleted: 1_199, kept: 2 });
+  assert.deepEqual(
+    (await client.kv.keys({ all: true })).map(({ key }) => key),
+    ["f", "f/7", "f/new", "f0"],
+  );
+});
+
+test("what is sent in a wrong form is refused with a sentence", async () => {
+  await using stood = await stage([]);
+  const wrong: readonly (readonly [string, unknown?])[] = [
+    ["/keys/key?key="],
+    ["/keys/search?folder="],
+    ["/keys/put", null],
+    ["/keys/put", { key: "a", value: { text: "x", encoding: "latin1" }, revision: 0 }],
+    ["/keys/put", { key: "a", value: { text: "x", encoding: "utf-8" }, revision: "0" }],
+    ["/keys/put", { name: "", value: { text: "x", encoding: "utf-8" }, revision: 0 }],
+    ["/keys/delete-some", { folder: "a/", from: "b", revision: 9 }],
+  ];
+  for (const [path, body] of wrong) {
+    const answer = await ask(stood.server, path, { body });
+    assert.equal(answer.status, 400, path);
+  }
+});

@@ -1,0 +1,153 @@
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { Election, Mutex, openSession, Registry } from "../../../recipes/index.ts";
+import { type Client, connect, formatLeaseId } from "../../../sdk/index.ts";
+import type { ConsoleServer } from "../../../server/console/console-server.ts";
+import { LeaseReader } from "../../../server/console/leases/lease-reader.ts";
+import type { LeasedKey, LeasePage, LeaseView } from "../../../server/console/shared/leases.ts";
+import type { Failure } from "../../../server/console/shared/session.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
+import { until } from "../../sdk/harness.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+import { ask } from "./ask.ts";
+import { startConsole } from "./console.ts";
+
+let server: TestServer;
+let client: Client;
+let shown: ConsoleServer;
+
+before(async () => {
+  server = await startTestServer();
+  client = await connect(server.endpoint);
+  shown = await startConsole({ endpoints: server.endpoint });
+});
+
+after(async () => {
+  await shown.close(1_000);
+  await client.close();
+  await server.close();
+});
+
+const find = async (text: string): Promise<LeasePage> =>
+  (await ask<LeasePage>(shown, `/leases?find=${encodeURIComponent(text)}`)).body;
+
+/** What hangs on the only lease with a key that begins like this. */
+async function usesBelow(prefix: string): Promise<readonly Omit<LeasedKey, "key">[]> {
+  const { leases } = await find(prefix);
+  assert.equal(leases.length, 1);
+  return leases[0]!.keys.map(({ use, name, owner }) => ({ use, name, owner }));
+}
+
+test("what hangs on a lease is named by what it means", async () => {
+  const owner = `${(await import("node:os")).hostname()}, ${process.pid}`;
+  const session = await openSession(client, { ttl: "60s" });
+  await new Mutex(client, "orders/42", { session }).acquire();
+  assert.deepEqual(await usesBelow("orders/"), [{ use: "lock", name: "orders/42", owner }]);
+
+  const other = await openSession(client, { ttl: "60s" });
+  await new Election(client, "scheduler", { session: other }).campaign("worker-1");
+  assert.deepEqual(await usesBelow("scheduler/"), [{ use: "election", name: "scheduler", owner: "worker-1" }]);
+
+  await new Registry(client).register({ service: "web/shop", address: "10.0.0.7:8443" });
+  assert.deepEqual(await usesBelow("web/"), [{ use: "instance", name: "web/shop", owner: "10.0.0.7:8443" }]);
+
+  const { id } = await client.lease.grant({ ttl: "60s" });
+  await client.kv.put("plain/<b>\u202e", "x", { leaseId: id });
+  assert.deepEqual(await usesBelow("plain/"), [{ use: "key", name: "plain/<b>\\u{202e}", owner: undefined }]);
+});
+
+test("many leases come in pages, and each is found by a part of its id", async () => {
+  const ids = await Promise.all(
+    Array.from({ length: 120 }, async (_, index) => (await client.lease.grant({ ttl: `${100 + index}s` })).id),
+  );
+  const load = async (): Promise<LeasePage> => (await ask<LeasePage>(shown, "/leases")).body;
+  await until("all are listed", async () => (await load()).total >= ids.length);
+  const first = await load();
+  const last = (await ask<LeasePage>(shown, "/leases?page=999")).body;
+  assert.equal(first.leases.length, first.pageSize);
+  assert.equal(last.page, Math.ceil(first.total / first.pageSize) - 1);
+  const id = formatLeaseId(ids[7]!);
+  const { leases } = await find(id.slice(2));
+  assert.deepEqual([leases[0]?.id, leases[0]?.ttlMs, leases[0]?.keyCount], [id, 107_000, 0]);
+  assert.equal((await find("nothing is called like this")).found, 0);
+  assert.equal((await ask(shown, "/leases?page=-1")).status, 400);
+});
+
+test("however many pages are open, the cluster is asked for each lease once in a while", async () => {
+  const { id } = await client.lease.grant({ ttl: "60s" });
+  let questions = 0;
+  const counting = client.clone();
+  const { timeToLive } = counting.lease;
+  counting.lease.timeToLive = (...request) => {
+    questions += 1;
+    return timeToLive.apply(counting.lease, request);
+  };
+  const reader = new LeaseReader(counting, systemClock);
+  const found = await Promise.all(Array.from({ length: 100 }, () => reader.read(id, 3)));
+  assert(found.every((lease) => lease?.ttlMs === 60_000));
+  assert.equal(questions, 1);
+  await counting.close();
+});
+
+test("what a leader proclaims later is shown with its lease", async () => {
+  const session = await openSession(client, { ttl: "60s" });
+  const leadership = await new Election(client, "moving", { session }).campaign("here");
+  const clock = new VirtualClock();
+  const reader = new LeaseReader(client, clock);
+  const owner = async () => (await reader.read(session.id, 3))?.keys[0]?.owner;
+  assert.equal(await owner(), "here");
+  await leadership.proclaim("there");
+  await clock.advance(60_000);
+  assert.equal(await owner(), "there");
+});
+
+test("whoever is about to revoke a lease is told the keys that it has now", async () => {
+  const { id } = await client.lease.grant({ ttl: "60s" });
+  await client.kv.put("growing/1", "x", { leaseId: id });
+  assert.equal((await usesBelow("growing/")).length, 1);
+  await client.kv.put("growing/2", "x", { leaseId: id });
+  assert.equal((await ask<LeaseView>(shown, `/leases/${formatLeaseId(id)}`)).body.keyCount, 2);
+});
+
+test("a lease is revoked with its keys, once", async () => {
+  const { id } = await client.lease.grant({ ttl: "60s" });
+  await client.kv.put("going/1", "x", { leaseId: id });
+  const path = `/leases/${formatLeaseId(id)}`;
+  const { body: lease } = await ask<LeaseView>(shown, path);
+  assert.deepEqual([lease.keyCount, lease.keys[0]?.key], [1, "going/1"]);
+
+  await using readOnly = await startConsole({ endpoints: server.endpoint, mayWrite: false });
+  const refused = await ask<Failure>(readOnly, `${path}/revoke`, { body: {} });
+  assert.equal(refused.body.error.code, "READ_ONLY");
+  assert.equal(await client.kv.get("going/1").then((found) => found?.value), "x");
+
+  assert.equal((await ask(shown, `${path}/revoke`, { body: {} })).status, 200);
+  assert.equal(await client.kv.get("going/1"), undefined);
+  assert.equal((await ask(shown, `${path}/revoke`, { body: {} })).status, 404);
+  assert.equal((await ask(shown, path)).status, 404);
+  assert.equal((await ask(shown, "/leases/nonsense")).status, 400);
+});
+
+test("who may not read the keys of a lease sees its time", async () => {
+  await using closed = await startTestServer();
+  await using root = await connect(closed.endpoint);
+  const { id } = await root.lease.grant({ ttl: "60s" });
+  await root.kv.put("secret/1", "x", { leaseId: id });
+  const { id: openId } = await root.lease.grant({ ttl: "60s" });
+  await root.kv.put("open/1", "x", { leaseId: openId });
+  for (const name of ["root", "ada"]) await root.auth.users.add(name, "secret");
+  await root.auth.roles.add("reader");
+  await root.auth.roles.grantPermission("reader", "read", { prefix: "open/" });
+  await root.auth.users.grantRole("root", "root");
+  await root.auth.users.grantRole("ada", "reader");
+  await root.auth.enable();
+  await using guarded = await startConsole({ endpoints: closed.endpoint });
+  const { cookie } = await ask(guarded, "/login", { body: { name: "ada", password: "secret" } });
+  const { body } = await ask<LeaseView>(guarded, `/leases/${formatLeaseId(id)}`, { cookie });
+  assert.deepEqual([body.ttlMs, body.keyCount, body.keys], [60_000, undefined, []]);
+  assert.equal((await ask(guarded, "/leases", { cookie })).status, 403);
+  // What one may read leads to its lease.
+  const { body: found } = await ask<LeasePage>(guarded, "/leases?find=open/", { cookie });
+  assert.deepEqual([found.total, found.leases[0]?.keys[0]?.name], [1, "open/1"]);
+});

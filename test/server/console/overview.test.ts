@@ -1,0 +1,204 @@
+// How the cluster is, as the overview asks for it: one watch for all who look.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { type HealthTimes, HealthWatch } from "../../../server/console/health/health-watch.ts";
+import { withKnownMembers } from "../../../server/console/health/known-members.ts";
+import { withoutThePast } from "../../../server/console/health/recent.ts";
+import { HealthRecord } from "../../../server/console/health/record.ts";
+import type { Overview } from "../../../server/console/shared/overview.ts";
+import type { Failure } from "../../../server/console/shared/session.ts";
+import { type ClusterReport, judge, readSurroundings, reportCluster } from "../../../server/diagnostics/index.ts";
+import type { Clock } from "../../../server/lib/clock.ts";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
+import { patient, until } from "../../sdk/harness.ts";
+import { targets } from "../../support/server-under-test.ts";
+import { enableAccounts } from "../diagnostics/enable-accounts.ts";
+import { ask } from "./ask.ts";
+import { startConsole } from "./console.ts";
+
+interface Watched extends AsyncDisposable {
+  readonly watch: HealthWatch;
+  readonly client: Client;
+  /** Clients of single members that were made of it. */
+  readonly members: readonly Client[];
+}
+
+async function watchOf(
+  { endpoint }: Pick<TestServer, "endpoint">,
+  times: Partial<HealthTimes>,
+  clock: Clock = systemClock,
+): Promise<Watched> {
+  const watch = new HealthWatch({ clock, tls: undefined, logger: silentLogger, times });
+  const client = await connect(endpoint);
+  const members: Client[] = [];
+  const clone = client.clone.bind(client);
+  client.clone = (options) => {
+    const member = clone(options);
+    members.push(member);
+    return member;
+  };
+  return {
+    watch,
+    client,
+    members,
+    async [Symbol.asyncDispose]() {
+      await watch.close();
+      await client.close();
+    },
+  };
+}
+
+test("a member is asked once for all who look, and by nobody when they are gone", async () => {
+  await using server = await startTestServer();
+  const times = { everyMs: 5, secondMs: 5, keepMs: 600_000, timeoutMs: 30_000 };
+  // All are gone when the test says so, and not because the machine was busy for a moment.
+  let skippedMs = 0;
+  const clock: Clock = { ...systemClock, nowMs: () => systemClock.nowMs() + skippedMs };
+  await using watched = await watchOf(server, times, clock);
+  const { watch, client, members } = watched;
+  const shown = await Promise.all(Array.from({ length: 50 }, () => watch.show(client)));
+  assert.equal(members.length, 1);
+  assert.deepEqual(new Set(shown.map(({ timeline }) => timeline.agesMs.length)), new Set([1]));
+  const [seen] = shown;
+  assert.equal(seen?.members[0]?.role, "leader");
+  assert.equal(seen.members[0].silence, undefined);
+  await until("requests are counted", async () =>
+    (await watch.show(client)).timeline.requestsPerSecond.some((rate) => rate !== null && rate > 0),
+  );
+  skippedMs = times.keepMs;
+  await until("nobody asks any more", () => members.every(({ status }) => status === "closed"));
+  await watch.show(client);
+  assert.equal(members.length, 2, "whoever looks next begins anew");
+});
+
+test("a member that falls silent is shown with the reason and since when, and answers again", async () => {
+  await using server = await startTestServer();
+  await using watched = await watchOf(server, { everyMs: 5, secondMs: 5, timeoutMs: 5_000 });
+  const { watch, client } = watched;
+  const silence = async () => (await watch.show(client)).members[0]?.silence;
+  assert.equal(await silence(), undefined);
+  server.partition();
+  await until("it is silent", async () => (await silence()) !== undefined);
+  const found = await silence();
+  assert(found !== undefined && found.reason !== "" && !found.isOlder);
+  server.heal();
+  await until("it answers", async () => (await silence()) === undefined);
+});
+
+test("with accounts and without a quorum, a member that runs is not said to be dead", async () => {
+  const servers = await targets()[0]!.startCluster(2);
+  await using survivor = servers[0]!;
+  await using other = servers[1]!;
+  await using client = await connect({ endpoints: survivor.endpoint, ...patient });
+  await until("both have said where they listen", async () =>
+    (await client.cluster.list()).members.every(({ clientUrls }) => clientUrls.length > 0),
+  );
+  const before = await reportCluster(client, { timeoutMs: 30_000 });
+  await enableAccounts(client);
+  await other.kill();
+  await using root = client.clone({ credentials: { name: "root", password: "secret" } });
+  let report = before;
+  await until("the leader is missed", async () => {
+    report = await reportCluster(root, { timeoutMs: 1_000, knownMembers: before.members });
+    return report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
+  });
+  const known = withKnownMembers(report, before);
+  const findings = judge({ report: known, ...(await readSurroundings(known, {})) });
+  assert.deepEqual(
+    known.members.map(({ endpoint }) => endpoint),
+    [survivor.endpoint, undefined],
+  );
+  assert(findings.some(({ code }) => code === "endpoint.leaderless"));
+  assert.equal(known.members[1]?.failure?.code, "ECONNREFUSED");
+});
+
+test("when the console's only endpoint dies, all members keep their names and the others still answer", async () => {
+  const servers = await targets()[0]!.startCluster(2);
+  await using asked = servers[0]!;
+  await using other = servers[1]!;
+  await using watched = await watchOf(asked, { everyMs: 50, secondMs: 50 });
+  const shown = async (): Promise<string> =>
+    (await watched.watch.show(watched.client)).members
+      .map(({ name, address, silence }) => `${name} ${silence === undefined ? address : "silent"}`)
+      .join();
+  await until("both answer", async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`);
+  await asked.kill();
+  // A look that was under way may still have had the list of members.
+  await until("the list is missed", async () =>
+    (await watched.watch.show(watched.client)).findings.some(({ code }) => code === "cluster.silent"),
+  );
+  await until("only one is silent", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
+});
+
+test("rights that were lent to the watch end with the login that lent them", async () => {
+  await using server = await startTestServer();
+  await using watched = await watchOf(server, { everyMs: 5, secondMs: 5 });
+  const { watch, client, members } = watched;
+  await watch.show(client);
+  await client.close();
+  await using next = await connect(server.endpoint);
+  await watch.show(next);
+  await until("the client of the first is closed", () => members[0]?.status === "closed");
+  const { length } = (await watch.show(next)).timeline.agesMs;
+  await until("it goes on", async () => {
+    const { timeline, members: shown } = await watch.show(next);
+    return timeline.agesMs.length > length && shown[0]?.silence === undefined;
+  });
+});
+
+test("what is kept of the past has an end", async () => {
+  await using server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  const report = await reportCluster(client);
+  const record = new HealthRecord(0, 60_000);
+  for (let second = 0; second < 7_200; second++) {
+    record.add({ ...report, leaderId: second % 2 === 0 ? report.leaderId : undefined }, second * 1000);
+  }
+  const { timeline, leaderChanges } = record.show(7_200_000);
+  assert.equal(timeline.agesMs.length, 61);
+  assert.equal(leaderChanges.length, 20);
+});
+
+test("a disk that was slow once is a warning until it has been quick for a while", async () => {
+  await using server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  const report = await reportCluster(client);
+  const withSyncs = (quick: number, slow: number, readAtMs: number): ClusterReport => ({
+    ...report,
+    members: report.members.map((member) => {
+      const buckets = [
+        { seconds: 0.001, count: quick },
+        { seconds: 1, count: quick + slow },
+      ];
+      const diskSync = { count: quick + slow, sumSeconds: 0, buckets };
+      return { ...member, metrics: { ...member.metrics!, readAtMs, diskSync } };
+    }),
+  });
+  const codesOf = (before: ClusterReport | undefined, now: ClusterReport): readonly string[] =>
+    withoutThePast(judge({ report: now, ...surroundings }), before, now).map(({ code }) => code);
+  const surroundings = await readSurroundings(report);
+  const slow = withSyncs(1_000, 200, 0);
+  assert(codesOf(undefined, slow).includes("disk.slow"));
+  assert(codesOf(slow, withSyncs(1_000, 400, 60_000)).includes("disk.slow"), "it still is");
+  assert(!codesOf(slow, withSyncs(9_000, 200, 60_000)).includes("disk.slow"), "it is over");
+});
+
+test("with accounts, who is logged in sees how the cluster is, and nobody else", async () => {
+  await using server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  for (const name of ["root", "ada"]) await client.auth.users.add(name, "secret");
+  await client.auth.users.grantRole("root", "root");
+  await client.auth.enable();
+  await using shown = await startConsole({ endpoints: server.endpoint });
+  const refused = await ask<Failure>(shown, "/overview");
+  assert.equal(refused.body.error.code, "LOGIN_NEEDED");
+  const { cookie } = await ask(shown, "/login", { body: { name: "ada", password: "secret" } });
+  const { body } = await ask<Overview>(shown, "/overview", { cookie });
+  assert.equal(body.members[0]?.silence, undefined);
+  assert.equal(body.members[0]?.role, "leader");
+  await ask(shown, "/logout", { body: {}, cookie });
+  assert.equal((await ask(shown, "/overview", { cookie })).status, 401);
+});

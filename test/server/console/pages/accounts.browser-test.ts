@@ -1,0 +1,59 @@
+import { test } from "node:test";
+import { connect } from "../../../../sdk/index.ts";
+import { startTestServer } from "../../../../server/testing/index.ts";
+import { startConsole } from "../console.ts";
+import { expectAccessible, look } from "./browser.ts";
+
+test("accounts are made and switched on, and whoever has few rights sees what they are", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("/app/limits", "900");
+  await using seen = await look(new URL("accounts", server.url).href);
+  const { page, complaints } = seen;
+  const dialog = page.getByRole("dialog");
+  const closed = () => dialog.waitFor({ state: "detached" });
+  await page.getByRole("button", { name: "New role" }).click();
+  await dialog.getByLabel("Name").fill("reader");
+  await dialog.getByRole("button", { name: "Create" }).click();
+  await closed();
+  await page.getByRole("button", { name: "Grant reader" }).click();
+  await dialog.getByLabel("Place").fill("/app/");
+  await dialog.getByRole("button", { name: "Grant" }).click();
+  await closed();
+  await page.getByRole("button", { name: "New user" }).click();
+  await dialog.getByLabel("Name").fill("ann");
+  await dialog.getByLabel("Password").fill("pass");
+  await dialog.getByRole("button", { name: "Create" }).click();
+  await closed();
+  await page.getByRole("button", { name: "Change ann" }).click();
+  await dialog.getByLabel("reader").check();
+  await expectAccessible(page);
+  await dialog.getByRole("button", { name: "Close" }).click();
+  await page.getByRole("row", { name: "ann" }).getByText("may read everything below /app/").waitFor();
+  await expectAccessible(page);
+
+  await page.getByRole("button", { name: "Switch accounts on" }).click();
+  await expectAccessible(page);
+  await dialog.getByLabel("Password for root").fill("secret");
+  await dialog.getByLabel("Once more").fill("secret");
+  await dialog.getByRole("checkbox").check();
+  await dialog.getByRole("button", { name: "Switch on" }).click();
+  await closed();
+  await page.getByText("Accounts are on").waitFor();
+
+  await page.getByRole("button", { name: "Log out" }).click();
+  await dialog.getByLabel("Name").fill("ann");
+  await dialog.getByLabel("Password").fill("pass");
+  await dialog.getByRole("button", { name: "Log in" }).click();
+  await page.getByRole("heading", { name: "You are ann" }).waitFor();
+  await page.getByText("may read everything below /app/").waitFor();
+  await expectAccessible(page);
+  await page.getByRole("link", { name: "Keys" }).click();
+  await page.getByText("Your account may read these places").waitFor();
+  await page.getByRole("treeitem", { name: "limits" }).click();
+  await page.getByText("900").waitFor();
+  await expectAccessible(page);
+  // The browser reports refusals, and there are some between two accounts.
+  complaints.splice(0, complaints.length, ...complaints.filter((text) => !/status of 40[013]/.test(text)));
+});

@@ -1,0 +1,73 @@
+// Pages of another site that are open in the same browser try to use the console.
+import assert from "node:assert/strict";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { test } from "node:test";
+import { connect } from "../../../../sdk/index.ts";
+import { startTestServer } from "../../../../server/testing/index.ts";
+import { ask } from "../ask.ts";
+import { startConsole } from "../console.ts";
+import { look } from "./browser.ts";
+
+/** What a page can try without asking anybody: requests that browsers send for it, forms, frames, links to files. */
+const attempts = `async ([target, body]) => {
+  const outcomes = {};
+  const attempt = async (name, act) => {
+    try { outcomes[name] = String(await act()); } catch (error) { outcomes[name] = error.name; }
+  };
+  await attempt("read", async () => (await fetch(target + "api/session")).status);
+  await attempt("read with our header", async () => (await fetch(target + "api/session", { headers: { "quorate-console": "page" } })).status);
+  await attempt("blind post", async () => (await fetch(target + "api/keys/put", { method: "POST", mode: "no-cors", body })).status);
+  await attempt("form", () => new Promise((resolve) => {
+    const frame = document.createElement("iframe");
+    frame.name = "sink";
+    frame.onload = () => resolve("sent");
+    document.body.append(frame);
+    const form = document.createElement("form");
+    form.method = "post";
+    form.target = "sink";
+    form.enctype = "text/plain";
+    form.action = target + "api/keys/put";
+    const field = document.createElement("input");
+    // With the equals sign that a form puts between them, it is JSON again.
+    field.name = body.slice(0, -1) + ', "x": "';
+    field.value = '"}';
+    form.append(field);
+    document.body.append(form);
+    form.submit();
+  }));
+  await attempt("frame", () => new Promise((resolve) => {
+    const frame = document.createElement("iframe");
+    frame.onload = () => { try { resolve(frame.contentDocument === null ? "closed" : "open"); } catch { resolve("closed"); } };
+    frame.src = target;
+    document.body.append(frame);
+  }));
+  return outcomes;
+}`;
+
+test("a page of another site reads nothing, changes nothing and shows nothing of the console", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const elsewhere = createServer((_, response) =>
+    response.setHeader("content-type", "text/html").end("<!doctype html>"),
+  );
+  await new Promise<void>((resolve) => elsewhere.listen(0, "127.0.0.1", resolve));
+  try {
+    await using seen = await look(`http://127.0.0.1:${(elsewhere.address() as AddressInfo).port}/`);
+    const written = JSON.stringify({ name: "intruder", value: { text: "x", encoding: "utf-8" }, revision: 0 });
+    const outcomes = await seen.page.evaluate(`(${attempts})(${JSON.stringify([server.url, written])})`);
+    const { read, "read with our header": second, frame } = outcomes as { readonly [attempt: string]: string };
+    assert.deepEqual([read, second, frame], ["TypeError", "TypeError", "closed"]);
+    assert.equal(await client.kv.get("intruder"), undefined);
+    // The same from one of its own pages does it.
+    assert.equal((await ask(server, "/keys/put", { body: JSON.parse(written) })).status, 200);
+    assert.equal((await client.kv.get("intruder"))?.value, "x");
+    // The browser complains of every attempt.
+    assert(seen.complaints.length > 0);
+    seen.complaints.length = 0;
+  } finally {
+    elsewhere.closeAllConnections();
+    elsewhere.close();
+  }
+});

@@ -1,0 +1,256 @@
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { test } from "node:test";
+import { connect, op } from "../../../../sdk/index.ts";
+import { startTestServer } from "../../../../server/testing/index.ts";
+import { startConsole } from "../console.ts";
+import { excuseStatus, expectAccessible, look } from "./browser.ts";
+
+const keysUrl = (url: string, query = ""): string => new URL(`keys${query}`, url).href;
+
+test("keys are found by folders and by keyboard, and shown as what they are", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const limits = JSON.stringify({ burst: 900, serial: 1 }).replace("1}", "12345678901234567890}");
+  await client.kv.put("/config/checkout/limits", limits);
+  await client.kv.put("/config/checkout/flags", "cart: true\n");
+  await client.kv.put("/config/<img src=x onerror=alert(1)>\n", "<script>alert(1)</script>");
+  await client.kv.put("/zone", "eu");
+
+  await using seen = await look(keysUrl(server.url));
+  const { page } = seen;
+  await page.getByRole("treeitem", { name: "config/" }).waitFor();
+  await page.getByRole("tree", { name: "Keys" }).focus();
+  for (const key of ["Home", "ArrowDown", "ArrowRight"]) await page.keyboard.press(key);
+  await page.getByRole("treeitem", { name: "checkout/" }).waitFor();
+  for (const key of ["ArrowDown", "ArrowDown", "ArrowRight"]) await page.keyboard.press(key);
+  await page.getByRole("treeitem", { name: "limits" }).click();
+  await page.getByText("12345678901234567890").waitFor();
+  await expectAccessible(page);
+
+  await page.getByRole("treeitem", { name: "<img" }).click();
+  await page.getByText("<script>alert(1)</script>").waitFor();
+
+  await page.getByRole("searchbox").fill("/config/checkout/f");
+  await page.getByRole("treeitem", { name: "flags" }).click();
+  await page.getByText("cart: ").waitFor();
+  await page.getByRole("button", { name: "contains" }).click();
+  await page.getByRole("searchbox").fill("LIMIT");
+  await page.getByText("1 key found").waitFor();
+  await expectAccessible(page);
+
+  await using narrow = await look(keysUrl(server.url, "?key=/config/checkout/limits"), {
+    colorScheme: "dark",
+    locale: "zh-CN",
+    viewport: { width: 390, height: 800 },
+  });
+  await narrow.page.getByRole("button", { name: "编辑" }).waitFor();
+  await expectAccessible(narrow.page);
+  assert.equal(await narrow.page.evaluate("document.documentElement.scrollWidth"), 390);
+});
+
+test("an edit that meets another one shows both, and goes on from there; what was before can be restored", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("limits", '{"burst":900}');
+  await using seen = await look(keysUrl(server.url, "?key=limits"));
+  const { page, complaints } = seen;
+  await page.getByRole("button", { name: "Edit" }).click();
+  await page.getByRole("textbox", { name: "New value" }).fill('{"burst":1000}');
+  await client.kv.put("limits", '{"burst":900,"rate":5}');
+  await page.getByRole("button", { name: "Review the change" }).click();
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByText("Somebody else has written this key while").waitFor();
+  await page.getByText('"rate": 5').waitFor();
+  await expectAccessible(page);
+  excuseStatus(complaints, 409);
+
+  await page.getByRole("button", { name: "Go on with my text" }).click();
+  assert.equal(await page.getByRole("textbox", { name: "New value" }).inputValue(), '{"burst":1000}');
+  await page.getByRole("button", { name: "Review the change" }).click();
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByText("Saved").waitFor();
+  assert.equal((await client.kv.get("limits"))?.value, '{"burst":1000}');
+
+  // The history begins anew, without what was picked, when the page learns of the write.
+  await page.getByText("3 times").waitFor();
+  await page.getByText("History").click();
+  const first = page.getByRole("row").filter({ hasText: "created" });
+  await first.getByRole("checkbox").check();
+  await page.getByRole("row").filter({ hasText: "now" }).getByRole("checkbox").check();
+  await page.getByText('+   "burst": 1000').waitFor();
+  await first.getByRole("button", { name: "Restore" }).click();
+  await expectAccessible(page);
+  await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
+  await page.getByText("Restored").waitFor();
+  assert.equal((await client.kv.get("limits"))?.value, '{"burst":900}');
+});
+
+test("a key that is written while somebody is asked whether to delete it stays", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("limits", "unused");
+  await using seen = await look(keysUrl(server.url, "?key=limits"));
+  const { page, complaints } = seen;
+  await page.getByRole("button", { name: "Delete" }).click();
+  await client.kv.put("limits", "needed again");
+  await page.getByText("needed again").waitFor();
+  const answered = page.waitForResponse("**/keys/delete");
+  await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+  await answered;
+  assert.equal((await client.kv.get("limits"))?.value, "needed again");
+  await page.getByText("Somebody has written it since you looked").waitFor();
+  excuseStatus(complaints, 409);
+});
+
+test("a value that cannot be kept up to date is said to be old, and is fetched when that works again", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("limits", "as it was");
+  await using seen = await look(keysUrl(server.url, "?key=limits"));
+  const { page, complaints } = seen;
+  await page.getByText("as it was").waitFor();
+  let failing: string | undefined;
+  await page.route("**/api/keys/*", (route) =>
+    route.request().url().includes(`/${failing}?`)
+      ? route.fulfill({ status: 503, json: { error: { code: "UNAVAILABLE", message: `no ${failing}` } } })
+      : route.continue(),
+  );
+  failing = "revision";
+  await page.getByText(/What you see is .* old: no revision/).waitFor();
+  failing = "key";
+  await client.kv.put("limits", "as it is");
+  await page.getByText(/What you see is .* old: no key/).waitFor();
+  failing = undefined;
+  await page.getByText("as it is").waitFor();
+  excuseStatus(complaints, 503);
+});
+
+test("a login that ends while somebody types loses nothing of it", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await client.kv.put("limits", "900");
+  await client.auth.roles.add("root");
+  await client.auth.users.add("root", "secret");
+  await client.auth.users.grantRole("root", "root");
+  await client.auth.enable();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using seen = await look(keysUrl(server.url, "?key=limits"));
+  const { page, complaints } = seen;
+  const logIn = async (): Promise<void> => {
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Name").fill("root");
+    await dialog.getByLabel("Password").fill("secret");
+    await dialog.getByRole("button", { name: "Log in" }).click();
+  };
+  await logIn();
+  await page.getByRole("button", { name: "Edit" }).click();
+  const field = page.getByRole("textbox", { name: "New value" });
+  await field.fill("typed for an hour");
+  await page.context().clearCookies();
+  await page.getByRole("dialog").waitFor();
+  await logIn();
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  assert.equal(await field.inputValue(), "typed for an hour");
+  await page.getByRole("button", { name: "Review the change" }).click();
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByText("Saved").waitFor();
+  excuseStatus(complaints, 401);
+});
+
+test("a key is made, and what happens to others is seen as it happens", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("/app/a", "1");
+  await using seen = await look(keysUrl(server.url, "?folder=/app/"));
+  const { page, complaints } = seen;
+  await page.getByRole("button", { name: "Watch" }).click();
+  await page.getByText("Nothing has changed since").waitFor();
+  await client.kv.put("/app/a", "<b>2</b>");
+  await client.kv.put("/apart", "not here");
+  await client.kv.delete("/app/a");
+  const changes = page.getByRole("list").filter({ hasText: "deleted" });
+  await changes.getByText("deleted").waitFor();
+  assert.match(await changes.innerText(), /^deleted.*written.*<b>2<\/b>/s);
+  await expectAccessible(page);
+
+  await page.getByRole("button", { name: "New key" }).click();
+  const dialog = page.getByRole("dialog");
+  const name = dialog.getByRole("textbox", { name: "Name" });
+  assert.equal(await name.inputValue(), "/app/");
+  await name.fill("/apart");
+  await dialog.getByRole("textbox", { name: "Value" }).fill("3");
+  await dialog.getByRole("button", { name: "Create" }).click();
+  await dialog.getByText("There is such a key already").waitFor();
+  excuseStatus(complaints, 409);
+  await name.fill("/app/new");
+  await dialog.getByRole("button", { name: "Create" }).click();
+  await page.getByRole("heading", { name: "/app/new" }).waitFor();
+  assert.equal((await client.kv.get("/app/new"))?.value, "3");
+  assert.equal((await client.kv.get("/apart"))?.value, "not here");
+});
+
+test("a folder is deleted with all that it has, after its size was told", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const puts = Array.from({ length: 100 }, (_, index) => op.put(`/old/${index}`, "x"));
+  await client
+    .txn()
+    .then(...puts, op.put("/older", "x"))
+    .commit();
+  await using seen = await look(keysUrl(server.url, "?folder=/old/"));
+  const { page } = seen;
+  await page.getByRole("button", { name: "Delete the folder" }).click();
+  await page.getByRole("heading", { name: "Delete 100 keys?" }).waitFor();
+  await expectAccessible(page);
+  await page.getByRole("dialog").getByRole("button", { name: "Delete the folder" }).click();
+  await page.getByText("100 keys were deleted.").waitFor();
+  assert.deepEqual(
+    (await client.kv.keys({ all: true })).map(({ key }) => key),
+    ["/older"],
+  );
+});
+
+test("who may only look finds nothing that changes something", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint, mayWrite: false });
+  await client.kv.put("/a/b", "1");
+  await client.kv.put("/a/b", "2");
+  await using seen = await look(keysUrl(server.url, "?key=/a/b"));
+  const { page } = seen;
+  await page.getByText("History").click();
+  await page.getByRole("row").filter({ hasText: "created" }).waitFor();
+  for (const name of ["Edit", "Delete", "New key", "Restore"]) {
+    assert.equal(await page.getByRole("button", { name }).count(), 0, name);
+  }
+});
+
+test("keys go out as a file, and come in again after a look at what would change", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  for (const name of ["a", "b", "c"]) await client.kv.put(`/app/${name}`, `value of ${name}`);
+  await using seen = await look(keysUrl(server.url));
+  const { page } = seen;
+  const downloading = page.waitForEvent("download");
+  await page.getByRole("link", { name: "YAML" }).click();
+  const file = await (await downloading).path();
+  await client.kv.put("/app/a", "other");
+  await client.kv.delete("/app/b");
+  await page.getByRole("button", { name: "Import a file" }).click();
+  const yaml = { name: "keys.yaml", mimeType: "application/yaml", buffer: await readFile(file) };
+  await page.getByLabel("File").setInputFiles(yaml);
+  await page.getByRole("button", { name: "Write 2 keys" }).waitFor();
+  await expectAccessible(page);
+  await page.getByRole("button", { name: "Write 2 keys" }).click();
+  await page.getByText("2 keys were written.").waitFor();
+  assert.equal((await client.kv.get("/app/a"))?.value, "value of a");
+  assert.equal((await client.kv.get("/app/b"))?.value, "value of b");
+});

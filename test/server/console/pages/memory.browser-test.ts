@@ -1,0 +1,98 @@
+// A console that hangs on the wall for a shift must not grow.
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import type { Page } from "playwright-core";
+import { startTestServer } from "../../../../server/testing/index.ts";
+import { pause } from "../../../sdk/harness.ts";
+import { startConsole } from "../console.ts";
+import { look } from "./browser.ts";
+import { overviewAt } from "./busy-overview.ts";
+
+/** Of five seconds each. */
+const stepsInAnHour = 720;
+const stepsOfWarmUp = 100;
+const growthMaxBytes = 500_000;
+
+/** News wait for `nextStep`. So the page stands still while it is measured: what it makes meanwhile would count as kept. */
+const stepping = `{
+  let steps = 0;
+  let stepsMax = 0;
+  let goOn;
+  window.nextStep = async () => {
+    if (steps === stepsMax) await new Promise((resolve) => { goOn = resolve; });
+    return steps++;
+  };
+  window.allowSteps = (more) => { stepsMax += more; goOn?.(); goOn = undefined; };
+  window.isStanding = () => goOn !== undefined;
+}`;
+
+async function expectFlat(page: Page, context: TestContext): Promise<void> {
+  const devtools = await page.context().newCDPSession(page);
+  const measureAfter = async (steps: number): Promise<{ readonly bytes: number; readonly nodes: number }> => {
+    await page.evaluate(`allowSteps(${steps})`);
+    while (!(await page.evaluate("isStanding()"))) await pause(50);
+    // What was taken off the page is held until it has been drawn without.
+    await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
+    await devtools.send("HeapProfiler.collectGarbage");
+    const { usedSize: bytes } = await devtools.send("Runtime.getHeapUsage");
+    const { nodes } = await devtools.send("Memory.getDOMCounters");
+    return { bytes, nodes };
+  };
+  const before = await measureAfter(stepsOfWarmUp);
+  const after = await measureAfter(stepsInAnHour);
+  await devtools.detach();
+  const figures = `${before.bytes} bytes became ${after.bytes}, ${before.nodes} nodes became ${after.nodes}`;
+  context.diagnostic(figures);
+  assert(after.bytes - before.bytes < growthMaxBytes, figures);
+  assert(after.nodes < before.nodes * 1.5, figures);
+}
+
+test("an hour of the live overview leaves the browser's memory as it was", async (context) => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using seen = await look("about:blank");
+  const { page } = seen;
+  const answers = Array.from({ length: 60 }, (_, refresh) => JSON.stringify(overviewAt(refresh)));
+  // Time runs a thousand times as fast, and answers are there at once: the next refresh follows the last.
+  await page.addInitScript(`${stepping} {
+    const start = window.setTimeout.bind(window);
+    window.setTimeout = (callback, ms, ...rest) => start(callback, ms / 1000, ...rest);
+    const ask = window.fetch.bind(window);
+    const answers = ${JSON.stringify(answers)};
+    window.fetch = async (path, init) =>
+      path.endsWith("/overview") ? new Response(answers[(await nextStep()) % answers.length]) : ask(path, init);
+  }`);
+  await page.goto(server.url);
+  await expectFlat(page, context);
+});
+
+test("an hour of the live view of a prefix leaves the browser's memory as it was", async (context) => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using seen = await look("about:blank");
+  const { page } = seen;
+  // Four new keys a second. Ages move on with the steps.
+  await page.addInitScript(`${stepping} {
+    let tick;
+    const repeat = window.setInterval.bind(window);
+    window.setInterval = (callback, ms) => (ms === 1000 ? void (tick = callback) : repeat(callback, ms));
+    let revision = 0;
+    const change = () => {
+      const id = "busy/" + ++revision;
+      return { id, name: id, kind: "create", revision, value: id.padEnd(200, "x"), bytes: 200 };
+    };
+    const pull = async (stream) => {
+      if ((await nextStep()) % 20 === 0) await new Promise(requestAnimationFrame);
+      tick();
+      const line = JSON.stringify({ changes: Array.from({ length: 20 }, change), left: 0, isLive: true });
+      stream.enqueue(new TextEncoder().encode(line + "\\n"));
+    };
+    const ask = window.fetch.bind(window);
+    window.fetch = async (path, init) =>
+      path.includes("/keys/changes") ? new Response(new ReadableStream({ pull })) : ask(path, init);
+  }`);
+  await page.goto(`${server.url}keys`);
+  await page.getByRole("button", { name: "Watch" }).click();
+  await expectFlat(page, context);
+  await page.getByRole("link", { name: `busy/${(stepsOfWarmUp + stepsInAnHour) * 20}` }).waitFor();
+});

@@ -1,0 +1,85 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../../sdk/index.ts";
+import { startTestServer } from "../../../../server/testing/index.ts";
+import { rejection } from "../../../sdk/harness.ts";
+import { targets } from "../../../support/server-under-test.ts";
+import { startConsole } from "../console.ts";
+import { expectAccessible, look } from "./browser.ts";
+import { overviewAt } from "./busy-overview.ts";
+
+test("the overview shows the cluster, in both colour schemes and languages, on a narrow screen too", async () => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  for (const colorScheme of ["light", "dark"] as const) {
+    await using seen = await look(server.url, { colorScheme, viewport: { width: 390, height: 800 } });
+    const { page } = seen;
+    await page.getByRole("row", { name: /leader/ }).waitFor();
+    await page.getByRole("img", { name: /^Requests a second: .* now, between/ }).waitFor();
+    await expectAccessible(page);
+    assert(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"), "it is as wide as its window");
+  }
+  await using seen = await look(server.url, { locale: "zh-CN" });
+  await seen.page.getByRole("heading", { name: "概览" }).waitFor();
+  await seen.page.getByRole("row", { name: /领导者/ }).waitFor();
+});
+
+test("charts begin at one height, below their scales, whatever their captions take", async () => {
+  await using member = await startTestServer();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using seen = await look("about:blank", { viewport: { width: 960, height: 800 } });
+  const { page } = seen;
+  await page.route("**/api/overview", (route) => route.fulfill({ json: overviewAt(0) }));
+  await page.goto(server.url);
+  const boxesOf = (selector: string) =>
+    Promise.all([0, 1, 2].map(async (index) => (await page.locator(selector).nth(index).boundingBox())!));
+  const plots = await boxesOf(".chart svg");
+  assert.equal(new Set(plots.map(({ y }) => y)).size, 1);
+  for (const { y, height } of await boxesOf(".chart .top")) assert(y + height <= plots[0]!.y);
+});
+
+test("a member of three that dies while one looks is named, and what to do about it", async () => {
+  const target = targets().find(({ name }) => name === "quorate");
+  assert(target !== undefined);
+  const members = await target.startCluster(3);
+  try {
+    await using server = await startConsole({ endpoints: members.map(({ endpoint }) => endpoint) });
+    await using seen = await look(server.url);
+    const { page } = seen;
+    await page.getByText("3 of 3", { exact: true }).waitFor();
+    await page.getByText("1 more may fail").waitFor();
+    await members[2]!.kill();
+    await page.getByText("m3 does not answer").waitFor();
+    await page.getByRole("row", { name: /m3 No answer/ }).waitFor();
+    await page.getByText("none may fail").waitFor();
+    await expectAccessible(page);
+    // Without a quorum nobody can write, and one who looks must see why.
+    await members[1]!.kill();
+    await page.getByText("m2 does not answer").waitFor();
+    await page.getByText("too few to write").waitFor();
+    // So must one who starts a console only now.
+    await using lateServer = await startConsole({ endpoints: members.map(({ endpoint }) => endpoint) });
+    await using late = await look(lateServer.url);
+    await late.page.getByText("too few to write").waitFor();
+    await members[0]!.kill();
+    await page.getByText("m1 does not answer").waitFor();
+    await page.getByText("0 of 3", { exact: true }).waitFor();
+  } finally {
+    await Promise.all(members.map((member) => member.dispose()));
+  }
+});
+
+test("a store at its quota is the first thing that one reads, with the way out", async () => {
+  await using member = await startTestServer({ settings: { quotaBytes: 1024 * 1024 } });
+  await using client = await connect(member.endpoint);
+  const fill = async (): Promise<void> => {
+    for (let index = 0; ; index++) await client.kv.put(`full/${index}`, "x".repeat(50_000));
+  };
+  assert.match((await rejection(fill())).message, /space/);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using seen = await look(server.url);
+  const { page } = seen;
+  await page.getByRole("alert").filter({ hasText: "NOSPACE" }).getByText("quorate alarm disarm").waitFor();
+  await page.getByRole("meter", { name: "Store" }).waitFor();
+  await expectAccessible(page);
+});

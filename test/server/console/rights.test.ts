@@ -1,0 +1,33 @@
+// What the console remembers is not for those who may not read it any more.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import type { ServicesNews } from "../../../server/console/shared/services.ts";
+import type { Failure } from "../../../server/console/shared/session.ts";
+import { targets } from "../../support/server-under-test.ts";
+import { goValue } from "../discovery/http-support.ts";
+import { ask } from "./ask.ts";
+import { startConsole } from "./console.ts";
+import { lineThat } from "./lines.ts";
+
+for (const target of targets()) {
+  test(`${target.name}: whoever has lost a role is not shown the services that were followed with it`, async (context) => {
+    const member = await target.start();
+    context.after(() => member.dispose());
+    await using client = await connect(member.endpoint);
+    await client.kv.put("shop/cart/a:1", goValue("a:1"));
+    await client.auth.roles.add("root");
+    for (const name of ["root", "ann"]) {
+      await client.auth.users.add(name, "secret");
+      await client.auth.users.grantRole(name, "root");
+    }
+    await client.auth.enable();
+    await using root = await connect({ endpoints: member.endpoint, credentials: { name: "root", password: "secret" } });
+    await using server = await startConsole({ endpoints: member.endpoint });
+    const { cookie } = await ask(server, "/login", { body: { name: "ann", password: "secret" } });
+    const open = () => lineThat<Partial<ServicesNews & Failure>>(server, "/services", undefined, cookie);
+    assert.equal((await open()).services?.length, 1);
+    await root.auth.users.revokeRole("ann", "root");
+    assert.equal((await open()).error?.code, "FORBIDDEN");
+  });
+}

@@ -1,0 +1,148 @@
+// What the console says of services, live.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Registry } from "../../../recipes/index.ts";
+import { connect } from "../../../sdk/index.ts";
+import type { Drained, OrderAnswer, ServiceNews, ServicesNews } from "../../../server/console/shared/services.ts";
+import type { Failure } from "../../../server/console/shared/session.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
+import { ask } from "./ask.ts";
+import { startConsole } from "./console.ts";
+import { lineThat } from "./lines.ts";
+
+const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
+
+test("services are listed with what their instances say, and news come as things happen", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const registry = new Registry(client);
+  const register = (address: string, version: string) =>
+    registry.register({ service: "shop/cart", address, zone: "eu-1", metadata: { version } });
+  await using one = await register("a:1", "1.0");
+  await register("a:2", "2.0");
+  await register("a:3", "2.0");
+  await client.kv.put("legacy/b:1", goValue("b:1"));
+
+  const first = await lineThat<ServicesNews>(server, "/services");
+  const [legacy, cart] = first.services;
+  assert.deepEqual([first.isWhole, first.gone, first.leftOut], [true, [], 0]);
+  assert.deepEqual([legacy?.name, legacy?.changeSource], ["legacy", "watched"]);
+  const { name, instances, versions, zones, changeSource } = cart!;
+  const expected = { name: "shop/cart", instances: 3, changeSource: "registered" };
+  assert.deepEqual({ name, instances, changeSource }, expected);
+  assert.deepEqual(versions, [
+    { name: "2.0", count: 2 },
+    { name: "1.0", count: 1 },
+  ]);
+  assert.deepEqual(zones, [{ name: "eu-1", count: 3 }]);
+
+  const gone = await lineThat<ServicesNews>(server, "/services", async (line) => {
+    // Only what a page has been shown can go from it.
+    if (line.isWhole) {
+      await one.close();
+      await client.kv.delete("legacy/b:1");
+    }
+    return line.gone.includes("legacy");
+  });
+  assert.equal(gone.isWhole, false);
+  const { services } = await lineThat<ServicesNews>(server, "/services");
+  assert.deepEqual([services.length, services[0]?.instances, services[0]?.changeSource], [1, 2, "seen"]);
+});
+
+test("one service shows every process with its lease, who leaves, and how", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const registry = new Registry(client);
+  const metadata = { version: 3, tags: ["blue", 7], note: "<b>" };
+  await using orderly = await registry.register({ service: "s/t", address: "a:1", metadata, weight: 2 });
+  await client.kv.put("s/t/b:1", goValue("b:1"));
+
+  const news = await lineThat<ServiceNews>(server, "/services/s%2Ft");
+  const [ours, others] = news.instances;
+  assert.deepEqual(
+    [ours?.address, ours?.id, ours?.health, ours?.version, ours?.tags, ours?.weight, ours?.leaseId],
+    ["a:1", "a:1", "alive", "3", ["blue"], 2, orderly.session!.id.toString(16)],
+  );
+  assert.deepEqual(JSON.parse(ours!.metadata), metadata);
+  assert.deepEqual([others?.health, others?.ageMs, others?.metadata], ["unbound", undefined, "null"]);
+
+  const left = lineThat<ServiceNews>(server, "/services/s/t", ({ departures }) => departures.length === 2);
+  await orderly.close();
+  await client.kv.delete("s/t/b:1");
+  const { departures, instances } = await left;
+  assert.deepEqual(
+    departures.map(({ address, how }) => `${address} ${how}`),
+    ["b:1 vanished", "a:1 farewell"],
+  );
+  assert.deepEqual(instances, []);
+});
+
+test("an instance is drained and put back; a console that only shows does neither", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await using registration = await new Registry(client).register({ service: "s", address: "a:1" });
+  const { instances } = await lineThat<ServiceNews>(server, "/services/s");
+  const { key, address, instanceId } = instances[0]!;
+  const order = { service: "s", key, address, instanceId };
+
+  await using looking = await startConsole({ endpoints: member.endpoint, mayWrite: false });
+  assert.equal((await ask(looking, "/service-orders/drain", { body: order })).status, 403);
+  assert.equal((await ask(server, "/service-orders/drain", { body: { ...order, service: "t" } })).status, 400);
+  assert.equal(registration.state, "registered");
+
+  assert.equal((await ask<OrderAnswer>(server, "/service-orders/drain", { body: order })).body.result, "done");
+  assert.equal(registration.state, "drained");
+  const { drained } = await lineThat<ServiceNews>(server, "/services/s", (line) => line.drained.length > 0);
+  const { sinceMs, ...instance }: Drained = drained[0]!;
+  assert.deepEqual(instance, { key, address, instanceId });
+  assert.equal((await ask<OrderAnswer>(server, "/service-orders/resume", { body: order })).body.result, "done");
+  await lineThat<ServiceNews>(
+    server,
+    "/services/s",
+    (line) => line.drained.length === 0 && line.instances.length === 1,
+  );
+});
+
+test("a page that is opened while the cluster is away is shown how the services were", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  await using server = await startConsole({ endpoints: member.endpoint });
+  await client.kv.put("legacy/b:1", goValue("b:1"));
+  await lineThat(server, "/services");
+  member.partition();
+  const { services, staleMs } = await lineThat<ServicesNews>(server, "/services");
+  assert.deepEqual([services[0]?.name, staleMs > 0], ["legacy", true]);
+});
+
+test("whoever may not read all services is told where to look", async () => {
+  await using member = await startTestServer();
+  await using client = await connect(member.endpoint);
+  const { users, roles } = client.auth;
+  await users.add("root", "r");
+  await roles.add("root");
+  await users.grantRole("root", "root");
+  await users.add("ann", "a");
+  await roles.add("shop");
+  await roles.grantPermission("shop", "read", { prefix: "shop/" });
+  await users.grantRole("ann", "shop");
+  const registry = new Registry(client);
+  for (const service of ["shop/cart", "shop", "other"]) await registry.register({ service, address: "a:1" });
+  await client.auth.enable();
+  await using server = await startConsole({ endpoints: member.endpoint });
+  const { cookie } = await ask(server, "/login", { body: { name: "ann", password: "a" } });
+  const { error } = await lineThat<Failure>(server, "/services", undefined, cookie);
+  assert.deepEqual([error.code, error.details], ["FORBIDDEN", { prefixes: ["shop/"] }]);
+  const list = await lineThat<ServicesNews>(server, "/services?prefix=shop/", undefined, cookie);
+  assert.deepEqual(
+    list.services.map(({ name }) => name),
+    ["shop", "shop/cart"],
+  );
+  for (const { name } of list.services) {
+    const { instances } = await lineThat<ServiceNews>(server, `/services/${name}`, undefined, cookie);
+    assert.equal(instances[0]?.address, "a:1");
+  }
+  assert.equal((await ask(server, "/services")).status, 401);
+});

@@ -1,0 +1,113 @@
+// How pages show values: nothing of them may get lost on the way.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { parse } from "yaml";
+import { diffLines } from "../../../server/console/app/lib/diff.ts";
+import { formatJson, formatYaml, parseJson } from "../../../server/console/app/lib/json-tree.ts";
+import { yamlAsJson } from "../../../server/console/keys/yaml-value.ts";
+import { useOf } from "../../../server/console/leases/key-use.ts";
+
+test("a difference leads from one text to the other, by no more lines than needed", () => {
+  const text = fc.array(fc.constantFrom("a", "b", "c", ""), { maxLength: 12 }).map((lines) => lines.join("\n"));
+  fc.assert(
+    fc.property(text, text, (before, after) => {
+      const lines = diffLines(before, after);
+      const side = (kind: string) =>
+        lines.filter((line) => line.kind === "same" || line.kind === kind).map((line) => line.text);
+      assert.equal(side("removed").join("\n"), before);
+      assert.equal(side("added").join("\n"), after);
+      const same = lines.filter(({ kind }) => kind === "same").length;
+      assert.equal(same, longestCommon(before.split("\n"), after.split("\n")));
+    }),
+  );
+});
+
+function longestCommon(a: readonly string[], b: readonly string[]): number {
+  let above = Array<number>(b.length + 1).fill(0);
+  for (const line of a) {
+    const row = [0];
+    for (const [index, other] of b.entries()) {
+      row.push(line === other ? above[index]! + 1 : Math.max(row[index]!, above[index + 1]!));
+    }
+    above = row;
+  }
+  return above.at(-1)!;
+}
+
+test("texts that differ everywhere are shown one after the other", () => {
+  const numbers = (factor: number) => Array.from({ length: 5_000 }, (_, index) => `line ${index * factor}`).join("\n");
+  const lines = diffLines(numbers(2), numbers(2).replaceAll("line", "other"));
+  assert.equal(lines.filter(({ kind }) => kind === "same").length, 0);
+  assert.equal(lines.length, 10_000);
+});
+
+test("JSON keeps every digit and every name, however it is set", () => {
+  const text = '{"a":12345678901234567890,"b":1.10,"a":[[],{},"\\"]}"],"c":{"d":-1e400}}';
+  const set = formatJson(parseJson(text)!);
+  assert.equal(set.replace(/\n\s*/g, "").replaceAll('": ', '":'), text);
+  fc.assert(
+    fc.property(fc.jsonValue(), (value) => {
+      const json = JSON.stringify(value);
+      assert.deepEqual(JSON.parse(formatJson(parseJson(json)!)), JSON.parse(json));
+    }),
+  );
+  assert.equal(parseJson("{'a': 1}"), undefined);
+  assert.equal(parseJson("[".repeat(1_000) + "]".repeat(1_000)), undefined, "too deep to be a tree for people");
+});
+
+test("JSON that is shown as YAML means the same", () => {
+  const word = fc.constantFrom(
+    "yes",
+    "a b",
+    "x: y",
+    "- a",
+    "# a",
+    "",
+    " a",
+    "a ",
+    "a\nb",
+    "a\nb\n",
+    "a\n\n",
+    "a\n b",
+    "1",
+    "~",
+    "/x",
+    "a\r\nb",
+    "a\tb\nc",
+    "@a",
+  );
+  const { value } = fc.letrec((tie) => ({
+    value: fc.oneof(
+      { maxDepth: 3 },
+      word,
+      fc.string({ unit: "binary" }),
+      fc.constantFrom(null, true, 1.5, 0),
+      fc.array(tie("value"), { maxLength: 4 }),
+      fc.dictionary(fc.oneof(word, fc.string()), tie("value"), { maxKeys: 4, noNullPrototype: true }),
+    ),
+  }));
+  fc.assert(
+    fc.property(value, (one) => {
+      const json = JSON.stringify(one);
+      const yaml = formatYaml(parseJson(json)!);
+      assert.deepEqual(parse(yaml), JSON.parse(json), yaml);
+    }),
+    { numRuns: 80 },
+  );
+});
+
+test("YAML is known behind comments, empty lines and the mark of a document", () => {
+  for (const start of ["", "\n", "# why\n", "---\n", " # a\n\n---  \n\n# b\r\n", "--- # c\n"]) {
+    assert.equal(yamlAsJson(`${start}port: 80\n`), '{"port":80}', JSON.stringify(start));
+    assert.equal(yamlAsJson(`${start}- a\n`), '["a"]', JSON.stringify(start));
+  }
+  assert.equal(yamlAsJson("just a text"), undefined);
+});
+
+test("nobody can write a key that the console looks at for ever", () => {
+  // Each line that could be read in two ways would double the time: this takes a moment, or longer than there are computers.
+  assert.equal(yamlAsJson(`${"---\n\n\n".repeat(200)}!`), undefined);
+  const longest = "_".repeat(1_500_000);
+  assert.deepEqual(useOf(longest, 1n, "").use, "key");
+});

@@ -1,0 +1,351 @@
+// The doctor: what it makes of patients that are made up, one fault each; and of real ones.
+import assert from "node:assert/strict";
+import { connect as connectTcp } from "node:net";
+import { test } from "node:test";
+import { createServer } from "node:tls";
+import { connect } from "../../../sdk/index.ts";
+import type { ClusterReport, MemberReport, StatusReport } from "../../../server/diagnostics/cluster-report.ts";
+import type { Patient } from "../../../server/diagnostics/doctor/check-context.ts";
+import { judge } from "../../../server/diagnostics/doctor.ts";
+import { examine } from "../../../server/diagnostics/index.ts";
+import { type MemberMetrics, readMemberMetrics } from "../../../server/diagnostics/member-metrics.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
+import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
+import { runInProcess } from "../../e2e/cli/run-program.ts";
+import { eachServer, unhurried } from "./each-server.ts";
+
+const dayMs = 24 * 3600 * 1000;
+const nowMs = Date.parse("2030-06-01T12:00:00Z");
+const gigabyte = 1024 ** 3;
+
+const status: StatusReport = {
+  ...{ tookMs: 2, revision: 900, leaderId: "a1", raftTerm: 3, raftIndex: 1000, appliedIndex: 1000, lag: 0 },
+  ...{ dbSizeBytes: gigabyte / 2, dbSizeInUseBytes: gigabyte / 2, usedBytes: gigabyte / 2, quotaBytes: 2 * gigabyte },
+  errors: [],
+};
+const metrics: MemberMetrics = {
+  ...readMemberMetrics("", 0),
+  startedAtMs: nowMs - 10 * dayMs,
+  diskSync: { count: 1000, sumSeconds: 2, buckets: [{ seconds: 0.004, count: 1000 }] },
+  ...{ leaderChanges: 2, descriptorsOpen: 40, descriptorsMax: 1000 },
+};
+
+type Change = Partial<Omit<MemberReport, "status" | "metrics">> & {
+  readonly status?: Partial<StatusReport> | null;
+  readonly metrics?: Partial<MemberMetrics>;
+};
+
+function member(index: number, change: Change = {}): MemberReport {
+  const url = `http://10.0.0.${index}:2379`;
+  return {
+    ...{ id: `a${index}`, name: `m${index}`, clientUrls: [url], peerUrls: [`http://10.0.0.${index}:2380`] },
+    ...{ isLearner: false, isLeader: index === 1, endpoint: url, failure: undefined, version: "3.6.0" },
+    ...{ addresses: [{ url, failure: undefined }], clock: { aheadMinMs: -700, aheadMaxMs: 310 } },
+    ...change,
+    status: change.status === null ? undefined : { ...status, ...change.status },
+    metrics: { ...metrics, ...change.metrics },
+  };
+}
+
+const release = (version: string): Change => ({ version, metrics: { productVersion: version } });
+
+interface PatientChange extends Partial<Omit<Patient, "report">> {
+  readonly members?: readonly MemberReport[];
+  readonly report?: Partial<ClusterReport>;
+}
+
+function patient({ members = [member(1), member(2), member(3)], report = {}, ...rest }: PatientChange = {}): Patient {
+  return {
+    report: {
+      ...{ atMs: nowMs, clusterId: "c", leaderId: "a1", members, alarms: [], deadEndpoints: [], failure: undefined },
+      ...report,
+    },
+    ...{ peerPorts: [], certificates: [], trustsAnybody: false, ownCertificateEndsAtMs: undefined },
+    ...rest,
+  };
+}
+
+const refused = { code: "ECONNREFUSED", reason: "connection refused" };
+const dead: Change = { endpoint: undefined, failure: refused, version: undefined, status: null, metrics: {} };
+const certificate = {
+  ...{ url: "https://10.0.0.1:2379", isPeer: false, endsAtMs: nowMs + 300 * dayMs, names: "IP Address:10.0.0.1" },
+  ...{ isForHost: true, distrust: undefined },
+};
+
+test("a healthy patient has nothing but good findings", () => {
+  const findings = judge(patient({ certificates: [certificate] }));
+  assert.deepEqual(
+    findings.filter(({ level }) => level !== "good"),
+    [],
+  );
+  assert(findings.length > 8);
+});
+
+const looseStore = { dbSizeBytes: gigabyte, dbSizeInUseBytes: gigabyte / 4 };
+const slowDisk = { diskSync: { count: 1000, sumSeconds: 9, buckets: [{ seconds: 0.256, count: 1000 }] } };
+
+/** One fault each: the codes that it brings, and advice where there is some. */
+const cases: readonly (readonly [string, PatientChange, readonly string[], string?])[] = [
+  [
+    "a dead member",
+    { members: [member(1), member(2), member(3, dead)] },
+    ["member.dead", "quorum.bare"],
+    "ssh 10.0.0.3 systemctl status quorate etcd",
+  ],
+  [
+    "nobody's question to a cluster with accounts",
+    { members: [], report: { failure: { code: "UNAUTHENTICATED", reason: "user name is empty" } } },
+    ["login.missing"],
+    "quorate doctor --user=root",
+  ],
+  [
+    "a status that is for root alone",
+    {
+      members: [1, 2, 3].map((index) =>
+        member(index, { status: null, failure: { code: "PERMISSION_DENIED", reason: "" } }),
+      ),
+    },
+    ["status.denied"],
+  ],
+  [
+    "too few that answer",
+    {
+      members: [member(1, { status: { leaderId: undefined } }), member(2, dead), member(3, dead)],
+      report: { leaderId: undefined },
+    },
+    ["member.dead", "member.dead", "quorum.lost", "leader.none"],
+  ],
+  [
+    "members that only we cannot reach",
+    { members: [member(1), member(2, dead), member(3, dead)] },
+    ["member.dead", "member.dead", "quorum.hidden"],
+  ],
+  [
+    "a member that never started",
+    { members: [member(1), member(2), member(3), member(4, { ...dead, name: "", clientUrls: [], addresses: [] })] },
+    ["member.unstarted", "quorum.bare", "quorum.even"],
+    "quorate member remove a4",
+  ],
+  ["one member", { members: [member(1)] }, ["quorum.single"]],
+  [
+    "a member that is cut off",
+    { members: [member(1), member(2), member(3, { status: { leaderId: undefined } })] },
+    ["leader.cutOff"],
+  ],
+  [
+    "a restless cluster",
+    { members: [member(1), member(2), member(3, { metrics: { leaderChanges: 900 } })] },
+    ["leader.restless"],
+  ],
+  [
+    "a member far behind",
+    { members: [member(1), member(2), member(3, { status: { lag: 80_000 } })] },
+    ["member.behind"],
+  ],
+  [
+    "a learner left over",
+    { members: [member(1), member(2), member(3), member(4, { isLearner: true })] },
+    ["learner.ready"],
+    "quorate member promote a4",
+  ],
+  [
+    "a learner on its way",
+    { members: [member(1), member(2), member(3), member(4, { isLearner: true, status: { lag: 9000 } })] },
+    ["learner.behind"],
+  ],
+  ["two versions", { members: [member(1), member(2), member(3, { version: "3.5.9" })] }, ["version.mixed"]],
+  [
+    "a member that holds the feature version",
+    {
+      members: [1, 2, 3].map((index) =>
+        member(index, { metrics: { featureVersions: { current: 2, supported: 3, max: index === 1 ? 2 : 3 } } }),
+      ),
+    },
+    ["version.held"],
+  ],
+  [
+    "two releases, and a member whose product version is unknown",
+    { members: [member(1, release("0.2.0")), member(2, release("0.3.0")), member(3)] },
+    ["version.mixed"],
+  ],
+  [
+    "one release, and a member whose product version is unknown",
+    { members: [member(1, release("0.2.0")), member(2), member(3)] },
+    [],
+  ],
+  [
+    "a clock that is off",
+    { members: [member(1), member(2), member(3, { clock: { aheadMinMs: 4000, aheadMaxMs: 5010 } })] },
+    ["clock.off"],
+  ],
+  [
+    "our own clock",
+    { members: [1, 2, 3].map((index) => member(index, { clock: { aheadMinMs: -9000, aheadMaxMs: -8000 } })) },
+    ["clock.here"],
+    "timedatectl",
+  ],
+  ["a slow disk", { members: [member(1), member(2), member(3, { metrics: slowDisk })] }, ["disk.slow"]],
+  [
+    "few descriptors",
+    { members: [member(1), member(2), member(3, { metrics: { descriptorsOpen: 990 } })] },
+    ["descriptors.few"],
+  ],
+  [
+    "a store that fills up",
+    { members: [member(1), member(2), member(3, { status: { usedBytes: 1.7 * gigabyte } })] },
+    ["space.little"],
+    "quorate compaction 900 && quorate defrag --cluster",
+  ],
+  [
+    "a file with much empty room",
+    { members: [member(1), member(2), member(3, { status: looseStore })] },
+    ["space.loose"],
+    "quorate defrag --endpoints=http://10.0.0.3:2379",
+  ],
+  [
+    "a corrupt store",
+    { report: { alarms: [{ memberId: "a2", alarm: "CORRUPT" }] } },
+    ["store.corrupt"],
+    "quorate endpoint hashkv --cluster -w table",
+  ],
+  [
+    "a loopback address among others",
+    { members: [member(1), member(2), member(3, { peerUrls: ["http://127.0.0.1:2380"] })] },
+    ["peer.loopback"],
+    "quorate member update a3 --peer-urls=http://HOST:2380",
+  ],
+  [
+    "clients sent to themselves",
+    { members: [member(1), member(2), member(3, { clientUrls: ["http://localhost:2379"] })] },
+    ["client.loopback"],
+  ],
+  [
+    "a closed port among members",
+    { peerPorts: [{ memberId: "a2", url: "http://10.0.0.2:2380", failure: refused }] },
+    ["peer.unreachable"],
+  ],
+  [
+    "a certificate that ends soon",
+    { certificates: [{ ...certificate, endsAtMs: nowMs + 9.5 * dayMs }] },
+    ["certificate.ends"],
+  ],
+  [
+    "a certificate that has ended",
+    { certificates: [{ ...certificate, endsAtMs: nowMs - dayMs }] },
+    ["certificate.ended"],
+  ],
+  ["a certificate for others", { certificates: [{ ...certificate, isForHost: false }] }, ["certificate.name"]],
+  [
+    "an unknown authority",
+    { certificates: [{ ...certificate, distrust: "SELF_SIGNED_CERT_IN_CHAIN" }] },
+    ["certificate.untrusted"],
+  ],
+  ["our own certificate", { ownCertificateEndsAtMs: nowMs + 3.5 * dayMs }, ["certificate.own"]],
+];
+
+for (const [what, change, codes, advice] of cases) {
+  test(`${what} is found, and nothing else`, () => {
+    const findings = judge(patient(change)).filter(({ level }) => level !== "good");
+    assert.deepEqual(findings.map(({ code }) => code).sort(), [...codes].sort());
+    if (advice !== undefined)
+      assert(
+        findings.some((finding) => finding.advice === advice),
+        JSON.stringify(findings),
+      );
+    for (const { text } of findings) assert.doesNotMatch(text, /[{}]|undefined|NaN/);
+  });
+}
+
+test("members of one machine may call it by different names", () => {
+  const members = ["localhost", "127.0.0.1", "127.0.0.2"].map((host, index) => {
+    const endpoint = `http://${host}:${index + 1}2379`;
+    return member(index + 1, { endpoint, clientUrls: [endpoint], peerUrls: [`http://${host}:${index + 1}2380`] });
+  });
+  assert.deepEqual(
+    judge(patient({ members })).filter(({ level }) => level !== "good"),
+    [],
+  );
+});
+
+test("other names are no problem in a certificate that a member has made for its peers by itself", () => {
+  const levelOf = (isPeer: boolean, distrust: string) => {
+    const findings = judge(patient({ certificates: [{ ...certificate, isForHost: false, isPeer, distrust }] }));
+    return findings.find(({ code }) => code === "certificate.name")?.level;
+  };
+  assert.equal(levelOf(true, "DEPTH_ZERO_SELF_SIGNED_CERT"), "note");
+  assert.equal(levelOf(true, "SELF_SIGNED_CERT_IN_CHAIN"), "problem");
+  assert.equal(levelOf(false, "DEPTH_ZERO_SELF_SIGNED_CERT"), "problem");
+});
+
+eachServer((world) => {
+  test("the alarm of one that is no member any more is found", async () => {
+    const client = await world.connect();
+    const alarm = { memberId: 0xabcn, alarm: "NOSPACE" } as const;
+    await client.maintenance.raiseAlarm(alarm);
+    await assert.rejects(client.kv.put("full", "y"), { code: "NO_SPACE" });
+    const [worst] = await examine(client, unhurried);
+    await runInProcess(["--endpoints", world.endpoint, "alarm", "disarm"]);
+    assert.deepEqual([worst?.code, worst?.values], ["space.alarm", { member: "abc" }]);
+  });
+
+  test("an alarm is found with the way out of it, and the way leads out", async () => {
+    const client = await world.connect();
+    const { header } = await client.kv.put("full", "x");
+    await client.maintenance.raiseAlarm({ memberId: header.memberId, alarm: "NOSPACE" });
+    await assert.rejects(client.kv.put("full", "y"), { code: "NO_SPACE" });
+    const [worst] = await examine(client, unhurried);
+    assert.equal(worst?.code, "space.alarm");
+    for (const command of worst!.advice!.split(" && ")) {
+      const [program, ...args] = command.split(" ");
+      assert.equal(program, "quorate");
+      const { status: ended, stderr } = await runInProcess(["--endpoints", world.endpoint, ...args]);
+      assert.equal(ended, 0, `${command}: ${stderr}`);
+    }
+    await client.kv.put("full", "y");
+    assert.equal(
+      (await examine(client, unhurried)).find(({ level }) => level === "problem"),
+      undefined,
+    );
+  });
+});
+
+test("a certificate that ends soon is found on a real connection", async () => {
+  await using member = await startTestServer();
+  const port = Number(new URL(member.endpoint).port);
+  const { keyPem, certificatePem } = createSelfSigned({
+    ...{ hosts: ["127.0.0.1"], validYears: 10.5 / 365, nowMs: Date.now() },
+  });
+  // TLS ends here, as at a load balancer; what comes through is the member's.
+  const front = createServer({ key: keyPem, cert: certificatePem, ALPNProtocols: ["h2", "http/1.1"] }, (outer) => {
+    const inner = connectTcp(port, "127.0.0.1");
+    outer.pipe(inner).pipe(outer);
+    for (const [one, other] of [
+      [outer, inner],
+      [inner, outer],
+    ] as const)
+      one.on("error", () => other.destroy());
+  });
+  const faults: Error[] = [];
+  front.on("tlsClientError", (error) => faults.push(error));
+  await new Promise<void>((resolve) => front.listen(0, "127.0.0.1", resolve));
+  const { port: frontPort } = front.address() as { readonly port: number };
+  const tls = { ca: certificatePem };
+  const client = await connect({ endpoints: `https://127.0.0.1:${frontPort}`, tls });
+  try {
+    const findings = await examine(client, { tls, ...unhurried });
+    const found = findings.find(({ code }) => code === "certificate.ends");
+    assert.deepEqual(found?.values["days"], 10);
+    assert.equal(
+      findings.find(({ level }) => level === "problem"),
+      undefined,
+    );
+    // The doctor looks at certificates without a fault in the member's log.
+    for (let look = 0; look < 6; look++) await examine(client, { tls, ...unhurried });
+    assert.deepEqual(faults, []);
+    const untrusting = await examine(client, unhurried);
+    assert(untrusting.some(({ code }) => code === "certificate.untrusted"));
+  } finally {
+    await client.close();
+    front.close();
+  }
+});

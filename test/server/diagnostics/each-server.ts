@@ -1,0 +1,66 @@
+// Our member in memory, which starts at once, and a real etcd where there is one.
+import { after, before, describe } from "node:test";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { startTestServer } from "../../../server/testing/index.ts";
+import { fastArgs, fastClient, patient } from "../../sdk/harness.ts";
+import { targets } from "../../support/server-under-test.ts";
+
+/** A member that is not scheduled for a while is no finding. */
+export const unhurried = { timeoutMs: 20_000 } as const;
+
+export interface World {
+  readonly endpoint: string;
+  /** A client that is closed at the end of the file. */
+  connect(): Promise<Client>;
+  /** A prefix that no other test uses. */
+  prefix(): string;
+}
+
+interface Server {
+  readonly endpoint: string;
+  end(): Promise<void>;
+}
+
+const inMemory = async (): Promise<Server> => {
+  const server = await startTestServer();
+  return { endpoint: server.endpoint, end: () => server.close() };
+};
+
+export function eachServer(define: (world: World) => void): void {
+  const etcd = targets().find(({ name }) => name === "etcd");
+  const starts: (readonly [string, () => Promise<Server>])[] = [["quorate", inMemory]];
+  if (etcd !== undefined) {
+    starts.push([
+      "etcd",
+      async () => {
+        const server = await etcd.start({ args: fastArgs });
+        return { endpoint: server.endpoint, end: () => server.dispose() };
+      },
+    ]);
+  }
+  for (const [name, start] of starts) {
+    describe(`against ${name}`, () => {
+      let server: Server;
+      let prefixes = 0;
+      const clients: Client[] = [];
+      before(async () => {
+        server = await start();
+      });
+      after(async () => {
+        await Promise.all(clients.map((client) => client.close()));
+        await server.end();
+      });
+      define({
+        get endpoint() {
+          return server.endpoint;
+        },
+        async connect() {
+          const client = await connect({ endpoints: server.endpoint, ...fastClient, ...patient });
+          clients.push(client);
+          return client;
+        },
+        prefix: () => `t${++prefixes}/`,
+      });
+    });
+  }
+}

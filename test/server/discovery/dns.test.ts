@@ -1,0 +1,229 @@
+import assert from "node:assert/strict";
+import { lookup, Resolver } from "node:dns/promises";
+import { test } from "node:test";
+import type { DecodedPacket } from "dns-packet";
+import { Registry } from "../../../recipes/index.ts";
+import { type Client, connect } from "../../../sdk/index.ts";
+import { until } from "../../sdk/harness.ts";
+import { testEachStore } from "../../support/each-store.ts";
+import { seedFromEnvironment } from "../../support/seed.ts";
+import { ask, send, startDns } from "./dns-support.ts";
+import { fuzzDns } from "./fuzz/dns-fuzzer.ts";
+import { goValue } from "./http-support.ts";
+
+/** Instances as Go's naming/endpoints has them: quick to write in great numbers. */
+async function list(client: Client, service: string, count: number, metadata?: unknown): Promise<void> {
+  for (let number = 1; number <= count; number++) {
+    const Addr = `10.0.${number >> 8}.${number & 255}:8080`;
+    await client.kv.put(`${service}/${Addr}`, JSON.stringify({ Op: 0, Addr, Metadata: metadata ?? null }));
+  }
+}
+
+const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
+  answers.map((answer) => ("data" in answer ? answer.data : undefined));
+
+testEachStore("a service is found by name, tag and port name, by addresses, ports and texts", async (member) => {
+  await using client = await connect(member.endpoint);
+  const registry = new Registry(client);
+  const metadata = { tags: ["v2"], ports: { grpc: 9443 }, version: 2 };
+  await using _first = await registry.register({ service: "shop/Web", address: "10.0.0.7:80", metadata, id: "a" });
+  await using _second = await registry.register({ service: "shop/Web", address: "[fd00::7]:80", id: "b" });
+  await using dns = await startDns(client);
+  await until("the registry is known", () => dns.view.isReady);
+  const resolver = new Resolver();
+  resolver.setServers([`127.0.0.1:${dns.port}`]);
+
+  assert.deepEqual(await resolver.resolve4("web.shop.service.quorate"), ["10.0.0.7"]);
+  assert.deepEqual(await resolver.resolve4("WEB.shop.service.dc1.quorate"), ["10.0.0.7"]);
+  assert.deepEqual(await resolver.resolve6("web.shop.service.quorate"), ["fd00::7"]);
+  assert.deepEqual(await resolver.resolve4("v2.web.shop.service.quorate"), ["10.0.0.7"]);
+  await assert.rejects(resolver.resolve4("v3.web.shop.service.quorate"), { code: "ENOTFOUND" });
+  await assert.rejects(resolver.resolve6("v2.web.shop.service.quorate"), { code: "ENODATA" });
+  const grpc = { name: "0a000007.addr.quorate", port: 9443, priority: 1, weight: 100 };
+  const found = await resolver.resolveSrv("_grpc._tcp.web.shop.service.quorate");
+  assert.deepEqual(
+    found.map(({ name, port, priority, weight }) => ({ name, port, priority, weight })),
+    [grpc],
+  );
+  assert.deepEqual(await resolver.resolve4("0a000007.addr.quorate"), ["10.0.0.7"]);
+  assert.equal((await resolver.resolveSrv("web.shop.service.quorate")).length, 2);
+  assert.deepEqual(await resolver.resolveTxt("v2.web.shop.service.quorate"), [["id=a", "version=2"]]);
+  assert.deepEqual(await resolver.reverse("10.0.0.7"), ["web.shop.service.quorate"]);
+  assert.deepEqual(await resolver.reverse("fd00::7"), ["web.shop.service.quorate"]);
+  assert.deepEqual(dataOf(await ask(dns.port, "service.quorate", "PTR")), ["web.shop.service.quorate"]);
+  assert.equal((await resolver.resolveSoa("quorate")).nsname, "ns.quorate");
+  assert.deepEqual(await resolver.resolve4("ns.quorate"), ["127.0.0.1"]);
+  await assert.rejects(resolver.resolve4("example.com"), { code: "EREFUSED" });
+});
+
+testEachStore(
+  "an asker gets what fits, in turn, is told that there is more, and gets all of it by TCP",
+  async (member) => {
+    await using client = await connect(member.endpoint);
+    await list(client, "web", 60);
+    await using dns = await startDns(client);
+    await until("the registry is known", () => dns.view.isReady);
+    const name = "web.service.quorate";
+
+    const seen = new Set<unknown>();
+    for (let turn = 0; turn < 60; turn++) {
+      const answer = await ask(dns.port, name, "A");
+      assert(answer.flag_tc && answer.length <= 512 && answer.answers!.length >= 25);
+      // Most programs call the first address and no other.
+      seen.add(dataOf(answer)[0]);
+    }
+    assert.equal(seen.size, 60);
+    const larger = await ask(dns.port, name, "A", { udpBytesMax: 4_096 });
+    assert.deepEqual([larger.flag_tc, larger.answers!.length], [false, 60]);
+    const services = await ask(dns.port, name, "SRV", { udpBytesMax: 1_232 });
+    assert(services.flag_tc && services.length <= 1_232 && services.answers!.length >= 20);
+    const all = await ask(dns.port, name, "SRV", { isTcp: true });
+    assert.deepEqual([all.flag_tc, all.answers!.length, all.additionals!.length], [false, 60, 60]);
+    const [first] = all.additionals!;
+    assert.deepEqual(dataOf(await ask(dns.port, first!.name, "A")), [first!.type === "A" && first!.data]);
+  },
+);
+
+testEachStore("an answer follows the registry, and no says for how long", async (member) => {
+  await using client = await connect(member.endpoint);
+  await using dns = await startDns(client);
+  await until("the registry is known", () => dns.view.isReady);
+  const addresses = async (): Promise<string> =>
+    dataOf(await ask(dns.port, "web.service.quorate", "A"))
+      .sort()
+      .join();
+  const missing = (await ask(dns.port, "web.service.quorate", "A")) as DecodedPacket & { readonly rcode: string };
+  const [soa] = missing.authorities!;
+  assert.deepEqual([missing.rcode, soa!.type, soa!.name], ["NXDOMAIN", "SOA", "quorate"]);
+  await list(client, "web", 2);
+  await until("both are found", async () => (await addresses()) === "10.0.0.1,10.0.0.2");
+  await client.kv.delete("web/10.0.0.1:8080");
+  await until("one is left", async () => (await addresses()) === "10.0.0.2");
+  await member.partition();
+  assert.equal(await addresses(), "10.0.0.2");
+});
+
+testEachStore("a name with something below it exists, for resolvers that go down label by label", async (member) => {
+  await using client = await connect(member.endpoint);
+  await list(client, "eu/shop/web", 1, { ports: { grpc: 9443 } });
+  await list(client, "eu/mail", 1);
+  await list(client, "db", 1, { tags: ["v1.2", "main"] });
+  await using dns = await startDns(client);
+  const codeOf = async (name: string): Promise<string> => (await ask(dns.port, name, "A")).rcode;
+  await until("all is known", async () => dns.view.isReady && (await codeOf("example.org")) !== "SERVFAIL");
+  for (const name of [
+    "_grpc._tcp.web.shop.eu.service.dc1.quorate",
+    "_db._tcp.service.quorate",
+    "_db._main.service.quorate",
+    "v1.2.db.service.quorate",
+    "0a000001.addr.quorate",
+  ]) {
+    assert.deepEqual(dataOf(await ask(dns.port, name, "A")), ["10.0.0.1"], name);
+    for (let labels = name.split("."); labels.length > 0; labels = labels.slice(1)) {
+      assert.equal(await codeOf(labels.join(".")), "NOERROR", labels.join("."));
+    }
+  }
+  assert.equal(await codeOf("example.org"), "NOERROR", "a zone without records");
+  for (const name of ["us", "_tcp.nobody", "3.db", "_http._tcp.db"]) {
+    assert.equal(await codeOf(`${name}.service.quorate`), "NXDOMAIN", name);
+  }
+  await client.kv.delete("eu/shop/web/10.0.0.1:8080");
+  await until("it is gone", async () => (await codeOf("shop.eu.service.dc1.quorate")) === "NXDOMAIN");
+  assert.equal(await codeOf("eu.service.quorate"), "NOERROR");
+});
+
+testEachStore(
+  "instances that are registered by name take turns, also where two families are asked for each time",
+  async (member) => {
+    await using client = await connect(member.endpoint);
+    for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, goValue(Addr));
+    await using dns = await startDns(client);
+    await dns.view.ready;
+    const seen = new Set<unknown>();
+    for (let turn = 0; turn < 10; turn++) {
+      seen.add(dataOf(await ask(dns.port, "web.service.quorate", "A"))[0]);
+      await ask(dns.port, "web.service.quorate", "AAAA");
+    }
+    assert.deepEqual(seen, new Set(["a.lan", "b.lan"]));
+  },
+);
+
+testEachStore("it listens at a host that is given by its name", async (member) => {
+  await using client = await connect(member.endpoint);
+  await using dns = await startDns(client, { host: "localhost" });
+  const { address, family } = await lookup("localhost");
+  const resolver = new Resolver();
+  resolver.setServers([`${family === 6 ? `[${address}]` : address}:${dns.port}`]);
+  assert.equal((await resolver.resolveSoa("quorate")).nsname, "ns.quorate");
+});
+
+testEachStore(
+  "records that others have written for CoreDNS are served, the sound beside the broken",
+  async (member) => {
+    await using client = await connect(member.endpoint);
+    await using dns = await startDns(client);
+    const put = (path: string, value: unknown): Promise<unknown> =>
+      client.kv.put(`/skydns/org/example/${path}`, typeof value === "string" ? value : JSON.stringify(value));
+    await put("b/a", { host: "10.0.0.1", port: 80, ttl: 60 });
+    await put("b/c", { host: "10.0.0.2", text: "hello" });
+    await put("b/d", "broken");
+    await put("mail/1", { host: "mx.example.com", mail: true, priority: 5 });
+    const of = async (name: string, type: "A" | "SRV" | "TXT" | "MX") =>
+      (await ask(dns.port, name, type)).answers ?? [];
+    await until("all are known", async () => (await of("mail.example.org", "MX")).length === 1);
+    assert.deepEqual(
+      (await of("b.example.org", "A")).map((answer) => "ttl" in answer && [answer.ttl, answer.data]).sort(),
+      [
+        [300, "10.0.0.2"],
+        [60, "10.0.0.1"],
+      ],
+    );
+    const [service] = await of("a.b.example.org", "SRV");
+    assert(service?.type === "SRV");
+    assert.deepEqual(service.data, { priority: 10, weight: 100, port: 80, target: "a.b.example.org" });
+    assert.equal((await of("c.b.example.org", "TXT")).length, 1);
+    const missing = await ask(dns.port, "nobody.example.org", "A");
+    assert.deepEqual([missing.rcode, missing.authorities![0]!.name], ["NXDOMAIN", "example.org"]);
+  },
+);
+
+testEachStore(
+  "other names are asked of upstream servers, also those that instances are registered under",
+  async (member) => {
+    await using client = await connect(member.endpoint);
+    await client.kv.put("/skydns/lan/host/1", JSON.stringify({ host: "10.9.9.9" }));
+    await client.kv.put("web/host.lan:80", JSON.stringify({ Op: 0, Addr: "host.lan:80" }));
+    await using above = await startDns(client, { skyDomains: ["lan"] });
+    await using dns = await startDns(client, { upstreamPort: above.port, skyDomains: ["nowhere"] });
+    await until("both know the registry", async () => {
+      const answers = [await ask(above.port, "host.lan", "A"), await ask(dns.port, "web.service.quorate", "A")];
+      return answers.every((answer) => dataOf(answer).includes("10.9.9.9"));
+    });
+    assert.deepEqual(dataOf(await ask(dns.port, "Host.LAN", "A", { isTcp: true })), ["10.9.9.9"]);
+    // Without one there is only the name.
+    assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan"]);
+  },
+);
+
+testEachStore("what is no question gets an error or nothing, and the next one its answer", async (member) => {
+  await using client = await connect(member.endpoint);
+  await list(client, "web", 1);
+  await using dns = await startDns(client);
+  await until("the registry is known", () => dns.view.isReady);
+  const header = (flags: number, counts: readonly number[]): Buffer => {
+    const bytes = Buffer.alloc(12);
+    for (const [index, value] of [7, flags, ...counts].entries()) bytes.writeUInt16BE(value, 2 * index);
+    return bytes;
+  };
+  const codeOf = async (packet: Buffer): Promise<number> => (await send(dns.port, packet)).readUInt16BE(2) & 15;
+  assert.equal(await codeOf(header(0, [1, 0, 0, 0])), 1);
+  assert.equal(await codeOf(header(0, [65_535, 65_535, 65_535, 65_535])), 1);
+  assert.equal(await codeOf(header(0x2800, [1, 0, 0, 0])), 4);
+  assert.equal((await ask(dns.port, "web.service.quorate", "AXFR")).rcode, "REFUSED");
+  assert.deepEqual(dataOf(await ask(dns.port, "web.service.quorate", "A")), ["10.0.0.1"]);
+});
+
+test("ten thousand spoilt packets do no harm", async () => {
+  const { answered, ignored } = await fuzzDns(seedFromEnvironment(), 10_000);
+  assert(answered > 1_000 && ignored > 100);
+});

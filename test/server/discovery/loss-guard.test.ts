@@ -1,0 +1,132 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Instance } from "../../../server/discovery/instance.ts";
+import { LossGuard } from "../../../server/discovery/self-preservation.ts";
+
+const instance = (service: string, number: number): Instance => ({
+  service,
+  id: `${service}-${number}`,
+  host: `10.0.0.${number}`,
+  port: 80,
+  ports: new Map(),
+  tags: [],
+  zone: undefined,
+  weight: 1,
+  metadata: undefined,
+  revision: 1n,
+});
+
+/** A guard beside a registry of which the test says what is listed. */
+class World {
+  readonly guard = new LossGuard({ share: 0.5, keepMs: 60_000 });
+  readonly listed = new Map<string, Instance[]>();
+
+  constructor(services: { readonly [name: string]: number }) {
+    for (const [name, count] of Object.entries(services)) {
+      this.listed.set(
+        name,
+        Array.from({ length: count }, (_, index) => instance(name, index + 1)),
+      );
+    }
+  }
+
+  lose(service: string, count: number, atMs: number): string[] {
+    const instances = this.listed.get(service)!;
+    this.guard.onVanished(service, instances.splice(0, count), atMs);
+    return this.judge(atMs);
+  }
+
+  list(service: string, numbers: readonly number[], atMs: number): string[] {
+    this.listed.set(
+      service,
+      numbers.map((number) => instance(service, number)),
+    );
+    this.guard.onListed(service, this.listed.get(service)!);
+    return this.judge(atMs);
+  }
+
+  judge(atMs: number): string[] {
+    const count = (service?: string): number =>
+      service === undefined
+        ? [...this.listed.values()].reduce((sum, { length }) => sum + length, 0)
+        : this.listed.get(service)!.length;
+    return [...this.guard.judge(count, atMs)].sort();
+  }
+
+  kept(service: string): string[] {
+    return this.guard.keptOf(service).map(({ id }) => id);
+  }
+}
+
+test("one instance that dies is gone at once, even the only one", () => {
+  const world = new World({ web: 3, solo: 1, other: 4 });
+  assert.deepEqual(world.lose("web", 1, 0), []);
+  assert.deepEqual(world.lose("solo", 1, 20_000), []);
+  assert.deepEqual([world.kept("web"), world.kept("solo")], [[], []]);
+});
+
+test("more than the share of a service is kept, also when it went one by one, and given up after its time", () => {
+  const world = new World({ web: 4, other: 20 });
+  assert.deepEqual(world.lose("web", 1, 0), []);
+  assert.deepEqual(world.lose("web", 1, 5_000), []);
+  assert.deepEqual(world.lose("web", 1, 9_000), ["web"]);
+  assert.deepEqual(world.kept("web"), ["web-1", "web-2", "web-3"]);
+  assert.deepEqual(world.guard.services, ["web"]);
+  assert.equal(world.guard.nextAtMs, 69_000);
+  assert.deepEqual(world.judge(68_999), []);
+  assert.deepEqual(world.judge(69_000), ["web"]);
+  assert.deepEqual([world.kept("web"), world.guard.nextAtMs], [[], undefined]);
+});
+
+test("what goes slowly is believed", () => {
+  const world = new World({ web: 4, other: 20 });
+  for (const atMs of [0, 15_000, 30_000, 45_000]) assert.deepEqual(world.lose("web", 1, atMs), []);
+  assert.deepEqual(world.kept("web"), []);
+});
+
+test("services with one instance each are kept when most of all services vanish", () => {
+  const world = new World({ a: 1, b: 1, c: 1, d: 1 });
+  assert.deepEqual([world.lose("a", 1, 0), world.lose("b", 1, 0)], [[], []]);
+  assert.deepEqual(world.lose("c", 1, 10), ["a", "b", "c"]);
+  assert.deepEqual(world.kept("b"), ["b-1"]);
+});
+
+test("who comes back is not kept any more, nor whose address has a new process", () => {
+  const world = new World({ web: 3, other: 20 });
+  world.lose("web", 3, 0);
+  assert.deepEqual(world.list("web", [1], 1_000), []);
+  assert.deepEqual(world.kept("web"), ["web-2", "web-3"]);
+  world.guard.onListed("web", [{ ...instance("web", 2), id: "another" }]);
+  assert.deepEqual(world.kept("web"), ["web-3"]);
+  assert.deepEqual(world.list("web", [1, 2, 3], 2_000), ["web"]);
+  assert.equal(world.guard.keptSinceMs("web"), undefined);
+});
+
+test("a second outage is kept for as long as the first, which ends in its own time", () => {
+  const world = new World({ web: 5, other: 20 });
+  assert.deepEqual(world.lose("web", 3, 0), ["web"]);
+  world.lose("web", 2, 59_000);
+  assert.equal(world.kept("web").length, 5);
+  assert.deepEqual(world.judge(60_000), ["web"]);
+  assert.deepEqual(world.kept("web"), ["web-4", "web-5"]);
+  assert.equal(world.guard.keptSinceMs("web"), 59_000);
+  assert.deepEqual(world.judge(119_000), ["web"]);
+  assert.deepEqual([world.kept("web"), world.guard.nextAtMs], [[], undefined]);
+});
+
+test("after an outage one that dies is gone at once again, also while something is still kept", () => {
+  const world = new World({ web: 10, other: 40 });
+  world.lose("web", 6, 0);
+  world.lose("web", 1, 50_000);
+  world.judge(60_000);
+  assert.deepEqual(world.kept("web"), ["web-7"]);
+  world.lose("web", 1, 70_000);
+  assert.deepEqual(world.kept("web"), ["web-7"]);
+});
+
+test("keeping can be turned off", () => {
+  const guard = new LossGuard({ share: 0.5, keepMs: 0 });
+  guard.onVanished("web", [instance("web", 1), instance("web", 2)], 0);
+  assert.equal(guard.judge(() => 0, 0).size, 0);
+  assert.deepEqual(guard.keptOf("web"), []);
+});

@@ -1,0 +1,30 @@
+// Threads of a member that runs inside a program which was typed on the command line.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { promisify } from "node:util";
+
+const program = `
+  const { LmdbStore } = await import(process.env.SERVER + "storage/lmdb-store.js");
+  const { systemClock } = await import(process.env.SERVER + "lib/system-clock.js");
+  const { noMetrics } = await import(process.env.SERVER + "lib/metrics.js");
+  const store = new LmdbStore({ folder: process.env.FOLDER, clock: systemClock, metrics: noMetrics });
+  await store.write([], () => undefined);
+  await store.close();
+  console.log("stored");
+`;
+
+test("a store in a typed program is written", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-typed-"));
+  try {
+    const env = { ...process.env, FOLDER: folder, SERVER: new URL("../../../server/", import.meta.url).href };
+    const words = ["--input-type=module", "--eval", program];
+    const { stdout } = await promisify(execFile)(process.execPath, words, { env });
+    assert.match(stdout, /^stored$/m);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+});

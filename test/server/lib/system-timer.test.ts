@@ -1,0 +1,16 @@
+// Delays that Node's own timers do not take.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+
+const dayMs = 24 * 60 * 60 * 1000;
+
+test("a timer of a month does not fire at once", async () => {
+  let fired = 0;
+  const timers = [30 * dayMs, 2 ** 31, 2 ** 40, Number.POSITIVE_INFINITY].map((delayMs) =>
+    systemClock.setTimer(delayMs, () => fired++),
+  );
+  await new Promise((resolve) => setTimeout(resolve, 50));
+  for (const timer of timers) timer.cancel();
+  assert.equal(fired, 0);
+});

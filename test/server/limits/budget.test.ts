@@ -1,0 +1,183 @@
+// Loads that exceed a 256 MiB memory budget many times over, against real members.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { type Client, ClientError, op } from "../../../sdk/index.ts";
+import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
+import { defaultMemoryBudgetBytes } from "../../../server/member/memory.ts";
+import { fill } from "../../support/fill.ts";
+import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { until } from "../../support/until.ts";
+import { assertWithinBudget, budgetBytes, clientOf, enableAuth, startLimited } from "./limited-member.ts";
+import { linuxOnly } from "./process-usage.ts";
+import { field, frame, RawGrpc } from "./raw-grpc.ts";
+
+const watchPath = "/etcdserverpb.Watch/Watch";
+const rangePath = "/etcdserverpb.KV/Range";
+
+/** The sum of all samples whose name and labels start with `prefix`. */
+async function metric({ endpoint }: ServerUnderTest, prefix: string): Promise<number> {
+  const lines = (await (await fetch(`${endpoint}/metrics`)).text())
+    .split("\n")
+    .filter((line) => line.startsWith(prefix));
+  return lines.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
+}
+
+/** Writes `megabytes` values of 1 MB. */
+async function fillLarge(client: Client, prefix: string, megabytes: number): Promise<void> {
+  const value = "v".repeat(1_000_000);
+  for (let i = 0; i < megabytes; i++) await client.kv.put(prefix + i, value);
+}
+
+test("the budget comes from the flag, the cgroup limit or the machine's RAM", async () => {
+  const gibibyte = 1024 ** 3;
+  const resolved = await resolveConfig([`--memory-budget-bytes=${gibibyte}`], {});
+  assert.equal(resolved.kind === "config" && resolved.config.member.memoryBudgetBytes, gibibyte);
+  assert.equal((await resolveConfig(["--memory-budget-bytes=256"], {})).kind, "problems");
+  const budgets = [4 * gibibyte, 0, 2 ** 64, 1000].map((limit) => defaultMemoryBudgetBytes(limit, 16 * gibibyte));
+  assert.deepEqual(budgets, [3 * gibibyte, 8 * gibibyte, 8 * gibibyte, gibibyte / 8]);
+});
+
+test("a client is served while anonymous clients fill the pools with unfinished calls", linuxOnly, async (t) => {
+  const [member] = await startLimited(t);
+  await using root = await enableAuth(member.endpoint);
+  using streams = new RawGrpc(member.endpoint);
+  using moreStreams = new RawGrpc(member.endpoint);
+  await assertWithinBudget(t, [member], root, async () => {
+    let refused = 0;
+    for (const client of [streams, moreStreams]) {
+      const unfinished = frame(Buffer.alloc(1_000_000)).subarray(0, 900_000);
+      const uploads = Array.from({ length: 20 }, () => client.open("/etcdserverpb.KV/Put"));
+      await Promise.all(
+        uploads.map((stream) => new Promise((resolve) => stream.once("response", resolve).write(unfinished, resolve))),
+      );
+      for (let i = 0; i < 5500; i++) client.open(watchPath).once("close", () => refused++);
+    }
+    await until("streams are refused", () => refused > 0, 120_000);
+    await root.kv.put("while full", "v".repeat(20_000));
+  });
+});
+
+test("128 concurrent logins with 2 MB passwords stay within the budget", linuxOnly, async (t) => {
+  const [member] = await startLimited(t);
+  await using root = await enableAuth(member.endpoint);
+  const logIn = async (_: unknown, i: number): Promise<void> => {
+    using anonymous = new RawGrpc(member.endpoint);
+    const login = Buffer.concat([field(1, "root"), field(2, String(i), Buffer.alloc(2_000_000, 1))]);
+    const { message } = await anonymous.call("/etcdserverpb.Auth/Authenticate", frame(login));
+    assert.match(message, /authentication failed|too many request bytes/);
+  };
+  await assertWithinBudget(t, [member], root, () => Promise.all(Array.from({ length: 128 }, logIn)));
+});
+
+test("2,000 unread watchers and a delete of 50,000 keys stay within the budget", linuxOnly, async (t) => {
+  const [member] = await startLimited(t);
+  await using client = await clientOf(member);
+  const watchCount = 2000;
+  const layouts: [string, (index: number) => string, number][] = [
+    ["one range on one stream", () => "k0", 1],
+    ["different ranges on one stream", (index) => `k0${index}`, 1],
+    ["one range on 500 streams", () => "k0", 500],
+  ];
+  for (const [name, rangeEndOf, streamCount] of layouts) {
+    await t.test(name, async (subtest) => {
+      await fill(client, "k/", 50_000);
+      using raw = new RawGrpc(member.endpoint);
+      const streams = Array.from({ length: streamCount }, () => raw.open(watchPath));
+      for (let i = 0; i < watchCount; i++) {
+        streams[i % streamCount]!.write(frame(field(1, field(1, "k/"), field(2, rangeEndOf(i)))));
+      }
+      const watchers = (): Promise<number> => metric(member, "etcd_debugging_mvcc_watcher_total");
+      // The responses to the creations fill the stream's window.
+      for (const stream of streams) stream.resume();
+      await until("the watchers exist", async () => (await watchers()) === watchCount);
+      for (const stream of streams) stream.pause();
+      await using reader = client.watch({ prefix: "k/" });
+      await reader.ready;
+      await assertWithinBudget(subtest, [member], client, async () => {
+        await client.kv.delete({ prefix: "k/" });
+        let events = 0;
+        for await (const batch of reader) if ((events += batch.events.length) === 50_000) break;
+      });
+    });
+  }
+});
+
+test("large responses stay within the budget", linuxOnly, async (t) => {
+  const [member] = await startLimited(t);
+  await using client = await clientOf(member);
+  await fillLarge(client, "large/", 100);
+  const range = Buffer.concat([field(1, "large/"), field(2, "large0")]);
+  const call = async (path: string, request: Buffer) => {
+    using raw = new RawGrpc(member.endpoint);
+    return await raw.call(path, frame(request));
+  };
+
+  await t.test("four concurrent lists of 100 MB are all served", (subtest) =>
+    assertWithinBudget(subtest, [member], client, async () => {
+      for (const { status, message, sizeBytes } of await Promise.all([1, 2, 3, 4].map(() => call(rangePath, range)))) {
+        assert.equal(status, 0, message);
+        assert(sizeBytes > 100_000_000);
+      }
+    }),
+  );
+
+  await t.test("a read that cannot fit fails with RESOURCE_EXHAUSTED", (subtest) =>
+    assertWithinBudget(subtest, [member], client, async () => {
+      const list = field(2, field(1, range));
+      const sortedByValue = Buffer.concat([range, Buffer.of(40, 1, 48, 4)]);
+      for (const { status, message } of [
+        await call("/etcdserverpb.KV/Txn", Buffer.concat([list, list, list])),
+        await call(rangePath, sortedByValue),
+      ]) {
+        assert.equal(status, 8);
+        assert.match(message, /read in pages/);
+      }
+    }),
+  );
+
+  await t.test("a write whose response cannot fit is applied, and its outcome is unknown", (subtest) =>
+    assertWithinBudget(subtest, [member], client, async () => {
+      const list = op.list({ prefix: "large/" });
+      await assert.rejects(
+        client.txn().then(list, list, list, op.put("written", "yes")).commit(),
+        (error) => error instanceof ClientError && error.outcome === "unknown" && /was applied/.test(error.message),
+      );
+      assert.equal((await client.kv.get("written"))?.value, "yes");
+    }),
+  );
+
+  await t.test("a watcher whose events of one revision cannot fit is told to list again", (subtest) =>
+    assertWithinBudget(subtest, [member], client, async () => {
+      using raw = new RawGrpc(member.endpoint);
+      const withPrevious = raw.open(watchPath);
+      const responses: WatchResponse[] = [];
+      withPrevious.on("data", (chunk: Buffer) => responses.push(WatchResponse.decode(chunk.subarray(5))));
+      withPrevious.write(frame(field(1, range, Buffer.of(48, 1))));
+      await until("the watcher exists", () => responses.length === 1);
+      const { revision } = await client.kv.delete({ prefix: "large/" });
+      await until("the watcher is cancelled", () => responses.length === 2);
+      assert.equal(responses[1]?.compactRevision, revision + 1n);
+      assert.match(responses[1].cancelReason, /memory budget/);
+    }),
+  );
+
+  await t.test("128 concurrent puts of 1.5 MB are applied or rejected", (subtest) =>
+    assertWithinBudget(subtest, [member], client, async () => {
+      const put = Buffer.concat([field(1, "put"), field(2, Buffer.alloc(1_500_000))]);
+      const responses = await Promise.all(Array.from({ length: 128 }, () => call("/etcdserverpb.KV/Put", put)));
+      for (const { status, message } of responses) assert(status === 0 || status === 8, message);
+      assert.equal(
+        Number((await client.kv.get("put"))?.version),
+        responses.filter(({ status }) => status === 0).length,
+      );
+    }),
+  );
+
+  await t.test("the pools are empty afterwards", async () => {
+    assert.equal(await metric(member, "quorate_memory_budget_bytes"), budgetBytes);
+    assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="large_responses"}'), 0);
+    assert.equal(await metric(member, 'quorate_memory_pool_used_bytes{pool="write_responses"}'), 0);
+    assert((await metric(member, "quorate_memory_pool_used_bytes")) > 0);
+  });
+});

@@ -1,0 +1,81 @@
+// One end of the way between two members, over real sockets.
+import assert from "node:assert/strict";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { type Metrics, noMetrics } from "../../../server/lib/metrics.ts";
+import { createRandom } from "../../../server/lib/random.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { KnownDirectories } from "../../../server/peers/known-directories.ts";
+import { PeerListener } from "../../../server/peers/peer-listener.ts";
+import { PeerTransport } from "../../../server/peers/peer-transport.ts";
+import { Gatekeeper } from "../../../server/peers/peer-verifier.ts";
+import { PeerVersions } from "../../../server/peers/peer-versions.ts";
+import type { Message } from "../../../server/raft/message.ts";
+import type { PeerHandler } from "../../../server/replica/transport.ts";
+import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
+import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
+
+const clusterId = 7n;
+const clock = systemClock;
+const logger = silentLogger;
+
+/** A port to be called at, and a way to call. */
+export async function openEnd(
+  ownId: bigint,
+  onMessage: (message: Message, transport: PeerTransport) => void,
+  onConnected: (transport: PeerTransport) => void = () => undefined,
+  metrics: Metrics = noMetrics,
+) {
+  const peerUrls: string[] = [];
+  const disk = new MemoryDisk({ random: createRandom(1) });
+  const directories = await KnownDirectories.open(disk, "/", { drawId: () => ownId, isIntroduced: true });
+  const gatekeeper = new Gatekeeper({
+    memberId: ownId,
+    directories,
+    otherVoters: [],
+    publishedDirectoryOf: () => 0n,
+    historyId: () => 0n,
+    wasRemoved: () => false,
+    onSuperseded: () => undefined,
+    ready: Promise.resolve(),
+    clock: systemClock,
+    logger: silentLogger,
+  });
+  const versions = new PeerVersions({
+    supported: supportedFeatureVersions,
+    current: () => 1,
+    onFailed: assert.ifError,
+  });
+  const transport: PeerTransport = new PeerTransport({
+    clusterId,
+    ownId,
+    clock,
+    logger,
+    metrics,
+    random: createRandom(Number(ownId)),
+    ownPeerUrls: () => peerUrls,
+    gatekeeper,
+    versions,
+    onUnreachable: () => undefined,
+    onConnected: () => onConnected(transport),
+    onRemoved: () => undefined,
+  });
+  const handler = {
+    onMessage: (message: Message) => onMessage(message, transport),
+    isDismissed: () => false,
+  } as Partial<PeerHandler> as PeerHandler;
+  const listener = new PeerListener({
+    clusterId,
+    ownId,
+    clock,
+    logger,
+    metrics,
+    handler,
+    gatekeeper,
+    versions,
+    connectionsMax: 10,
+    members: () => [],
+    onCaller: (caller) => transport.meet(caller),
+  });
+  peerUrls.push(await listener.listen("http://127.0.0.1:0"));
+  return { peerUrls, transport, close: () => Promise.all([transport.close(), listener.close()]) };
+}

@@ -1,0 +1,178 @@
+// Who may deal with whom, without sockets, as rules that a build keeps or breaks: directories that are remembered,
+// members that are new, histories that went different ways.
+import assert from "node:assert/strict";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { createRandom } from "../../../server/lib/random.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { KnownDirectories } from "../../../server/peers/known-directories.ts";
+import { EmptiedError, Gatekeeper } from "../../../server/peers/peer-verifier.ts";
+import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
+
+export interface Rule {
+  readonly name: string;
+  /** Rejects when it is broken. */
+  readonly check: () => Promise<void>;
+}
+
+const rules: Rule[] = [];
+const rule = (name: string, check: () => Promise<void>): void => void rules.push({ name, check });
+
+/** Members of one cluster, by id; each start is one more look at its disk. */
+class Group {
+  readonly published = new Map<bigint, bigint>();
+  readonly histories = new Map<bigint, bigint>();
+  /** The members that each member's history has removed. */
+  readonly removedBy = new Map<bigint, readonly bigint[]>();
+  readonly superseded: bigint[] = [];
+  readonly #ids: readonly bigint[];
+  readonly #disks = new Map<bigint, MemoryDisk>();
+  #drawn = 100n;
+
+  constructor(size: number) {
+    this.#ids = Array.from({ length: size }, (_, at) => BigInt(at + 1));
+    for (const id of this.#ids) this.empty(id);
+  }
+
+  empty(id: bigint): void {
+    this.#disks.set(id, new MemoryDisk({ random: createRandom(Number(id)) }));
+  }
+
+  async start(memberId: bigint): Promise<Gatekeeper> {
+    const disk = this.#disks.get(memberId) as MemoryDisk;
+    const beginning = { drawId: () => ++this.#drawn, isIntroduced: false };
+    return new Gatekeeper({
+      memberId,
+      directories: await KnownDirectories.open(disk, "/", beginning),
+      otherVoters: this.#ids.filter((id) => id !== memberId),
+      publishedDirectoryOf: (id) => this.published.get(id) ?? 0n,
+      historyId: () => this.histories.get(memberId) ?? 0n,
+      wasRemoved: (id) => this.removedBy.get(memberId)?.includes(id) ?? false,
+      onSuperseded: () => this.superseded.push(memberId),
+      ready: Promise.resolve(),
+      clock: systemClock,
+      logger: silentLogger,
+    });
+  }
+}
+
+async function greet(caller: Gatekeeper, listener: Gatekeeper): Promise<void> {
+  const refusal = await listener.admit(caller.greeting);
+  if (refusal === undefined) caller.onAdmittedBy(listener.greeting.memberId);
+  else caller.onRefusedBy(listener.greeting.memberId, refusal);
+}
+
+/** What has become of a member after everything that is under way. */
+async function stateOf(gatekeeper: Gatekeeper): Promise<"waits" | "introduced" | "emptied"> {
+  const waits = new Promise<"waits">((resolve) => setImmediate(() => resolve("waits")));
+  const introduced = gatekeeper.introduced.then(
+    () => "introduced" as const,
+    (error: unknown) => {
+      assert(error instanceof EmptiedError);
+      return "emptied" as const;
+    },
+  );
+  return Promise.race([introduced, waits]);
+}
+
+// How many of the others must know a new member. Together with as many again they are more than all others.
+for (const [size, needed] of [
+  [1, 0],
+  [2, 1],
+  [3, 2],
+  [4, 2],
+  [5, 3],
+  [7, 4],
+] as const) {
+  rule(`of ${size} voters, ${needed} must know a new one`, async () => {
+    const group = new Group(size);
+    const fresh = await group.start(1n);
+    for (let known = 0; known < needed; known++) {
+      assert.equal(await stateOf(fresh), "waits", `known to ${known}`);
+      await greet(fresh, await group.start(BigInt(known + 2)));
+    }
+    assert.equal(await stateOf(fresh), "introduced");
+    assert.equal(await stateOf(await group.start(1n)), "introduced", "it waits again after a start");
+  });
+}
+
+rule("a member that was emptied is refused by whoever dealt with it, also after a start", async () => {
+  const group = new Group(3);
+  await greet(await group.start(1n), await group.start(2n));
+  group.empty(1n);
+  const emptied = await group.start(1n);
+  await greet(emptied, await group.start(3n));
+  assert.equal(await stateOf(emptied), "waits");
+  await greet(emptied, await group.start(2n));
+  assert.equal(await stateOf(emptied), "emptied");
+});
+
+rule("of two directories that call at the same time one is let in", async () => {
+  const group = new Group(3);
+  const first = await group.start(1n);
+  group.empty(1n);
+  const second = await group.start(1n);
+  const listener = await group.start(2n);
+  const answers = await Promise.all([listener.admit(first.greeting), listener.admit(second.greeting)]);
+  assert.deepEqual(answers, [undefined, "emptied"]);
+});
+
+rule("the directory that a member took part with counts, not one that was given up before", async () => {
+  const group = new Group(4);
+  const witness = await group.start(2n);
+  await greet(await group.start(1n), witness);
+  group.empty(1n);
+  const second = await group.start(1n);
+  await greet(second, await group.start(3n));
+  await greet(second, await group.start(4n));
+  assert.equal(await stateOf(second), "introduced");
+  await greet(second, witness);
+  assert.equal(await witness.admit(second.greeting), "emptied");
+  group.published.set(1n, second.greeting.directoryId);
+  assert.equal(await witness.admit(second.greeting), undefined);
+});
+
+rule("members of two histories refuse each other; one that has none yet joins either", async () => {
+  const group = new Group(3);
+  group.histories.set(1n, 5n).set(2n, 6n);
+  const [first, second, third] = [await group.start(1n), await group.start(2n), await group.start(3n)];
+  assert.equal(await first.admit(third.greeting), undefined);
+  assert.equal(await second.admit(third.greeting), undefined);
+  assert.equal(first.meetsOtherHistory, false);
+  assert.equal(await first.admit(second.greeting), "other-history");
+  assert.equal(first.meetsOtherHistory, true);
+});
+
+rule("after --force-new-cluster only the old history stops, whichever side dials", async () => {
+  const group = new Group(3);
+  group.histories.set(1n, 6n).set(2n, 5n);
+  group.removedBy.set(1n, [2n, 3n]);
+  const [forced, old] = [await group.start(1n), await group.start(2n)];
+  await greet(forced, old);
+  assert.deepEqual(group.superseded, []);
+  await greet(old, forced);
+  assert.deepEqual(group.superseded, [2n]);
+  assert.equal(forced.meetsOtherHistory, false);
+});
+
+rule("two members that were both forced do not stop each other", async () => {
+  const group = new Group(3);
+  group.histories.set(1n, 6n).set(2n, 7n);
+  group.removedBy.set(1n, [2n, 3n]).set(2n, [1n, 3n]);
+  const [first, second] = [await group.start(1n), await group.start(2n)];
+  await greet(first, second);
+  await greet(second, first);
+  assert.deepEqual(group.superseded, []);
+});
+
+rule("an old member does not stop a restored cluster that reuses the ID of a member it has removed", async () => {
+  const group = new Group(3);
+  const old = await group.start(1n);
+  await greet(await group.start(2n), old);
+  group.empty(2n);
+  group.histories.set(1n, 5n).set(2n, 6n);
+  group.removedBy.set(1n, [2n]);
+  await greet(await group.start(2n), old);
+  assert.deepEqual(group.superseded, []);
+});
+
+export { rules };

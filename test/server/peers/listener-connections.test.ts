@@ -1,0 +1,70 @@
+// Callers that are answered and leave are gone: connections of theirs that stayed would use up those that members need.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { test } from "node:test";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { noMetrics } from "../../../server/lib/metrics.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { encodeHello, type HelloPurpose } from "../../../server/peers/hello.ts";
+import { PeerListener } from "../../../server/peers/peer-listener.ts";
+import type { Gatekeeper } from "../../../server/peers/peer-verifier.ts";
+import { PeerVersions, unversioned } from "../../../server/peers/peer-versions.ts";
+import type { PeerHandler } from "../../../server/replica/transport.ts";
+
+const connectionsMax = 10;
+
+async function openListener(): Promise<{ readonly listener: PeerListener; readonly port: number }> {
+  const listener = new PeerListener({
+    clusterId: 7n,
+    ownId: 1n,
+    clock: systemClock,
+    logger: silentLogger,
+    metrics: noMetrics,
+    handler: {} as PeerHandler,
+    versions: new PeerVersions({ supported: unversioned, current: () => 1, onFailed: assert.ifError }),
+    // Nobody gets as far as that.
+    gatekeeper: {} as Gatekeeper,
+    connectionsMax,
+    members: () => [],
+    onCaller: () => undefined,
+  });
+  const url = await listener.listen("http://127.0.0.1:0");
+  return { listener, port: Number(new URL(url).port) };
+}
+
+/** Says hello for a cluster that is not this one, goes on talking, reads the answer and leaves. */
+async function ask(port: number, purpose: HelloPurpose): Promise<string> {
+  const socket = connect(port, "127.0.0.1").on("error", () => undefined);
+  socket.write(
+    encodeHello({
+      purpose,
+      clusterId: 8n,
+      from: 2n,
+      to: 1n,
+      directoryId: 2n,
+      historyId: 0n,
+      peerUrls: [],
+      versions: unversioned,
+    }),
+  );
+  let answer = "";
+  socket.setEncoding("utf8").on("data", (text: string) => {
+    answer += text;
+    socket.write("and another thing");
+  });
+  await once(socket, "close");
+  return answer;
+}
+
+test("any number of callers are answered one after the other", async () => {
+  const { listener, port } = await openListener();
+  try {
+    for (let i = 0; i < 5 * connectionsMax; i++) {
+      assert.match(await ask(port, "stream"), /cluster-mismatch/, `call ${i}`);
+      assert.match(await ask(port, "members"), /"kind":"members"/, `call ${i}`);
+    }
+  } finally {
+    await listener.close();
+  }
+});

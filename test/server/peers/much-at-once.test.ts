@@ -1,0 +1,42 @@
+// A member that comes back to its leader sends again what may have been lost: more than the other end takes as one frame.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createDeferred } from "../../../server/lib/deferred.ts";
+import { openEnd } from "./end.ts";
+
+/** Together just above 64 MiB, the largest frame; without the last just below, which is what may wait to be sent. */
+const proposals = 65;
+const proposalBytes = 1024 * 1024 - 1000;
+
+test("messages that are too much for one frame arrive, in order and over one connection", async () => {
+  const data = new Uint8Array(proposalBytes);
+  const came: number[] = [];
+  const isComplete = createDeferred<void>();
+  let connections = 0;
+  const leader = await openEnd(1n, (message) => {
+    if (message.type !== "propose") return;
+    came.push(message.sequence);
+    if (came.length === proposals) isComplete.resolve();
+  });
+  const follower = await openEnd(
+    2n,
+    () => undefined,
+    (transport) => {
+      if (++connections > 1) isComplete.reject(new Error("the connection broke"));
+      const way = { type: "propose", from: 2n, to: 1n, term: 3, session: 1 } as const;
+      const numbers = Array.from({ length: proposals }, (_, at) => at + 1);
+      transport.send(numbers.map((sequence) => ({ ...way, sequence, proposals: [{ kind: "normal", data }] })));
+    },
+  );
+  follower.transport.setPeers([{ id: 1n, peerUrls: leader.peerUrls }]);
+  try {
+    await isComplete.promise;
+    assert.deepEqual(
+      came,
+      came.map((_, at) => at + 1),
+    );
+  } finally {
+    await leader.close();
+    await follower.close();
+  }
+});

@@ -1,0 +1,216 @@
+// What the proxy is for: many clients cost a member as much as one, nobody sees what somebody else may see, and a lost
+// connection to a member is nothing that clients notice.
+import assert from "node:assert/strict";
+import { hostname } from "node:os";
+import { type TestContext, test } from "node:test";
+import { WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import {
+  bytes,
+  type Client,
+  type ClientError,
+  type ClientOptions,
+  connect,
+  type Method,
+  methods,
+  type Watch,
+} from "../../../sdk/index.ts";
+import type { GrpcProxy } from "../../../server/proxy/grpc-proxy.ts";
+import type { Member } from "../../../server/server.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { targets } from "../../support/server-under-test.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { startProxy } from "./support.ts";
+
+async function startMemberHere(t: TestContext): Promise<Member> {
+  const member = await startHere(scratchFolder(t));
+  t.after(() => member.close());
+  return member;
+}
+
+async function connectTo(t: TestContext, endpoint: string, options: Partial<ClientOptions> = {}): Promise<Client> {
+  const client = await connect({ endpoints: endpoint, liveness: { probeAfter: "15s", deadAfter: "30s" }, ...options });
+  t.after(() => client.close());
+  return client;
+}
+
+async function metric(endpoint: string, page: string, name: string): Promise<number> {
+  const text = await (await fetch(`${endpoint}${page}`)).text();
+  return Number(new RegExp(`^${name} (\\S+)$`, "m").exec(text)?.[1]);
+}
+
+/** Keys and revisions of the next `count` events. */
+async function read(watch: Watch<unknown>, count: number): Promise<string[]> {
+  const found: string[] = [];
+  while (found.length < count) {
+    const { value } = await watch.next();
+    for (const { key, modRevision, type } of value!.events) found.push(`${type} ${key} ${modRevision}`);
+  }
+  return found;
+}
+
+async function until(what: () => Promise<boolean>): Promise<void> {
+  while (!(await what())) await new Promise((resolve) => setTimeout(resolve, 20));
+}
+
+test("many watches of a range are one at the member, and each gets everything from where it began", async (t) => {
+  const member = await startMemberHere(t);
+  const proxy = await startProxy(t, member.clientUrls[0]!);
+  const direct = await connectTo(t, member.clientUrls[0]!);
+  const clients = await Promise.all(Array.from({ length: 5 }, () => connectTo(t, proxy.url)));
+  const watchers = (): Promise<number> =>
+    metric(member.clientUrls[0]!, "/metrics", "etcd_debugging_mvcc_watcher_total");
+
+  const { revision: first } = await direct.kv.put("a/0", "0");
+  const keys = { prefix: "a/" };
+  const options = { resync: "error" } as const;
+  const live = clients.flatMap((client) => [client.watch(keys, options), client.watch(keys, options)]);
+  await Promise.all(live.map((watch) => watch.ready));
+  assert.equal(await watchers(), 1);
+  assert.equal(await metric(proxy.url, "/proxy/metrics", "etcd_grpc_proxy_watchers_coalescing_total"), 9);
+
+  for (let index = 1; index <= 20; index++) await direct.kv.put(`a/${index}`, "x");
+  const late = clients.map((client) => client.watch(keys, { ...options, startRevision: first }));
+  const expected = await read(direct.watch(keys, { ...options, startRevision: first }), 21);
+  for (const watch of live) assert.deepEqual(await read(watch, 20), expected.slice(1));
+  for (const watch of late) assert.deepEqual(await read(watch, 21), expected);
+  await until(async () => (await watchers()) <= 2); // One is the test's own.
+  await direct.kv.delete("a/1");
+  for (const watch of [...live, ...late]) assert.deepEqual(await read(watch, 1), [`delete a/1 ${first + 21n}`]);
+  assert((await metric(proxy.url, "/proxy/metrics", "etcd_grpc_proxy_events_coalescing_total")) >= 180);
+});
+
+test("watches with other rights are never joined", async (t) => {
+  const member = await startMemberHere(t);
+  const proxy = await startProxy(t, member.clientUrls[0]!);
+  const watches = await Promise.all(
+    ["one", "two", "two"].map(async (token) =>
+      (await connectTo(t, proxy.url, { token })).watch("a", { resync: "error" }),
+    ),
+  );
+  await Promise.all(watches.map((watch) => watch.ready));
+  assert.equal(await metric(member.clientUrls[0]!, "/metrics", "etcd_debugging_mvcc_watcher_total"), 2);
+});
+
+test("who joins a watch is judged by the rights of now, not by those of its beginning", async (t) => {
+  // Needs users and roles, whoever offers them.
+  const target = targets().at(-1)!;
+  const server = await target.start();
+  t.after(() => server.dispose());
+  const admin = await connectTo(t, server.endpoint);
+  const can = (method: keyof typeof methods.auth, request: object): Promise<unknown> =>
+    admin.raw.call(methods.auth[method] as Method<object, object>, request);
+  try {
+    await can("roleAdd", { name: "reader" });
+  } catch (error) {
+    if ((error as ClientError).code !== "UNIMPLEMENTED") throw error;
+    t.diagnostic("left out: no server with users is there");
+    return;
+  }
+  const options = { noPassword: false };
+  for (const name of ["root", "u"]) await can("userAdd", { name, password: "pw", options, hashedPassword: "" });
+  const perm = { permType: 0, key: Buffer.from("a"), rangeEnd: new Uint8Array(0) };
+  await can("roleGrantPermission", { name: "reader", perm });
+  await can("userGrantRole", { user: "root", role: "root" });
+  await can("userGrantRole", { user: "u", role: "reader" });
+  await can("enable", {});
+  const { token } = await admin.raw.call(methods.auth.authenticate, { name: "u", password: "pw" });
+  const proxy = await startProxy(t, server.endpoint);
+  const root = await connectTo(t, proxy.url, { credentials: { name: "root", password: "pw" } });
+  const watch = async (): Promise<void> =>
+    (await connectTo(t, proxy.url, { token })).watch("a", { resync: "error" }).ready;
+  await Promise.all([watch(), watch()]);
+  const range = { role: "reader", key: perm.key, rangeEnd: perm.rangeEnd };
+  await root.raw.call(methods.auth.roleRevokePermission, range);
+  await new Promise((resolve) => setTimeout(resolve, 1_100));
+  await assert.rejects(watch(), /permission denied/);
+  const other = (await connectTo(t, proxy.url)).watch("a", { resync: "error" });
+  await assert.rejects(other.ready, /user name is empty/);
+});
+
+test("a connection to the member that breaks, again and again, costs no event and no lease", async (t) => {
+  const member = await startMemberHere(t);
+  const line = await TcpProxy.start(member.clientUrls[0]!);
+  t.after(() => line.close());
+  const proxy = await startProxy(t, line.endpoint);
+  const direct = await connectTo(t, member.clientUrls[0]!);
+  const client = await connectTo(t, proxy.url);
+  const watch = client.watch({ prefix: "a/" }, { resync: "error" });
+  await watch.ready;
+  const lease = await client.lease.open({ ttl: "10s" });
+  const expected: string[] = [];
+  for (let index = 0; index < 60; index++) {
+    if (index % 20 === 10) line.cut();
+    const { revision } = await direct.kv.put(`a/${index}`, "x");
+    expected.push(`put a/${index} ${revision}`);
+  }
+  assert.deepEqual(await read(watch, 60), expected);
+  assert.equal(lease.state, "held");
+});
+
+test("a client that does not read holds up nobody, and gets all of it later", async (t) => {
+  const member = await startMemberHere(t);
+  const proxy = await startProxy(t, member.clientUrls[0]!);
+  const direct = await connectTo(t, member.clientUrls[0]!);
+  const [slow, quick] = [await connectTo(t, proxy.url), await connectTo(t, proxy.url)];
+  const other = quick.watch("a", { codec: bytes, resync: "error" });
+  await other.ready;
+
+  const seen: bigint[] = [];
+  let onCreated = (): void => undefined;
+  const created = new Promise<void>((resolve) => {
+    onCreated = resolve;
+  });
+  const call = await slow.raw.passStream(
+    "/etcdserverpb.Watch/Watch",
+    {},
+    {
+      onMessage: (message) => {
+        const response = WatchResponse.decode(message);
+        if (response.created) onCreated();
+        for (const event of response.events) seen.push(event.kv!.modRevision);
+      },
+      onEnd: () => undefined,
+    },
+  );
+  const request = { key: Buffer.from("a"), rangeEnd: new Uint8Array(0), startRevision: 0n, progressNotify: false };
+  const value = { ...request, filters: [], prevKv: false, watchId: 0n, fragment: false };
+  call.write(WatchRequest.encode({ requestUnion: { $case: "createRequest", value } }).finish());
+  await created;
+  call.pause();
+  const expected: bigint[] = [];
+  for (let index = 0; index < 20; index++) {
+    expected.push((await direct.kv.put("a", new Uint8Array(1_000_000), { codec: bytes })).revision);
+    assert.equal((await read(other, 1)).length, 1);
+  }
+  call.resume();
+  await until(async () => seen.length >= expected.length);
+  assert.deepEqual(seen, expected);
+  call.cancel();
+});
+
+test("proxies tell clients of one another, and answer for the cluster's health", async (t) => {
+  const member = await startMemberHere(t);
+  const direct = await connectTo(t, member.clientUrls[0]!);
+  const start = (address: string): Promise<GrpcProxy> =>
+    startProxy(t, member.clientUrls[0]!, {
+      advertiseAddress: address,
+      resolver: { prefix: "proxies", ttlSeconds: 10 },
+    });
+  const [one] = [await start("one:1"), await start("two:2")];
+  await until(async () => (await direct.kv.count({ prefix: "proxies/" })) === 2);
+  const { members } = await (await connectTo(t, one.url)).cluster.list();
+  assert.deepEqual(
+    members.map(({ name, clientUrls }) => [name, ...clientUrls]),
+    [
+      [hostname(), "one:1"],
+      [hostname(), "two:2"],
+    ],
+  );
+  for (const page of ["/health", "/proxy/health"]) {
+    assert.deepEqual(await (await fetch(one.url + page)).json(), { health: "true", reason: "" });
+  }
+  assert(Number.isFinite(await metric(one.url, "/metrics", "etcd_server_has_leader")));
+  await member.close();
+  assert.equal((await fetch(`${one.url}/health`)).status, 503);
+  assert.equal((await fetch(`${one.url}/metrics`)).status, 503);
+});

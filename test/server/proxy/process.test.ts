@@ -1,0 +1,67 @@
+// `gateway start` and `grpc-proxy start` as processes: what they say when they serve, that they serve, and how they end.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { type TestContext, test } from "node:test";
+import { connect } from "../../../sdk/index.ts";
+import { cleanEnvironment, runInProcess } from "../../e2e/cli/run-program.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { quorateProgram } from "../../support/paths.ts";
+
+async function serves(
+  t: TestContext,
+  command: string,
+  readyText: string,
+  flags: readonly string[] = [],
+): Promise<void> {
+  const member = await startHere(scratchFolder(t));
+  t.after(() => member.close());
+  const [port] = await freePorts(1);
+  const address = `127.0.0.1:${port}`;
+  const args = [
+    quorateProgram,
+    command,
+    "start",
+    `--endpoints=${member.clientUrls[0]}`,
+    "--listen-addr",
+    address,
+    ...flags,
+  ];
+  const child = spawn(process.execPath, args, { env: cleanEnvironment(), stdio: ["ignore", "ignore", "pipe"] });
+  t.after(() => child.kill("SIGKILL"));
+  const ended = new Promise((resolve) => child.once("exit", (status, signal) => resolve(status ?? signal)));
+  let log = "";
+  await new Promise<void>((resolve, reject) => {
+    child.stderr.setEncoding("utf8").on("data", (text: string) => {
+      log += text;
+      if (log.includes(readyText)) resolve();
+    });
+    void ended.then((how) => reject(new Error(`ended with ${how}: ${log}`)));
+  });
+  {
+    await using client = await connect(`http://${address}`);
+    await client.kv.put("a", "1");
+    assert.equal((await client.kv.get("a"))?.value, "1");
+  }
+  child.kill("SIGTERM");
+  assert.equal(await ended, "SIGTERM");
+  for (const line of log.trim().split("\n")) assert.notEqual((JSON.parse(line) as { level: string }).level, "error");
+}
+
+test("gateway start", (t) => serves(t, "gateway", "ready to proxy client requests"));
+test("grpc-proxy start", (t) => serves(t, "grpc-proxy", "started gRPC proxy", ["--namespace", "x/"]));
+
+test("wrong flags are refused with what to type", async () => {
+  const refused = async (...args: string[]): Promise<string> => {
+    const { status, stderr } = await runInProcess(args);
+    assert.notEqual(status, 0);
+    return stderr;
+  };
+  assert.match(
+    await refused("gateway", "start", "--listen-addr=x"),
+    /expected host:port, such as 127\.0\.0\.1:23790, found x/,
+  );
+  assert.match(await refused("gateway", "start", "--write-out=json"), /unknown flag: --write-out/);
+  assert.match(await refused("grpc-proxy", "start", "--resolver-prefix=p"), /invalid resolver-ttl 0/);
+  assert.match(await refused("grpc-proxy", "start", "--enable-pprof"), /is not offered/);
+});

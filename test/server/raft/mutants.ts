@@ -1,0 +1,22 @@
+// Which planted bugs does chance alone find, and how soon? `node dist/test/server/raft/mutants.js [seeds] [part of a name]`.
+import { plantEach } from "../../robustness/mutation/mutate.ts";
+import { raftBugs } from "../../robustness/mutation/raft.ts";
+
+const seeds = Number(process.argv[2] ?? 500);
+const part = process.argv[3] ?? "";
+
+async function firstFailure(build: URL): Promise<string> {
+  const { Simulation }: typeof import("./simulation.ts") = await import(
+    new URL("test/server/raft/simulation.js", build).href
+  );
+  for (let seed = 1; seed <= seeds; seed++)
+    try {
+      new Simulation(seed).run();
+    } catch (error) {
+      return String(error instanceof Error ? error.message : error).split("\n")[0] ?? "";
+    }
+  return `survives ${seeds} seeds`;
+}
+
+const names = raftBugs.map(({ name }) => name).filter((name) => name.includes(part));
+for (const [name, build] of plantEach(names)) console.log(name.padEnd(40), (await firstFailure(build)).slice(0, 150));

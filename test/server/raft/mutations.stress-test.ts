@@ -1,0 +1,53 @@
+// Every planted bug of the raft room must be found: by a rule, or by one of the first simulated seeds.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { plantEach } from "../../robustness/mutation/mutate.ts";
+import { raftBugs } from "../../robustness/mutation/raft.ts";
+import { rules } from "./rules.ts";
+
+const seedsMax = 40;
+
+/** What goes wrong, in one line, or `undefined`. */
+function failureOf(run: () => void): string | undefined {
+  try {
+    run();
+    return undefined;
+  } catch (error) {
+    return String(error instanceof Error ? error.message : error).split("\n")[0];
+  }
+}
+
+function findByRules(tried: typeof rules): string | undefined {
+  for (const { title, run } of tried) {
+    const failure = failureOf(run);
+    if (failure !== undefined) return `${title}: ${failure}`;
+  }
+  return undefined;
+}
+
+async function findBySeeds(build: URL): Promise<string | undefined> {
+  const { Simulation }: typeof import("./simulation.ts") = await import(
+    new URL("test/server/raft/simulation.js", build).href
+  );
+  for (let seed = 1; seed <= seedsMax; seed++) {
+    const failure = failureOf(() => new Simulation(seed).run());
+    if (failure !== undefined) return failure;
+  }
+  return undefined;
+}
+
+const builds = plantEach(raftBugs.map(({ name }) => name));
+
+for (const { name, sentence } of raftBugs) {
+  test(`${name} is found`, async (t) => {
+    const build = builds.get(name) as URL;
+    const broken: typeof import("./rules.ts") = await import(new URL("test/server/raft/rules.js", build).href);
+    const found = findByRules(broken.rules) ?? (await findBySeeds(build));
+    assert(found !== undefined, `${sentence} Neither a rule nor ${seedsMax} seeds notice.`);
+    t.diagnostic(found);
+  });
+}
+
+test("the rules hold where nothing is planted", () => {
+  assert.equal(findByRules(rules), undefined);
+});

@@ -1,0 +1,123 @@
+// Members that hold different data are found, and a damaged one does no harm to the others.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { differingOf } from "../../../server/replica/maintenance/corruption-checks.ts";
+import { DamagedCopyError } from "../../../server/replica/maintenance/maintenance.ts";
+import type { Alarm } from "../../../server/state/command.ts";
+import { encodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
+import { eventRowLength, putEventRow } from "../../../server/state/mvcc/record.ts";
+import { eventKeyOf } from "../../../server/state/mvcc/revision.ts";
+import { World, type WorldMember } from "./world.ts";
+
+const quick = { compareEveryMs: 500, firstAfterMs: 500, compactionsEveryMs: 300, scrubPeriodMs: 0 };
+
+const alarmsOf = (member: WorldMember): readonly Alarm[] => member.replica.machine.alarms.list();
+
+async function cluster(upkeepTimes: typeof quick) {
+  const world = await World.start(3, { upkeepTimes });
+  for (const member of world.members) await world.value(member.publish());
+  const leader = world.leader as WorldMember;
+  await world.value(Promise.all(Array.from({ length: 9 }, (_, i) => leader.put(`k${i}`, "sound"))));
+  await world.until(() => world.members.every(({ replica }) => replica.machine.mvcc.currentRevision === 10));
+  return { world, leader, follower: world.followers[0] as WorldMember };
+}
+
+/** Puts another value where one was, with a checksum that is right: what a fault of ours would leave behind. */
+function changeValue(member: WorldMember, revision: number): void {
+  const { backend } = member.core;
+  const eventKey = eventKeyOf(revision, 0);
+  const key = `k${revision - 2}`;
+  const keyValue = {
+    key,
+    createRevision: revision,
+    modRevision: revision,
+    version: 1,
+    value: Buffer.from("other"),
+    lease: 0n,
+  };
+  assert(encodeKeyValue(keyValue).length > 0);
+  const length = eventRowLength(keyValue);
+  putEventRow(backend.replaceSpace("events", eventKey, length), eventKey, "put", undefined, keyValue);
+}
+
+test("whoever differs from a majority is the corrupt one; without a majority nobody knows", () => {
+  const hashes = (...values: readonly number[]) => values.map((hash, index) => ({ id: BigInt(index + 1), hash }));
+  assert.deepEqual(differingOf(hashes(5, 5, 5), 3), []);
+  assert.deepEqual(differingOf(hashes(5), 3), []);
+  assert.deepEqual(differingOf(hashes(5, 6, 5), 3), [2n]);
+  assert.deepEqual(differingOf(hashes(6, 5, 5), 3), [1n]);
+  assert.deepEqual(differingOf(hashes(5, 6), 3), [0n]);
+  assert.deepEqual(differingOf(hashes(5, 6), 2), [0n]);
+  assert.deepEqual(differingOf(hashes(5, 6, 7, 5, 5), 5), [2n, 3n]);
+  // Those who are away may agree with either.
+  assert.deepEqual(differingOf(hashes(5, 5, 6), 5), [0n]);
+});
+
+test("sound members are compared again and again without an alarm, also while they write and one is away", async () => {
+  const { world, leader, follower } = await cluster(quick);
+  for (let i = 0; i < 10; i++) {
+    if (i === 3) world.cut(follower, ...world.members.filter((other) => other !== follower));
+    if (i === 7) world.healAll();
+    await world.value((world.leader ?? leader).put("k", `${i}`));
+    await world.clock.advance(300);
+  }
+  for (const member of world.members) assert.deepEqual(alarmsOf(member), []);
+  await world.close();
+});
+
+test("a member with another value gets the alarm, and writes are refused until it is disarmed", async () => {
+  const { world, leader, follower } = await cluster({ ...quick, compactionsEveryMs: 0 });
+  changeValue(follower, 5);
+  await world.until(() => alarmsOf(leader).length > 0);
+  assert.deepEqual(alarmsOf(leader), [{ memberId: follower.id, type: "corrupt" }]);
+  const { result } = await world.value(leader.put("k", "late"));
+  assert(result.kind === "refused" && result.error.code === "corrupt");
+  assert.equal(await world.value(leader.read("k1")), "sound");
+  await world.close();
+});
+
+test("the sums of a compaction tell, too, without anything being hashed for it", async () => {
+  const { world, leader, follower } = await cluster({ ...quick, compareEveryMs: 0 });
+  changeValue(follower, 5);
+  await world.value(leader.replica.propose({ kind: "compact", revision: 8, isPhysical: false }, Buffer.from([8, 8])));
+  await world.until(() => alarmsOf(leader).length > 0);
+  assert.deepEqual(alarmsOf(leader), [{ memberId: follower.id, type: "corrupt" }]);
+  await world.close();
+});
+
+/** Spoils a row as a disk does. */
+function damage(member: WorldMember): void {
+  const eventKey = eventKeyOf(5, 0);
+  const row = Buffer.from(member.core.backend.get("events", eventKey) as Uint8Array);
+  row[20] = (row[20] as number) ^ 4;
+  member.core.backend.replace("events", eventKey, row);
+}
+
+for (const finder of ["scrub", "comparison"] as const) {
+  const times = finder === "scrub" ? { ...quick, compareEveryMs: 0, scrubPeriodMs: 1000 } : quick;
+
+  test(`a damaged row is found by ${finder}: its member stops, hands over and says what to do`, async () => {
+    const { world, leader } = await cluster(times);
+    damage(leader);
+    await world.until(() => leader.failures.length > 0);
+    const [error] = leader.failures;
+    assert(error instanceof DamagedCopyError && /quorate member remove \d/.test(error.message), String(error));
+    assert.notEqual(world.leader, leader);
+    for (const member of world.members) assert.deepEqual(alarmsOf(member), []);
+    await world.close();
+  });
+
+  test(`a member without others goes on when ${finder} finds a damaged row, and raises the alarm`, async () => {
+    const world = await World.start(1, { upkeepTimes: times });
+    const [member] = world.members as [WorldMember];
+    await world.value(Promise.all(Array.from({ length: 9 }, (_, i) => member.put(`k${i}`, "sound"))));
+    damage(member);
+    // There is nobody to compare it with; a client that asks for the hash finds it, too.
+    if (finder === "comparison") await world.settled(member.replica.upkeep.keyHashes.at(0));
+    await world.until(() => alarmsOf(member).length > 0);
+    assert.deepEqual(alarmsOf(member), [{ memberId: member.id, type: "corrupt" }]);
+    assert.equal(await world.value(member.read("k1")), "sound");
+    assert.deepEqual(member.failures, []);
+    await world.close();
+  });
+}

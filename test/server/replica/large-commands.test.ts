@@ -1,0 +1,205 @@
+// Commands that take more than a turn of the event loop: nobody else waits for them, and nobody sees half of one.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CompactionRequest, DeleteRangeRequest, TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { WireReader } from "../../../server/lib/wire-reader.ts";
+import { decodeDeleteRange, decodeTxn } from "../../../server/state/request-codec.ts";
+import { inTurn, World, type WorldMember } from "./world.ts";
+
+const keys = 400;
+
+/** A member with many keys below "many/", and steps so small that they take long. */
+async function withManyKeys(lease = 0n) {
+  const world = await World.start(1, {
+    commandSteps: { wideKeysMin: 8, stepRows: 4, turnSteps: 16, eventsKeptMax: 100 },
+  });
+  const member = world.members[0] as WorldMember;
+  const grant = { kind: "lease-grant", id: 5n, ttlSeconds: 1000 } as const;
+  if (lease !== 0n) await world.value(member.replica.proposeInternal(grant));
+  await world.value(Promise.all(Array.from({ length: keys }, (_, i) => member.put(`many/${i}`, "x", lease))));
+  await world.value(member.put("other", "before"));
+  member.told.length = 0;
+  return { world, member };
+}
+
+function deleteAll(member: WorldMember, prefix = "many") {
+  const request = DeleteRangeRequest.encode(
+    DeleteRangeRequest.fromPartial({ key: Buffer.from(`${prefix}/`), rangeEnd: Buffer.from(`${prefix}0`) }),
+  ).finish();
+  return member.replica.propose(decodeDeleteRange(new WireReader(request)), request);
+}
+
+const countOf = (member: WorldMember): number => {
+  const { mvcc } = member.replica.machine;
+  return Array.from({ length: keys }, (_, i) => mvcc.versionAt(`many/${i}`, mvcc.currentRevision)).filter(Boolean)
+    .length;
+};
+
+for (const what of ["range", "lease"] as const) {
+  test(`a wide deletion (${what}) counts at once, and what does not touch it goes on beside it`, async () => {
+    const { world, member } = await withManyKeys(what === "lease" ? 5n : 0n);
+    const { replica } = member;
+    const before = replica.machine.mvcc.currentRevision;
+    const order: string[] = [];
+    const revoke = { kind: "lease-revoke", id: 5n, expiry: undefined } as const;
+    const deletion = what === "range" ? deleteAll(member) : replica.proposeInternal(revoke);
+    deletion.then(() => order.push("deletion"), assert.fail);
+    const others = await inTurn(
+      world,
+      () => replica.machine.mvcc.currentRevision > before,
+      () => {
+        assert.equal(countOf(member), 0, "readers see none of its keys any more");
+        const beside = member.put("other", "beside").then(() => order.push("beside"));
+        const within = member.put("many/99", "again").then(() => order.push("within"));
+        return [beside, within];
+      },
+    );
+    await world.value(Promise.all(others));
+    assert.deepEqual(order, ["beside", "deletion", "within"], "only what changes one of its keys waits for it");
+    assert.equal(countOf(member), 1);
+    assert.equal(await member.read("other"), "beside");
+    const { result, events } = await deletion;
+    assert.equal(events?.eventCount, keys);
+    assert(result.kind === "lease-revoke" || (result.kind === "delete-range" && result.deleted === keys));
+    const watched = member.told.filter((line) => line.startsWith("watch"));
+    assert.deepEqual(
+      watched,
+      [1, 2, 3].map((n) => `watch ${before + n}`),
+      "watchers hear of revisions in order",
+    );
+    await world.close();
+  });
+}
+
+test("a wide deletion holds up neither a small one elsewhere nor a second revocation of its lease", async () => {
+  const { world, member } = await withManyKeys(5n);
+  const { replica } = member;
+  await world.value(Promise.all([1, 2, 3].map((i) => member.put(`few/${i}`, "x"))));
+  const before = replica.machine.mvcc.currentRevision;
+  const order: string[] = [];
+  const revoke = { kind: "lease-revoke", id: 5n, expiry: undefined } as const;
+  const deletion = replica.proposeInternal(revoke).then(() => order.push("wide"));
+  const others = await inTurn(
+    world,
+    () => replica.machine.mvcc.currentRevision > before,
+    () => [
+      replica.proposeInternal(revoke).then(({ result }) => order.push(`again: ${result.kind}`)),
+      deleteAll(member, "few").then(({ result }) => order.push(result.kind === "delete-range" ? "small" : "")),
+    ],
+  );
+  await world.value(Promise.all([deletion, ...others]));
+  assert.deepEqual(order, ["again: refused", "small", "wide"]);
+  await world.close();
+});
+
+test("watchers that are slow to be told hear of one wide deletion after the other, and of all between, in order", async () => {
+  const { world, member } = await withManyKeys();
+  await world.value(Promise.all(Array.from({ length: 20 }, (_, i) => member.put(`next/${i}`, "x"))));
+  const { mvcc } = member.replica.machine;
+  const before = mvcc.currentRevision;
+  member.told.length = 0;
+  member.tellingMs = 1;
+  const first = deleteAll(member);
+  const others = await inTurn(
+    world,
+    () => mvcc.currentRevision > before,
+    () => [
+      ...Array.from({ length: 50 }, (_, i) => member.put(`beside/${i}`, "x")),
+      deleteAll(member, "next"),
+      member.put("last", "x"),
+    ],
+  );
+  await world.value(Promise.all([first, ...others]));
+  await world.until(() => member.told.includes(`watch ${mvcc.currentRevision}`));
+  assert.deepEqual(
+    member.told.filter((line) => line.startsWith("watch")),
+    Array.from({ length: 53 }, (_, i) => `watch ${before + 1 + i}`),
+  );
+  assert.deepEqual(member.failures, []);
+  await world.close();
+});
+
+test("a flush and the end of a member wait for whole commands, and a crash in the middle loses none", async () => {
+  const { world, member } = await withManyKeys();
+  await world.clock.advance(6000);
+  const before = member.replica.machine.mvcc.currentRevision;
+  const { replica } = member;
+  deleteAll(member).catch(() => undefined);
+  let isWholeAtEnd: boolean | undefined;
+  const [closing] = await inTurn(
+    world,
+    () => replica.machine.mvcc.currentRevision > before,
+    () => [
+      member.put("other", "acknowledged").then(() => {
+        isWholeAtEnd = replica.machine.isWhole;
+        return member.close();
+      }),
+    ],
+  );
+  await world.value(closing as Promise<void>);
+  assert.equal(isWholeAtEnd, false, "it ended in the middle");
+  await member.open();
+  await world.until(() => world.leader === member && member.replica.machine.isWhole);
+  assert.equal(await member.read("other"), "acknowledged");
+  assert.equal(countOf(member), 0);
+  assert.deepEqual(member.failures, []);
+  await world.close();
+});
+
+test("a txn of many keys is applied in steps; readers see the state before it until it is over", async () => {
+  const { world, member } = await withManyKeys();
+  const { machine } = member.replica;
+  const range = { key: Buffer.from("many/"), rangeEnd: Buffer.from("many0") };
+  const request = TxnRequest.encode(
+    TxnRequest.fromPartial({
+      success: [
+        { request: { $case: "requestPut", value: { key: Buffer.from("other"), value: Buffer.from("inside") } } },
+        { request: { $case: "requestDeleteRange", value: range } },
+        { request: { $case: "requestRange", value: range } },
+      ],
+    }),
+  ).finish();
+  const before = machine.mvcc.currentRevision;
+  const outcome = member.replica.propose(decodeTxn(new WireReader(request)), request);
+  const { mvcc } = machine;
+  await inTurn(
+    world,
+    () => mvcc.tableRevision > before,
+    () => {
+      assert.equal(mvcc.currentRevision, before);
+      assert.equal(countOf(member), keys);
+      assert.equal(Buffer.from(mvcc.valueOf(mvcc.versionAt("other", before) as never)).toString(), "before");
+    },
+  );
+  const { result } = await world.value(outcome);
+  assert(result.kind === "txn");
+  assert.deepEqual(
+    result.results.map((part) =>
+      part.kind === "delete-range" ? part.deleted : part.kind === "range" ? part.count : 0,
+    ),
+    [0, keys, 0],
+  );
+  assert.equal(countOf(member), 0);
+  await world.close();
+});
+
+test("what a read has held while it was compacted is swept once the read is over", async () => {
+  const { world, member } = await withManyKeys();
+  const { replica } = member;
+  const { mvcc } = replica.machine;
+  const release = mvcc.hold(mvcc.currentRevision - 10);
+  await world.value(member.put("other", "new"));
+  const revision = mvcc.currentRevision;
+  const request = CompactionRequest.encode(CompactionRequest.fromPartial({ revision: BigInt(revision) })).finish();
+  await world.value(replica.propose({ kind: "compact", revision, isPhysical: true }, request));
+  let isSwept = false;
+  const sweep = replica.upkeep.waitForSweep(revision).then(() => {
+    isSwept = true;
+  });
+  await world.clock.advance(5000);
+  assert.equal(isSwept, false);
+  release();
+  await world.value(sweep);
+  assert.equal(mvcc.position.sweptRevision, revision);
+  await world.close();
+});

@@ -1,0 +1,38 @@
+// How much of the log stays, and who is told that it did not.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Logger } from "../../../server/lib/logger.ts";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { LogRelease } from "../../../server/replica/maintenance/wal-retention.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+
+/** What is logged when the store has `flushed` entries, the log begins with `first`, and one member has those up to `after`. */
+function warningsOf({ flushed, first, after }: { flushed: number; first: number; after: number }): readonly unknown[] {
+  const warnings: unknown[] = [];
+  const logger: Logger = {
+    ...silentLogger,
+    log: (level, _message, fields) => level === "warn" && warnings.push(fields),
+  };
+  const release = new LogRelease({
+    log: { release: async () => undefined, firstIndex: () => first, isShort: false },
+    node: { straggler: { id: 2n, after } },
+    clock: new VirtualClock(),
+    logger,
+    catchUpEntries: 5000,
+    storeBytes: () => 0,
+    isLowOnSpace: () => false,
+    isDiskFull: () => false,
+    onFailed: (error) => assert.fail(String(error)),
+  });
+  release.onFlushed(flushed);
+  release.close();
+  return warnings;
+}
+
+test("a member that has all there is in a young cluster is not said to be behind", () => {
+  assert.deepEqual(warningsOf({ flushed: 200, first: 4, after: 200 }), []);
+});
+
+test("a member that needs what is gone is", () => {
+  assert.equal(warningsOf({ flushed: 90_000, first: 80_000, after: 70_000 }).length, 1);
+});

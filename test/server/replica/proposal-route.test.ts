@@ -1,0 +1,228 @@
+// What is proposed again, what waits for a leader and how long, and what is never proposed twice.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { noMetrics } from "../../../server/lib/metrics.ts";
+import type { Message } from "../../../server/raft/message.ts";
+import type { ProposeOutcome } from "../../../server/raft/raw-node.ts";
+import type { Entry, RoleState } from "../../../server/raft/types.ts";
+import { ProposalRoute } from "../../../server/replica/proposals/route.ts";
+import { ProposalTable } from "../../../server/replica/proposals/table.ts";
+import type { Command } from "../../../server/state/command.ts";
+import type { ProposalId } from "../../../server/state/command-codec.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+
+const command: Command = { kind: "compact", revision: 5, isPhysical: false };
+const electionTimeoutMs = 1000;
+const follower = (leader: bigint | undefined): RoleState => ({ role: "follower", term: 1, leader });
+const entry = (index: number, term: number): Entry => ({ index, term, kind: "no-op", data: new Uint8Array() });
+
+function setUp() {
+  const clock = new VirtualClock();
+  const table = new ProposalTable({ proposer: 1, clock, timeoutMs: 7000, metrics: noMetrics });
+  const answers: ProposeOutcome[] = [];
+  const proposed: Uint8Array[] = [];
+  const sent: Message[] = [];
+  const route = new ProposalRoute({
+    transport: { send: (messages) => void sent.push(...messages) },
+    node: {
+      propose: (data) => {
+        proposed.push(data);
+        return answers.shift() ?? { kind: "refused", reason: "no-leader" };
+      },
+    },
+    table,
+    clock,
+    electionTimeoutMs,
+    isLoneVoter: () => false,
+    isRemoved: () => false,
+    schedule: () => undefined,
+  });
+  const outcomes: string[] = [];
+  const propose = (what: Command = command, sizeBytes = 1) => {
+    const id = table.nextId();
+    const data = new Uint8Array(sizeBytes);
+    data[0] = id.sequence;
+    route.propose(id, what, data, {
+      onOutcome: () => outcomes.push(`${id.sequence} done`),
+      onFailure: (error) => outcomes.push(`${id.sequence} ${error.code}`),
+    });
+    return id;
+  };
+  return { clock, table, route, answers, proposed, sent, outcomes, propose };
+}
+
+test("a proposal whose place in this log went to another one may still be in others: it is not made again", async () => {
+  const { clock, answers, proposed, outcomes, propose } = setUp();
+  answers.push({ kind: "accepted", index: 7, term: 1 }, { kind: "accepted", index: 7, term: 3 });
+  propose();
+  propose();
+  await clock.advance(3000);
+  assert.deepEqual(outcomes, ["1 leader-changed"]);
+  assert.equal(proposed.length, 2);
+});
+
+test("a proposal in whose place another one was committed is made again", async () => {
+  const { clock, table, route, answers, proposed, outcomes, propose } = setUp();
+  answers.push({ kind: "accepted", index: 7, term: 1 }, { kind: "forwarded", to: 2n, sequence: 1 });
+  const id = propose();
+  route.onEntry(entry(7, 2), undefined);
+  await clock.advance(0);
+  assert.equal(proposed.length, 2);
+  assert.equal(proposed[0], proposed[1]);
+  table.resolve(id, { result: { kind: "compact", revision: 5 } } as never);
+  await clock.advance(0);
+  assert.deepEqual(outcomes, ["1 done"]);
+});
+
+test("what went to the leader over a connection that broke is sent again under its old number, while somebody waits", () => {
+  const { table, route, answers, sent, propose } = setUp();
+  const ids = [1, 2, 3].map((sequence) => {
+    answers.push({ kind: "forwarded", to: 2n, sequence });
+    return propose();
+  });
+  const way = { type: "propose", to: 2n, from: 1n, term: 4, session: 9 } as const;
+  const proposalOf = (sequence: number) => ({ kind: "normal", data: new Uint8Array([sequence]) }) as const;
+  route.onForwarded({ ...way, sequence: 1, proposals: [proposalOf(1), proposalOf(2)] });
+  table.resolve(ids[0] as ProposalId, { result: { kind: "compact", revision: 5 } } as never);
+  route.onConnected(3n);
+  assert.deepEqual(sent, [], "another member's connection");
+  route.onConnected(2n);
+  assert.deepEqual(sent, [{ ...way, sequence: 2, proposals: [proposalOf(2)] }], "the third one has not left yet");
+});
+
+test("what is committed and still being carried out is not made again, though entries of a newer term follow it", async () => {
+  const { clock, table, route, answers, proposed, outcomes, propose } = setUp();
+  answers.push({ kind: "forwarded", to: 2n, sequence: 1 });
+  const id = propose();
+  route.onForwarded({
+    type: "propose",
+    to: 2n,
+    from: 1n,
+    term: 1,
+    session: 1,
+    sequence: 1,
+    proposals: [{ kind: "normal", data: new Uint8Array() }],
+  });
+  table.begin(id);
+  route.onEntry(entry(7, 1), id);
+  route.onEntry(entry(8, 2), undefined);
+  await clock.advance(0);
+  assert.deepEqual([proposed.length, outcomes], [1, []]);
+  table.resolve(id, { result: { kind: "compact", revision: 5 } } as never);
+  assert.deepEqual(outcomes, ["1 done"]);
+});
+
+test("what the leader proposes of its own accord is its own matter: it is neither held nor made again", async () => {
+  const { clock, route, answers, proposed, outcomes, propose } = setUp();
+  answers.push({ kind: "refused", reason: "leader-transfer" }, { kind: "accepted", index: 7, term: 1 });
+  propose({ kind: "lease-checkpoint", checkpoints: [] });
+  propose({ kind: "lease-revoke", id: 1n, expiry: { term: 1 } });
+  route.onEntry(entry(7, 2), undefined);
+  await clock.advance(3000);
+  assert.deepEqual(outcomes, ["1 leader-changed", "2 leader-changed"]);
+  assert.equal(proposed.length, 2);
+});
+
+test("without a leader a proposal waits for an election timeout after it was lost, and not at all after that", async () => {
+  const { clock, route, outcomes, propose } = setUp();
+  propose();
+  await clock.advance(0);
+  assert.deepEqual(outcomes, ["1 no-leader"], "a member that never had a leader expects none");
+  route.onRoleState(follower(2n));
+  route.onRoleState(follower(undefined));
+  propose();
+  await clock.advance(electionTimeoutMs);
+  assert.equal(outcomes.length, 1);
+  await clock.advance(1000);
+  assert.deepEqual(outcomes.slice(1), ["2 no-leader"]);
+  propose();
+  await clock.advance(0);
+  assert.deepEqual(outcomes.slice(2), ["3 no-leader"]);
+});
+
+test("a proposal waits if Raft has lost the leader but has not reported the change yet", async () => {
+  for (const before of [follower(2n), { role: "leader", term: 1, leader: 1n } as const]) {
+    const { clock, route, answers, proposed, outcomes, propose } = setUp();
+    route.onRoleState(before);
+    propose();
+    route.onRoleState(follower(undefined));
+    answers.push({ kind: "forwarded", to: 3n, sequence: 1 });
+    route.onRoleState(follower(3n));
+    await clock.advance(0);
+    assert.deepEqual([outcomes, proposed.length], [[], 2], before.role);
+    route.close();
+  }
+});
+
+test("what is held goes to the next leader, in the order in which it came", async () => {
+  const { clock, route, answers, proposed, outcomes, propose } = setUp();
+  route.onRoleState(follower(2n));
+  route.onRoleState(follower(undefined));
+  for (let count = 0; count < 3; count++) propose();
+  for (let sequence = 1; sequence <= 3; sequence++) answers.push({ kind: "forwarded", to: 3n, sequence });
+  route.onRoleState(follower(3n));
+  await clock.advance(0);
+  assert.deepEqual(
+    proposed.slice(3).map(([sequence]) => sequence),
+    [1, 2, 3],
+  );
+  route.onRefusals([{ sequence: 2, count: 1, reason: "leader-not-ready" }]);
+  await clock.advance(0);
+  assert.deepEqual(outcomes, ["2 too-many-requests"]);
+  route.close();
+});
+
+const mebibyte = 1024 * 1024;
+
+/** A follower whose leader takes whatever arrives. */
+function setUpFollower() {
+  const all = setUp();
+  all.route.onRoleState(follower(2n));
+  for (let sequence = 1; sequence <= 10; sequence++) all.answers.push({ kind: "forwarded", to: 2n, sequence });
+  const carryOut = async (id: ProposalId) => {
+    all.table.resolve(id, { result: { kind: "compact", revision: 5 } } as never);
+    all.route.onEntry(entry(id.sequence, 1), id);
+    await all.clock.advance(0);
+  };
+  const sequences = () => all.proposed.map(([sequence]) => sequence);
+  return { ...all, carryOut, sequences };
+}
+
+test("what would be too much on its way to the leader waits until there is room, and only small ones overtake it", async () => {
+  const { sequences, propose, carryOut, route } = setUpFollower();
+  const first = propose(command, 10 * mebibyte);
+  const second = propose(command, 42 * mebibyte);
+  propose(command, 20 * mebibyte);
+  propose(command, mebibyte);
+  propose(command, 1000);
+  assert.deepEqual(sequences(), [1, 2, 5]);
+  await carryOut(first);
+  assert.deepEqual(sequences(), [1, 2, 5], "less than half must be on its way before the rest follows");
+  await carryOut(second);
+  assert.deepEqual(sequences(), [1, 2, 5, 3, 4]);
+  route.close();
+});
+
+test("one that is larger than all that may be on its way goes alone", async () => {
+  const { sequences, propose, carryOut, route } = setUpFollower();
+  const first = propose(command, mebibyte);
+  propose(command, 60 * mebibyte);
+  assert.deepEqual(sequences(), [1]);
+  await carryOut(first);
+  assert.deepEqual(sequences(), [1, 2]);
+  route.close();
+});
+
+test("a leader that has no room is asked again, and its refusal told when a client has nearly waited too long", async () => {
+  const { clock, route, answers, proposed, outcomes, propose } = setUp();
+  route.onRoleState(follower(2n));
+  answers.push({ kind: "forwarded", to: 2n, sequence: 1 });
+  propose();
+  for (let count = 0; count < 100; count++) answers.push({ kind: "refused", reason: "uncommitted-full" });
+  route.onRefusals([{ sequence: 1, count: 1, reason: "uncommitted-full" }]);
+  await clock.advance(5000);
+  assert.deepEqual(outcomes, []);
+  assert.ok(proposed.length > 10);
+  await clock.advance(1500);
+  assert.deepEqual(outcomes, ["1 too-many-requests"]);
+});

@@ -1,0 +1,132 @@
+// A snapshot's life: when the log may forget what it stands for, who waits for it, and what goes on meanwhile.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { plantBugs } from "../../robustness/mutation/mutate.ts";
+import { World, type WorldMember } from "./world.ts";
+
+/** Three members, of which the third is cut off and misses more than the log keeps. */
+async function withStraggler(write: (leader: WorldMember, i: number) => Promise<unknown>, worlds = World) {
+  const world = await worlds.start(3, { catchUpEntries: 5, log: { segmentBytes: 8192 } });
+  const leader = world.leader as WorldMember;
+  const [second, third] = world.followers as [WorldMember, WorldMember];
+  await world.value(leader.put("watched", "x"));
+  await world.value(third.read("watched"));
+  world.cut(third, leader, second);
+  for (let i = 0; i < 60; i++) await world.value(write(leader, i));
+  await world.clock.advance(12_000);
+  return { world, leader, second, third };
+}
+
+const isInstalled = ({ snapshots }: World, { replica }: WorldMember): boolean =>
+  replica.machine.appliedIndex >= (snapshots[0]?.snapshot.index ?? Number.POSITIVE_INFINITY);
+
+test("who watches from the past while a snapshot of the same revision is installed hears what was, and what comes", async () => {
+  // Writes that are refused take their place in the log and leave the revision as it is.
+  const { world, leader, third } = await withStraggler((to) => to.put("refused", "x".repeat(400), 99n));
+  const { currentRevision } = third.replica.machine.mvcc;
+  third.storeFault = "no-space";
+  world.healAll();
+  await world.clock.advance(10_000);
+  const { hub } = third.core;
+  const stream = hub.openStream(() => undefined);
+  hub.create(stream, {
+    range: { kind: "key", key: "watched" },
+    startRevision: 2,
+    watchId: 0n,
+    wantsPuts: true,
+    wantsDeletes: true,
+    wantsPrevious: false,
+    wantsProgress: false,
+    allowsFragments: false,
+  });
+  third.storeFault = undefined;
+  await world.until(() => isInstalled(world, third), 60_000);
+  assert.equal(third.replica.machine.mvcc.currentRevision, currentRevision);
+  const heard: string[] = [];
+  const hears = (text: string) => (): boolean => {
+    for (let message = stream.take(); message !== undefined; message = stream.take())
+      heard.push(message.kind === "events" ? `events to ${message.revision}` : message.kind);
+    return heard.includes(text);
+  };
+  await world.until(hears(`events to ${currentRevision}`));
+  await world.value(leader.put("watched", "y"));
+  await world.until(hears(`events to ${currentRevision + 1}`));
+  assert.deepEqual(heard, ["created", `events to ${currentRevision}`, `events to ${currentRevision + 1}`]);
+  await world.close();
+});
+
+async function catchUpWhileWritesGoOn(worlds: typeof World): Promise<void> {
+  const { world, leader, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)), worlds);
+  // 24 kB take 20 seconds. Meanwhile the store is flushed four times, and the log written over and over.
+  world.snapshotPieceMs = 800;
+  world.healAll();
+  let written = 0;
+  while (!isInstalled(world, third)) {
+    assert(world.snapshots.length < 2 && written < 2000, "it never catches up");
+    await world.value(leader.put(`k${written++ % 60}`, "y".repeat(400)));
+    await world.clock.advance(50);
+  }
+  await world.value(leader.put("last", "z"));
+  await world.until(() => third.local("last") !== undefined);
+  assert.equal(world.snapshots.length, 1);
+  // Once nobody needs it, the log goes.
+  const { firstIndex } = leader.replica.raftStatus();
+  await world.clock.advance(10_000);
+  await world.value(leader.put("last", "z"));
+  await world.clock.advance(10_000);
+  assert(
+    leader.replica.raftStatus().firstIndex > firstIndex,
+    `${written} writes, and the log still begins at ${firstIndex}`,
+  );
+  await world.close();
+}
+
+test("a follower catches up with one snapshot, however much is written while it travels", async () => {
+  await catchUpWhileWritesGoOn(World);
+  const broken = new URL("test/server/replica/world.js", plantBugs(["replica/log-gone-behind-snapshot"]));
+  const { World: BrokenWorld }: typeof import("./world.ts") = await import(broken.href);
+  await assert.rejects(catchUpWhileWritesGoOn(BrokenWorld), /it never catches up|not so within/);
+});
+
+test("a member that installs a snapshot votes, and answers from its old state until it has the new one", async () => {
+  const { world, leader, second, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)));
+  // However long it takes: it does not come to an end before the disk has room.
+  third.storeFault = "no-space";
+  world.healAll();
+  await world.until(() => third.replica.raftStatus().installing !== undefined, 60_000);
+  leader.crash();
+  await world.until(() => world.leader === second, 5000);
+  assert.equal(third.replica.raftStatus().vote, second.id);
+  third.replica.localBarrier();
+  assert.deepEqual([third.local("watched"), third.local("k1")], ["x", undefined]);
+  const reading = third.read("k1");
+  third.storeFault = undefined;
+  assert.equal((await world.value(reading))?.length, 400);
+  await world.value(second.put("after", "y"));
+  assert.equal(await world.value(third.read("after")), "y");
+  await leader.open();
+  await world.close();
+});
+
+test("no snapshot is made for a member that does not take one", async () => {
+  const { world, leader, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)));
+  const { backend } = leader.core;
+  const dump = backend.dump.bind(backend);
+  let dumps = 0;
+  backend.dump = (onSeal) => {
+    dumps++;
+    return dump(onSeal);
+  };
+  // Another one is on its way to it, from a leader that is none any more.
+  const { confState, term } = leader.replica.raftStatus();
+  const { peerHandler } = third.replica;
+  const header = { type: "snapshot", from: 9n, to: third.id, term, snapshot: { index: 7, term, confState } } as const;
+  const writer = peerHandler.openSnapshot(header);
+  world.healAll();
+  await world.clock.advance(10_000);
+  assert.deepEqual([dumps, world.snapshots.length], [0, 0]);
+  await writer?.abort();
+  await world.until(() => isInstalled(world, third));
+  assert.equal(dumps, 1);
+  await world.close();
+});

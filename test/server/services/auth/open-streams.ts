@@ -1,0 +1,68 @@
+// A member with users, and raw watch streams that show every response.
+import assert from "node:assert/strict";
+import type { TestContext } from "node:test";
+import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { type CallFailure, type Client, connect, type Method, methods } from "../../../../sdk/index.ts";
+import { type ServerUnderTest, targets } from "../../../support/server-under-test.ts";
+import { until } from "../../../support/until.ts";
+
+export const password = "pw";
+export const key = Buffer.from("k");
+const noEnd = new Uint8Array(0);
+
+export async function connectTo(t: TestContext, endpoint: string, user?: string): Promise<Client> {
+  const client = await connect({
+    endpoints: endpoint,
+    liveness: { probeAfter: "15s", deadAfter: "30s" },
+    ...(user === undefined ? {} : { credentials: { name: user, password } }),
+  });
+  t.after(() => client.close());
+  return client;
+}
+
+export const callAuth = (client: Client, method: keyof typeof methods.auth, request: object): Promise<unknown> =>
+  client.raw.call(methods.auth[method] as Method<object, object>, request);
+
+/** Starts a member with auth disabled, the user root, and `readers`, who may read {@link key} through a role of their own name. */
+export async function startWithUsers(
+  t: TestContext,
+  readers: readonly string[],
+  args: readonly string[] = [],
+): Promise<{ readonly server: ServerUnderTest; readonly anonymous: Client }> {
+  const server = await targets()[0]!.start({ args: ["--bcrypt-cost=4", ...args] });
+  t.after(() => server.dispose());
+  const anonymous = await connectTo(t, server.endpoint);
+  for (const name of ["root", ...readers]) {
+    await callAuth(anonymous, "userAdd", { name, password, options: { noPassword: false }, hashedPassword: "" });
+    await callAuth(anonymous, "roleAdd", { name });
+    await callAuth(anonymous, "roleGrantPermission", { name, perm: { permType: 0, key, rangeEnd: noEnd } });
+    await callAuth(anonymous, "userGrantRole", { user: name, role: name });
+  }
+  return { server, anonymous };
+}
+
+export const logIn = async (client: Client, name: string): Promise<string> =>
+  (await client.raw.call(methods.auth.authenticate, { name, password })).token;
+
+/** Watches {@link key}. `next` resolves to `event <value>`, `canceled: <reason>` or `ended: <gRPC status>`. */
+export async function openWatch(client: Client, token: string | undefined): Promise<{ next(): Promise<string> }> {
+  const received: string[] = [];
+  const call = await client.raw.passStream("/etcdserverpb.Watch/Watch", token === undefined ? {} : { token }, {
+    onMessage: (message) => {
+      const { created, canceled, cancelReason, events } = WatchResponse.decode(message);
+      if (canceled) received.push(`canceled: ${cancelReason.replace(/^.*etcdserver: /, "")}`);
+      else if (created) received.push("created");
+      for (const { kv } of events) received.push(`event ${Buffer.from(kv!.value)}`);
+    },
+    onEnd: (failure: CallFailure | undefined) => received.push(`ended: ${failure?.status}`),
+  });
+  const options = { startRevision: 0n, progressNotify: false, filters: [], prevKv: false, fragment: false };
+  const value = { key, rangeEnd: noEnd, watchId: 0n, ...options };
+  call.write(WatchRequest.encode({ requestUnion: { $case: "createRequest", value } }).finish());
+  const next = async (): Promise<string> => {
+    await until("a watch response", () => received.length > 0);
+    return received.shift()!;
+  };
+  assert.equal(await next(), "created");
+  return { next };
+}

@@ -1,0 +1,85 @@
+// Who waits while others guess passwords.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { Passwords } from "../../../../server/services/auth/passwords.ts";
+
+interface Here {
+  readonly passwords: Passwords;
+  /** The names of the questions in the order of their answers. */
+  readonly answered: string[];
+  ask(name: string, address: string, user: string, password: string, passwordHash?: string): Promise<boolean>;
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+function open(): Here {
+  const passwords = new Passwords({ clock: systemClock, cost: 4, timeoutMs: 60_000 });
+  const answered: string[] = [];
+  const { signal } = new AbortController();
+  return {
+    passwords,
+    answered,
+    async ask(name, address, user, password, passwordHash) {
+      const isRight = await passwords.isRight(user, password, passwordHash, { peer: `${address}:4000`, signal });
+      answered.push(name);
+      return isRight;
+    },
+    [Symbol.asyncDispose]: () => passwords.close(),
+  };
+}
+
+const { signal } = new AbortController();
+
+test("whoever guesses a thousand passwords holds up neither another address nor another user of its own", async () => {
+  await using here = open();
+  const caller = { peer: "10.0.0.1:1", signal };
+  const passwordHash = await here.passwords.hash("alice", "right", caller);
+  const guesses = Array.from({ length: 900 }, (_, index) =>
+    here.ask("guess", "10.0.0.1", "root", `guess ${index}`, passwordHash),
+  );
+  const neighbour = here.ask("neighbour", "10.0.0.1", "alice", "right", passwordHash);
+  const stranger = here.ask("stranger", "10.0.0.2", "root", "right", passwordHash);
+  assert.deepEqual(await Promise.all([neighbour, stranger]), [true, true]);
+  assert.ok(here.answered.length <= 6, `${here.answered.length} were answered before both`);
+  assert.ok((await Promise.all(guesses)).every((isRight) => !isRight));
+});
+
+test("with too many questions, the address that asks the most is refused", async () => {
+  await using here = open();
+  const passwordHash = await here.passwords.hash("alice", "right", { peer: "10.0.0.1:1", signal });
+  const guesses = Array.from({ length: 1200 }, (_, index) =>
+    here.ask("guess", "10.0.0.1", "alice", `guess ${index}`, passwordHash),
+  );
+  const results = Promise.allSettled(guesses);
+  assert.equal(await here.ask("stranger", "10.0.0.2", "alice", "right", passwordHash), true);
+  const refused = (await results).filter(({ status }) => status === "rejected").length;
+  assert.ok(refused >= 199 && refused <= 201, `${refused} were refused`);
+});
+
+test("clients that log in alike at once wait for one answer; users without an account do not share one", async () => {
+  await using here = open();
+  const passwordHash = await here.passwords.hash("alice", "right", { peer: "10.0.0.1:1", signal });
+  const first = here.ask("first", "10.0.0.1", "bob", "wrong", passwordHash);
+  const storm = Array.from({ length: 5000 }, (_, index) =>
+    here.ask("storm", `10.0.1.${index % 200}`, "alice", "right", passwordHash),
+  );
+  assert.equal(await first, false);
+  assert.ok((await Promise.all(storm)).every((isRight) => isRight));
+
+  const nobodys = ["carol", "dave"].map((user) => here.ask(user, "10.0.0.1", user, "wrong"));
+  await Promise.race(nobodys);
+  assert.deepEqual(here.answered.slice(-1), ["carol"]);
+  await Promise.all(nobodys);
+});
+
+test("a question is dropped when all who ask it have gone", async () => {
+  await using here = open();
+  const leaving = new AbortController();
+  const busy = here.ask("busy", "10.0.0.1", "alice", "wrong");
+  const gone = here.passwords.isRight("bob", "wrong", undefined, { peer: "10.0.0.1:1", signal: leaving.signal });
+  const left = here.passwords.isRight("carol", "wrong", undefined, { peer: "10.0.0.1:1", signal: leaving.signal });
+  const stays = here.ask("stays", "10.0.0.1", "carol", "wrong");
+  leaving.abort();
+  await assert.rejects(gone, { code: "timed-out" });
+  assert.deepEqual(await Promise.all([busy, left, stays]), [false, false, false]);
+});

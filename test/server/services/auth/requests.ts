@@ -1,0 +1,256 @@
+// One row for each thing that a client can ask of a member, with what its user must be allowed to do for it. Written down
+// from what the requests mean, without a look at the member's own table.
+
+import type { RpcPath } from "../../../../server/services/auth/rpc-path.ts";
+import { bytes } from "../../../compat/conformance/case.ts";
+
+/** Keys [from, to); no `to` is the one key, "\0" all that follow. */
+export type Keys = readonly [from: string, to?: string];
+
+/** What a request needs: nothing, a login, the role root, or rights over keys. */
+export type Need =
+  | "nothing"
+  | "login"
+  | "root"
+  | { readonly reads?: readonly Keys[]; readonly writes?: readonly Keys[] }
+  /** To be the user, or to have the role. */
+  | { readonly isUser: string }
+  | { readonly hasRole: string };
+
+/** What is used up by whoever may use it is there once for each call. */
+export interface Turn {
+  /** Of this call alone. */
+  readonly number: bigint;
+}
+
+export interface Row {
+  readonly method: RpcPath;
+  readonly request: object | ((turn: Turn) => object);
+  readonly need: Need;
+  /** There is a lease with the turn's number, on a key that begins with this. */
+  readonly leasedKey?: string;
+}
+
+const kv = "/etcdserverpb.KV/";
+const lease = "/etcdserverpb.Lease/";
+const cluster = "/etcdserverpb.Cluster/";
+const maintenance = "/etcdserverpb.Maintenance/";
+const auth = "/etcdserverpb.Auth/";
+
+/** Leases that are there: two on keys that some may use, one on a key that few may. */
+export const leaseIds = { inside: 11n, outside: 12n, below: 13n } as const;
+export const leaseKeys = { inside: "bl", outside: "xl", below: "al" } as const;
+
+/** "b" and what lies in ["a", "c") is what most of the cast have rights on. */
+const ranges: readonly Keys[] = [
+  ["b"],
+  ["x"],
+  ["a", "b"],
+  ["a", "c"],
+  ["b", "c"],
+  ["a", "d"],
+  ["b", "\0"],
+  ["\0", "\0"],
+  ["b", "b\0"],
+  ["", "\0"],
+];
+
+const rangeOf = ([key, rangeEnd = ""]: Keys): object => ({ key, rangeEnd });
+const isAsked = ([key]: Keys): boolean => key !== "";
+
+const put = (key: string, more: object = {}): object => ({ key, value: "1", ...more });
+const operation = (name: string, value: object): object => ({ request: { $case: name, value } });
+const txn = (success: readonly object[], failure: readonly object[] = [], compare: readonly object[] = []): object => ({
+  compare,
+  success,
+  failure,
+});
+const exists = (range: Keys): object => ({
+  ...rangeOf(range),
+  result: 1,
+  target: 0,
+  targetUnion: { $case: "version", value: 0n },
+});
+const inside: Keys = ["b"];
+const outside: Keys = ["x"];
+
+const rangeRows: readonly Row[] = ranges.filter(isAsked).flatMap((keys): Row[] => [
+  { method: `${kv}Range`, request: rangeOf(keys), need: { reads: [keys] } },
+  { method: `${kv}RangeStream`, request: rangeOf(keys), need: { reads: [keys] } },
+  { method: `${kv}DeleteRange`, request: rangeOf(keys), need: { writes: [keys] } },
+  { method: `${kv}DeleteRange`, request: { ...rangeOf(keys), prevKv: true }, need: { reads: [keys], writes: [keys] } },
+  { method: `${kv}Txn`, request: txn([operation("requestRange", rangeOf(keys))]), need: { reads: [keys] } },
+  { method: `${kv}Txn`, request: txn([], [operation("requestDeleteRange", rangeOf(keys))]), need: { writes: [keys] } },
+  { method: `${kv}Txn`, request: txn([], [], [exists(keys)]), need: { reads: [keys] } },
+]);
+
+const watchRows: readonly Row[] = ranges.map((keys) => ({
+  method: "/etcdserverpb.Watch/Watch",
+  request: { requestUnion: { $case: "createRequest", value: rangeOf(keys) } },
+  need: { reads: [keys[0] === "" ? ["\0", keys[1] ?? ""] : keys] },
+}));
+
+/** To know how many there are is to know something. */
+const countRows: readonly Row[] = [inside, outside].map((keys) => ({
+  method: `${kv}Range`,
+  request: { ...rangeOf(keys), countOnly: true, serializable: true },
+  need: { reads: [keys] },
+}));
+
+const putRows: readonly Row[] = [inside, outside, ["a"] as Keys].flatMap((keys): Row[] => {
+  const [key] = keys;
+  const lent = ({ number }: Turn): object => put(key, { lease: number });
+  const beside = (leasedKey: string): Pick<Row, "need" | "leasedKey"> => ({
+    need: { writes: [keys, [leasedKey]] },
+    leasedKey,
+  });
+  const nested = (item: object): object => txn([], [operation("requestTxn", txn([], [item]))]);
+  return [
+    { method: `${kv}Put`, request: put(key), need: { writes: [keys] } },
+    { method: `${kv}Put`, request: put(key, { prevKv: true }), need: { reads: [keys], writes: [keys] } },
+    { method: `${kv}Put`, request: lent, ...beside(leaseKeys.inside) },
+    { method: `${kv}Put`, request: lent, ...beside(leaseKeys.outside) },
+    { method: `${kv}Txn`, request: nested(operation("requestPut", put(key))), need: { writes: [keys] } },
+    {
+      method: `${kv}Txn`,
+      request: nested(operation("requestPut", put(key, { prevKv: true }))),
+      need: { reads: [keys], writes: [keys] },
+    },
+    {
+      method: `${kv}Txn`,
+      request: (turn) => nested(operation("requestPut", lent(turn))),
+      ...beside(leaseKeys.outside),
+    },
+  ];
+});
+
+const leaseRows: readonly Row[] = [
+  { method: `${lease}LeaseGrant`, request: { TTL: 60n }, need: "login" },
+  ...(["inside", "outside"] as const).flatMap((where): Row[] => {
+    const keys: Keys = [leaseKeys[where]];
+    const ID = leaseIds[where];
+    return [
+      { method: `${lease}LeaseTimeToLive`, request: { ID }, need: "login" },
+      { method: `${lease}LeaseTimeToLive`, request: { ID, keys: true }, need: { reads: [keys] } },
+      { method: `${lease}LeaseKeepAlive`, request: { ID }, need: { writes: [keys] } },
+      {
+        method: `${lease}LeaseRevoke`,
+        request: ({ number }) => ({ ID: number }),
+        need: { writes: [keys] },
+        leasedKey: leaseKeys[where],
+      },
+    ];
+  }),
+  { method: `${lease}LeaseLeases`, request: {}, need: { reads: Object.values(leaseKeys).map((key) => [key]) } },
+];
+
+/** Requests that come to nothing for whoever may make them. */
+const managementRows: readonly Row[] = [
+  { method: `${kv}Compact`, request: { revision: 0n }, need: "root" },
+  { method: `${cluster}MemberList`, request: {}, need: "login" },
+  { method: `${cluster}MemberList`, request: { linearizable: true }, need: "login" },
+  { method: `${cluster}MemberAdd`, request: { peerURLs: ["nonsense"] }, need: "root" },
+  { method: `${cluster}MemberRemove`, request: { ID: 1n }, need: "root" },
+  { method: `${cluster}MemberUpdate`, request: { ID: 1n, peerURLs: ["http://127.0.0.1:1"] }, need: "root" },
+  { method: `${cluster}MemberPromote`, request: { ID: 1n }, need: "root" },
+  { method: `${maintenance}Status`, request: {}, need: "login" },
+  { method: `${maintenance}Alarm`, request: {}, need: "login" },
+  { method: `${maintenance}Alarm`, request: { action: 1, memberID: 1n }, need: "root" },
+  { method: `${maintenance}Alarm`, request: { action: 2, memberID: 1n, alarm: 1 }, need: "root" },
+  { method: `${maintenance}Defragment`, request: {}, need: "root" },
+  { method: `${maintenance}Hash`, request: {}, need: "root" },
+  { method: `${maintenance}HashKV`, request: {}, need: "root" },
+  { method: `${maintenance}Snapshot`, request: {}, need: "root" },
+  { method: `${maintenance}MoveLeader`, request: { targetID: 1n }, need: "root" },
+  { method: `${maintenance}Downgrade`, request: { version: "nonsense" }, need: "root" },
+  { method: `${auth}AuthStatus`, request: {}, need: "nothing" },
+  { method: `${auth}Authenticate`, request: { name: "nobody", password: "1" }, need: "nothing" },
+  { method: `${auth}AuthEnable`, request: {}, need: "root" },
+  { method: `${auth}UserAdd`, request: { name: "root" }, need: "root" },
+  { method: `${auth}UserGet`, request: { name: "both" }, need: { isUser: "both" } },
+  { method: `${auth}UserGet`, request: { name: "root" }, need: { isUser: "root" } },
+  { method: `${auth}UserGet`, request: { name: "nobody" }, need: "root" },
+  { method: `${auth}UserList`, request: {}, need: "root" },
+  { method: `${auth}UserDelete`, request: { name: "nobody" }, need: "root" },
+  { method: `${auth}UserChangePassword`, request: { name: "nobody", password: "1" }, need: "root" },
+  { method: `${auth}UserGrantRole`, request: { user: "nobody", role: "root" }, need: "root" },
+  { method: `${auth}UserRevokeRole`, request: { name: "nobody", role: "root" }, need: "root" },
+  { method: `${auth}RoleAdd`, request: { name: "both" }, need: "root" },
+  { method: `${auth}RoleGet`, request: { role: "both" }, need: { hasRole: "both" } },
+  { method: `${auth}RoleGet`, request: { role: "root" }, need: "root" },
+  { method: `${auth}RoleList`, request: {}, need: "root" },
+  { method: `${auth}RoleDelete`, request: { role: "nobody" }, need: "root" },
+  { method: `${auth}RoleGrantPermission`, request: { name: "nobody", perm: { key: "a" } }, need: "root" },
+  { method: `${auth}RoleRevokePermission`, request: { role: "nobody", key: "a" }, need: "root" },
+  { method: "/grpc.health.v1.Health/Check", request: {}, need: "nothing" },
+  { method: "/grpc.health.v1.Health/Watch", request: {}, need: "nothing" },
+];
+
+/** What these do to keys below a name, whoever asks must be allowed to do without them. */
+const ownershipRows: readonly Row[] = (["b", "x"] as const).flatMap((text): Row[] => {
+  const keys: Keys = [`${text}/`, `${text}0`];
+  const name = bytes(text);
+  const leader = { name, key: `${text}/1`, rev: 1n, lease: 1n };
+  const free = ({ number }: Turn): object => ({ name: bytes(`${text}/${number}`), lease: 0n });
+  return [
+    { method: "/v3lockpb.Lock/Lock", request: free, need: { reads: [keys], writes: [keys] } },
+    { method: "/v3electionpb.Election/Campaign", request: free, need: { reads: [keys], writes: [keys] } },
+    { method: "/v3lockpb.Lock/Unlock", request: { key: `${text}/1` }, need: { writes: [keys] } },
+    { method: "/v3electionpb.Election/Leader", request: { name }, need: { reads: [keys] } },
+    { method: "/v3electionpb.Election/Observe", request: { name }, need: { reads: [keys] } },
+    { method: "/v3electionpb.Election/Proclaim", request: { leader }, need: { reads: [keys], writes: [keys] } },
+    { method: "/v3electionpb.Election/Resign", request: { leader }, need: { reads: [keys], writes: [keys] } },
+  ];
+});
+
+/** What is asked by plain HTTP and is no message. */
+export interface HttpRow {
+  readonly method: "GET" | "PUT" | "POST" | "DELETE";
+  /** With the turn's number in place of `#`. */
+  readonly target: string;
+  readonly need: Need;
+  /** There is such a key with the value "1". */
+  readonly key?: string;
+}
+
+const treeRows: readonly HttpRow[] = ["b", "x"].flatMap((name): HttpRow[] => {
+  const below: Keys = [`/v2/keys/${name}/`, `/v2/keys/${name}0`];
+  const read = { reads: [below] };
+  const change = { reads: [below], writes: [below] };
+  const directory = `/v2/keys/${name}`;
+  const key = `${directory}/#`;
+  return [
+    { method: "GET", target: `${directory}/1`, need: read },
+    { method: "GET", target: `${directory}/1?recursive=true&sorted=true`, need: read },
+    // Whether it is a file or a directory is told by another key.
+    { method: "GET", target: `${directory}?recursive=true`, need: { reads: [[directory], below] } },
+    // What these wait for has happened.
+    { method: "GET", target: `${directory}/1?wait=true&waitIndex=1`, need: read },
+    { method: "GET", target: `${directory}/1?wait=true&recursive=true&waitIndex=1`, need: read },
+    { method: "PUT", target: `${directory}/2?value=1`, need: change },
+    { method: "PUT", target: `${directory}/1?value=1&prevExist=true&ttl=100`, need: change },
+    { method: "PUT", target: `${directory}/1?value=1&prevValue=1`, need: change },
+    { method: "POST", target: `${directory}/queue?value=1`, need: change },
+    { method: "DELETE", target: key, key, need: change },
+    { method: "DELETE", target: `${key}?prevValue=1`, key, need: change },
+    // Nothing is deleted.
+    { method: "DELETE", target: `${directory}/none`, need: read },
+  ];
+});
+
+export const httpRows: readonly HttpRow[] = [
+  ...treeRows,
+  { method: "GET", target: "/v2/keys/?recursive=true", need: { reads: [["/v2/keys/", "/v2/keys0"]] } },
+  { method: "GET", target: "/v2/members", need: "login" },
+  { method: "GET", target: "/events?prefix=b", need: { reads: [["b", "c"]] } },
+  { method: "GET", target: "/events?key=x", need: { reads: [["x"]] } },
+];
+
+/** Those of the first list are asked before the others, which delete the keys of leases. */
+export const phases: readonly (readonly Row[])[] = [
+  [...leaseRows, ...countRows, ...putRows, ...watchRows, ...managementRows, ...ownershipRows],
+  rangeRows,
+];
+
+/** Nothing harmless can be asked of them: they have tests of their own. */
+export const rowsElsewhere: readonly RpcPath[] = [`${auth}AuthDisable`];

@@ -1,0 +1,142 @@
+// Passwords, tokens and signing keys turn up nowhere but where they were given: in no file of a member, no line of its log,
+// no metric and no error. And JSON web tokens let in whom they should, a
+// member without tokens nobody.
+import assert from "node:assert/strict";
+import { generateKeyPairSync } from "node:crypto";
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { resolveConfig } from "../../../../server/cli/serve/resolve-config.ts";
+import type { Logger } from "../../../../server/lib/logger.ts";
+import { startMember } from "../../../../server/server.ts";
+import { WireClient } from "../../../compat/conformance/wire-client.ts";
+import { scratchFolder } from "../../../robustness/crash/local-member.ts";
+
+/** A member whose log is kept, and a client that keeps what it is told. */
+async function open(t: TestContext, dataDir: string, flags: readonly string[]) {
+  const lines: string[] = [];
+  const logger: Logger = {
+    log: (level, message, fields) => lines.push(`${level} ${message} ${JSON.stringify(fields, withNumbers)}`),
+    child: () => logger,
+  };
+  const url = "http://127.0.0.1:0";
+  const urls = ["--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", url];
+  const resolved = await resolveConfig(["--data-dir", dataDir, ...urls, "--bcrypt-cost=4", ...flags], {});
+  assert(resolved.kind === "config");
+  const member = await startMember(resolved.config.member, { logger, onFailed: (error) => assert.fail(String(error)) });
+  t.after(() => member.close());
+  const [endpoint] = member.clientUrls as [string];
+  const client = new WireClient(endpoint.replace("http://", ""));
+  t.after(() => client.close());
+  const errors: string[] = [];
+  const call = async (method: string, request: object, token?: string): Promise<object> => {
+    const result = await client.call(method, request, token === undefined ? {} : { metadata: { token } });
+    if ("response" in result) return result.response;
+    errors.push(result.status.message);
+    return { error: result.status.message };
+  };
+  const login = async (name: string, password: string): Promise<string> =>
+    ((await call("Auth/Authenticate", { name, password })) as { readonly token: string }).token;
+  return { member, endpoint, lines, errors, call, login };
+}
+
+const withNumbers = (_name: string, value: unknown): unknown => (typeof value === "bigint" ? `${value}` : value);
+
+function filesBelow(folder: string): { readonly name: string; readonly text: string }[] {
+  return (readdirSync(folder, { recursive: true }) as string[])
+    .map((name) => join(folder, name))
+    .filter((path) => statSync(path).isFile())
+    .map((name) => ({ name, text: readFileSync(name, "latin1") }));
+}
+
+const key = Uint8Array.of(0x61);
+
+test("no password and no token is in any file, log line, metric or error", async (t) => {
+  const dataDir = scratchFolder(t);
+  const { member, endpoint, lines, errors, call, login } = await open(t, dataDir, []);
+  const passwords = ["canary-of-root", "canary-of-alice", "canary-that-was-changed", "canary-that-is-wrong"] as const;
+  const [ofRoot, ofAlice, changed, wrong] = passwords;
+  await call("Auth/UserAdd", { name: "root", password: ofRoot });
+  await call("Auth/UserAdd", { name: "alice", password: ofAlice });
+  await call("Auth/UserGrantRole", { user: "root", role: "root" });
+  await call("Auth/AuthEnable", {});
+  const root = await login("root", ofRoot);
+  const alice = await login("alice", ofAlice);
+  await call("KV/Put", { key, value: key }, root);
+  await call("KV/Put", { key, value: key }, alice);
+  await call("KV/Range", { key }, "canaryTokenOfLie.1");
+  await login("alice", wrong);
+  await login("nobody", wrong);
+  await call("Auth/UserChangePassword", { name: "alice", password: changed }, root);
+  await call("KV/Put", { key, value: key }, alice);
+  assert.deepEqual(errors, [
+    "etcdserver: permission denied",
+    "etcdserver: invalid auth token",
+    "etcdserver: authentication failed, invalid user ID or password",
+    "etcdserver: authentication failed, invalid user ID or password",
+    "etcdserver: invalid auth token",
+  ]);
+  const metrics = await (await fetch(`${endpoint}/metrics`)).text();
+  // What has not reached the store yet does so now.
+  await member.close();
+  const canaries = [...passwords, root.slice(0, 16), alice.slice(0, 16), "canaryTokenOfLie"];
+  const places = [...filesBelow(dataDir), { name: "log", text: lines.join("\n") }, { name: "metrics", text: metrics }];
+  assert(
+    places.some(({ text }) => text.includes("$2a$04$")),
+    "the search finds what is there",
+  );
+  const found = places.flatMap(({ name, text }) =>
+    canaries.filter((canary) => text.includes(canary)).map((canary) => `${canary} in ${name}`),
+  );
+  assert.deepEqual(found, []);
+});
+
+test("a JSON web token lets its user in until accounts change", async (t) => {
+  const folder = scratchFolder(t);
+  const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  const [privateFile, publicFile] = [join(folder, "jwt.key"), join(folder, "jwt.pub")];
+  writeFileSync(privateFile, privateKey.export({ type: "pkcs8", format: "pem" }));
+  writeFileSync(publicFile, publicKey.export({ type: "spki", format: "pem" }));
+  const { call, login } = await open(t, join(folder, "data"), [
+    `--auth-token=jwt,sign-method=ES256,pub-key=${publicFile},priv-key=${privateFile},ttl=1m`,
+  ]);
+  await call("Auth/UserAdd", { name: "root", password: "r" });
+  await call("Auth/UserGrantRole", { user: "root", role: "root" });
+  await call("Auth/AuthEnable", {});
+  const token = await login("root", "r");
+  const [head = "", claims = "", signature = ""] = token.split(".");
+  const read = JSON.parse(Buffer.from(claims, "base64url").toString()) as { readonly [claim: string]: unknown };
+  assert.deepEqual({ ...read, exp: 0 }, { username: "root", revision: 3, exp: 0 });
+  for (let times = 0; times < 2; times++) assert("header" in (await call("KV/Put", { key, value: key }, token)));
+
+  const other = Buffer.from(JSON.stringify({ ...read, revision: 99 })).toString("base64url");
+  const none = Buffer.from(JSON.stringify({ alg: "none" })).toString("base64url");
+  const invalid = { error: "etcdserver: invalid auth token" };
+  for (const forged of [
+    `${head}.${other}.${signature}`,
+    `${none}.${claims}.`,
+    `${none}.${claims}.${signature}`,
+    "a.b.c",
+  ]) {
+    assert.deepEqual(await call("KV/Put", { key, value: key }, forged), invalid, forged);
+  }
+
+  await call("Auth/RoleAdd", { name: "r" }, token);
+  assert.deepEqual(await call("KV/Put", { key, value: key }, token), {
+    error: "etcdserver: revision of auth store is old",
+  });
+  assert("header" in (await call("KV/Put", { key, value: key }, await login("root", "r"))));
+});
+
+test("a member without tokens lets nobody in by password", async (t) => {
+  const { call } = await open(t, scratchFolder(t), ["--auth-token="]);
+  await call("Auth/UserAdd", { name: "root", password: "r" });
+  await call("Auth/UserGrantRole", { user: "root", role: "root" });
+  assert("header" in (await call("Auth/AuthEnable", {})));
+  for (const password of ["r", "wrong"])
+    assert.deepEqual(await call("Auth/Authenticate", { name: "root", password }), {
+      error: "etcdserver: authentication failed, invalid user ID or password",
+    });
+  assert.deepEqual(await call("KV/Range", { key }), { error: "etcdserver: user name is empty" });
+  assert.deepEqual(await call("KV/Range", { key }, "a.1"), { error: "etcdserver: invalid auth token" });
+});

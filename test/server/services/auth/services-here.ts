@@ -1,0 +1,194 @@
+// All services of a member that is alone, without sockets and with its files in memory: thousands of calls take seconds.
+import assert from "node:assert/strict";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { Metadata, ServerError } from "nice-grpc-common";
+import { methodShapes } from "../../../../proto/gen/descriptors.ts";
+import { WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
+import { Snapshots } from "../../../../server/backup/snapshots.ts";
+import { resolveConfig } from "../../../../server/cli/serve/resolve-config.ts";
+import { toInitialMember } from "../../../../server/datadir/identity.ts";
+import { createDeferred } from "../../../../server/lib/deferred.ts";
+import { silentLogger } from "../../../../server/lib/logger.ts";
+import { noMetrics } from "../../../../server/lib/metrics.ts";
+import { createRandom } from "../../../../server/lib/random.ts";
+import { systemClock } from "../../../../server/lib/system-clock.ts";
+import { createClientSite } from "../../../../server/member/client-http-handler.ts";
+import { openMemberCore } from "../../../../server/member/core.ts";
+import { MemberMemory } from "../../../../server/member/memory.ts";
+import { openAccounts } from "../../../../server/services/auth/open-accounts.ts";
+import type { Passwords } from "../../../../server/services/auth/passwords.ts";
+import { Departures } from "../../../../server/services/concurrency/waiter-cleanup.ts";
+import { WaitingCalls } from "../../../../server/services/concurrency/waiting-calls.ts";
+import { ServingState } from "../../../../server/services/grpc/health-service.ts";
+import { createServices } from "../../../../server/services/grpc/register.ts";
+import { type LocalCaller, LocalCalls } from "../../../../server/services/local-calls.ts";
+import { MemoryStore } from "../../../../server/storage/memory-store.ts";
+import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
+import type { HttpHandler, HttpRequest } from "../../../../server/transport/http/http-handler.ts";
+import { scratchFolder } from "../../../robustness/crash/local-member.ts";
+
+const connection = { peer: "127.0.0.1:1", isTls: false, clientCertificate: undefined };
+const folder = "/member";
+
+export interface HttpQuestion {
+  readonly method: string;
+  readonly target: string;
+  readonly body?: string;
+  readonly headers?: { readonly [name: string]: string };
+}
+
+export class ServicesHere {
+  readonly #calls: LocalCalls;
+  readonly #site: HttpHandler;
+  readonly passwords: Passwords;
+
+  private constructor(calls: LocalCalls, site: HttpHandler, passwords: Passwords) {
+    this.#calls = calls;
+    this.#site = site;
+    this.passwords = passwords;
+  }
+
+  static async open(t: TestContext): Promise<ServicesHere> {
+    // A member without others leads at once. What has to do with elections here is how long a request may take, and a busy
+    // machine may need long.
+    const flags = ["--data-dir", folder, "--bcrypt-cost=4", "--election-timeout=50000"];
+    const resolved = await resolveConfig(flags, {});
+    assert(resolved.kind === "config");
+    const config = resolved.config.member;
+    // As with a real disk the event loop turns meanwhile; callers that never wait would keep it from all else.
+    const disk = new MemoryDisk({ random: createRandom(1), schedule: (_, complete) => setImmediate(complete) });
+    disk.makeFolder(folder);
+    const peer = { id: 7n, name: "m", peerUrls: ["http://127.0.0.1:1"], isLearner: false };
+    const hasLeader = createDeferred<void>();
+    const [clock, random, logger] = [systemClock, createRandom(2), silentLogger];
+    const closers: (() => Promise<void> | void)[] = [];
+    t.after(async () => {
+      for (const close of closers.reverse()) await close();
+    });
+    const { replica, backend, hub, gatekeeper, start } = await openMemberCore({
+      ...config,
+      catchUpEntries: config.snapshotCatchUpEntries,
+      identity: {
+        memberId: peer.id,
+        clusterId: 1n,
+        initialMembers: [toInitialMember(peer)],
+        initialPeers: [peer],
+      },
+      disk,
+      folder,
+      store: new MemoryStore({ schedule: (commit) => setImmediate(commit) }),
+      clock,
+      random,
+      logger,
+      metrics: noMetrics,
+      drawId: () => 5n,
+      askMembers: async () => undefined,
+      createTransport: () => ({
+        send: () => undefined,
+        setPeers: () => undefined,
+        call: () => assert.fail("it has nobody to ask"),
+        sendSnapshot: () => assert.fail("it has nobody to send to"),
+        connectedMs: () => undefined,
+        close: async () => undefined,
+      }),
+      onEvents: () => undefined,
+      onRoleState: ({ leader }) => leader !== undefined && hasLeader.resolve(),
+      onRemoved: () => assert.fail("removed"),
+      onFailed: (error) => assert.fail(String(error)),
+      onOpened: (close) => closers.push(close),
+    });
+    await start();
+    await hasLeader.promise;
+    await replica.readBarrier();
+
+    const files = join(scratchFolder(t), "snapshots");
+    mkdirSync(files);
+    const snapshots = new Snapshots({
+      openDump: (tables) => replica.snapshotter.openDump(tables),
+      folder: files,
+      clock,
+      logger,
+    });
+    closers.push(() => snapshots.close());
+    const accounts = await openAccounts({ ...config, replica, clock });
+    closers.push(() => accounts.passwords.close());
+    const waitingCalls = new WaitingCalls(new Departures({ replica, clock, logger }));
+    closers.push(() => waitingCalls.stop(2000));
+    const services = createServices({
+      ...config,
+      clusterId: 1n,
+      replica,
+      storeSizeBytes: () => backend.sizeBytes(),
+      meetsOtherHistory: () => gatekeeper.meetsOtherHistory,
+      snapshots,
+      accounts,
+      hub,
+      serving: new ServingState(),
+      waitingCalls,
+      clock,
+      random,
+      logger,
+    });
+    const site = createClientSite({
+      isStarting: () => false,
+      access: accounts.access,
+      memory: new MemberMemory(config.memoryBudgetBytes, config.requestBytesMax),
+      config,
+      services,
+      observer: {},
+      clock,
+      random,
+      clusterId: 1n,
+      appliedIndex: () => replica.machine.appliedIndex,
+      pages: () => ({ status: 404 }),
+      rooms: {},
+    });
+    return new ServicesHere(new LocalCalls(services, { clock }), site, accounts.passwords);
+  }
+
+  /** Calls a method as a gRPC client would, and returns its first answer. @throws ServerError */
+  async call(path: string, request: Uint8Array, token: string | undefined): Promise<Uint8Array> {
+    const metadata = Metadata(token === undefined ? {} : { token });
+    const caller: LocalCaller = { metadata, connection, signal: new AbortController().signal };
+    if (this.#calls.isUnary(path)) return this.#calls.unary(path, request, caller);
+    const requests = methodShapes[path]?.requestStream === true ? only(request) : request;
+    for await (const answer of this.#calls.stream(path, requests, caller)) {
+      if (path !== "/etcdserverpb.Watch/Watch") return answer;
+      const { canceled, cancelReason } = WatchResponse.decode(answer);
+      if (canceled) throw new ServerError(7, cancelReason);
+      return answer;
+    }
+    throw new Error(`${path} ended without an answer`);
+  }
+
+  /** Asks by plain HTTP, and returns the beginning of the answer. */
+  async ask({ method, target, body = "", headers = {} }: HttpQuestion): Promise<string> {
+    const gone = new AbortController();
+    const request: HttpRequest = {
+      method,
+      target,
+      host: "127.0.0.1",
+      headers: new Map(Object.entries(headers)),
+      protocol: "HTTP/1.1",
+      connection,
+      signal: gone.signal,
+      body: only(Buffer.from(body)),
+    };
+    const response = await this.#site(request);
+    const text = await beginningOf(response.body ?? "");
+    gone.abort();
+    return text;
+  }
+}
+
+async function* only<T>(item: T): AsyncGenerator<T> {
+  yield item;
+}
+
+async function beginningOf(body: string | Uint8Array | AsyncIterable<string | Uint8Array>): Promise<string> {
+  if (typeof body === "string" || body instanceof Uint8Array) return Buffer.from(body).toString();
+  for await (const piece of body) return Buffer.from(piece).toString();
+  return "";
+}

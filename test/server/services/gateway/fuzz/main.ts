@@ -1,0 +1,25 @@
+// Fuzzes a member's plain HTTP: `node dist/test/server/services/gateway/fuzz/main.js [REQUESTS] [SEED]`. Prints the seed first; request N
+// of a run has seed SEED + N.
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Progress } from "../../../../bench/lib/progress.ts";
+import { storm } from "./storm.ts";
+
+const count = Number(process.argv[2] ?? 300_000);
+const seed = Number(process.argv[3] ?? Math.floor(Math.random() * 2 ** 31));
+console.log(`fuzzing the gateway with ${count} requests from seed ${seed}`);
+const progress = new Progress("fuzzing");
+const folder = mkdtempSync(join(tmpdir(), "quorate-fuzz-"));
+try {
+  const { statuses, residentBytesMax } = await storm(folder, count, seed, (done) =>
+    progress.update(done / count, `${done} requests`),
+  );
+  progress.done();
+  const found = [...statuses]
+    .sort(([one], [other]) => one - other)
+    .map(([status, times]) => `${times} ${status || "silent"}`);
+  console.log(`no fault found: ${found.join(", ")}; ${Math.round(residentBytesMax / 1024 / 1024)} MiB at most`);
+} finally {
+  rmSync(folder, { recursive: true, force: true });
+}

@@ -1,0 +1,100 @@
+// Clients that ask for much at once: all of it is answered, at the pace at which they take it, and what they have not
+// taken stays within its limit. Nobody else waits for them.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { errorCode, settingId } from "../../../server/transport/http2-constants.ts";
+import * as bench from "../../bench/micro/large-responses.ts";
+import { plantBugs } from "../../robustness/mutation/mutate.ts";
+import { settings } from "../transport/support/wire.ts";
+
+type Bench = typeof bench;
+
+const { ask, bytesOf, limits, openServer, untilIdle, widen } = bench;
+
+for (const [kind, count] of [
+  ["large", 6],
+  ["medium", 200],
+] as const) {
+  test(`${count} ${kind} lists at once on one connection are all answered, and few are in memory`, async () => {
+    const sendingMax = await takeSlowly(bench, kind, count);
+    assert(sendingMax < limits.sendBufferBytesMax * 1.1, `${sendingMax} bytes waited`);
+  });
+}
+
+test("lists that are begun without a look at what waits are refused", async () => {
+  const broken: Bench = await import(
+    new URL("test/bench/micro/large-responses.js", plantBugs(["services/reads-without-room"])).href
+  );
+  await assert.rejects(takeSlowly(broken, "large", 6), /too many responses wait/);
+});
+
+/** Asks for so many lists at once, and takes them slowly. Returns the most that waited meanwhile. */
+async function takeSlowly(bench: Bench, kind: "large" | "medium", count: number): Promise<number> {
+  const { ask, bytesOf, mebibyte, openServer, untilIdle, widen } = bench;
+  const { server, connect } = openServer();
+  const link = connect();
+  link.send(settings([settingId.initialWindowSize, 2 ** 30]));
+  const ids = Array.from({ length: count }, (_, index) => index * 2 + 1);
+  for (const id of ids) ask(link, id, kind);
+  await untilIdle(link);
+  let sendingMax = 0;
+  for (let bytes = 0; bytes < count * bytesOf[kind] * 1.1; bytes += mebibyte) {
+    sendingMax = Math.max(sendingMax, server.heldBytes.sending);
+    link.send(widen(mebibyte));
+    await untilIdle(link);
+  }
+  for (const id of ids) {
+    assert.equal(link.statusOf(id), 0, `${id}: ${link.headersOf(id)["grpc-message"]}`);
+    assert(link.body(id).length > bytesOf[kind]);
+  }
+  assert.equal(server.heldBytes.sending, 0);
+  return sendingMax;
+}
+
+test("while lists wait for a client to take them, its small reads are answered, and so are other clients", async () => {
+  const { connect } = openServer();
+  const slow = connect();
+  // The connection has room, the streams of the lists have none.
+  slow.send(settings([settingId.initialWindowSize, 1000]), widen(2 ** 30));
+  for (let id = 1; id <= 21; id += 2) ask(slow, id, "large");
+  await untilIdle(slow);
+  ask(slow, 23, "small");
+  await untilIdle(slow);
+  assert.equal(slow.statusOf(23), 0);
+  assert.equal(slow.statusOf(1), undefined);
+  const other = connect();
+  other.send(settings([settingId.initialWindowSize, 2 ** 30]), widen(2 ** 30));
+  ask(other, 1, "large");
+  ask(other, 3, "small");
+  await untilIdle(other);
+  assert.deepEqual([other.statusOf(1), other.statusOf(3)], [0, 0]);
+});
+
+test("clients that ask for lists and take none cost a bounded amount of memory, and lose them to those who do", async () => {
+  const { server, connect } = openServer();
+  const greedy = Array.from({ length: 20 }, connect);
+  for (const link of greedy) {
+    link.send(settings([settingId.initialWindowSize, 0]));
+    for (let id = 1; id < 20; id += 2) ask(link, id, "large");
+  }
+  for (const link of greedy) await untilIdle(link);
+  // Half of what all may take, and what was being read when that was reached.
+  const sending = server.heldBytes.sending;
+  assert(sending < limits.serverSendBufferBytesMax / 2 + 5 * bytesOf.large, `${sending} bytes wait`);
+  const honest = connect();
+  honest.send(settings([settingId.initialWindowSize, 2 ** 30]), widen(2 ** 30));
+  ask(honest, 1, "large");
+  ask(honest, 3, "small");
+  await untilIdle(honest);
+  assert.equal(honest.statusOf(3), 0);
+  for (let second = 0; second < 300 && honest.statusOf(1) === undefined; second++) {
+    honest.advance(1_000);
+    await untilIdle(honest);
+  }
+  assert.equal(honest.statusOf(1), 0);
+  const lost = greedy.filter((link) => {
+    link.turn();
+    return link.resetCode(1) === errorCode.enhanceYourCalm;
+  });
+  assert(lost.length > 0);
+});

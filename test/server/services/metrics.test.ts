@@ -1,0 +1,60 @@
+// Labels that come from outside do not make series without end.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { PrometheusMetrics } from "../../../server/services/metrics.ts";
+
+test("series beyond a thousand are counted together", async () => {
+  const metrics = new PrometheusMetrics();
+  try {
+    for (let i = 0; i < 5000; i++) {
+      metrics.counter("etcd_network_peer_received_bytes_total", { From: i.toString(16) }).add(1);
+    }
+    const lines = (await metrics.scrape())
+      .split("\n")
+      .filter((line) => line.startsWith("etcd_network_peer_received_bytes_total{"));
+    assert.equal(lines.length, 1001);
+    assert(lines.includes('etcd_network_peer_received_bytes_total{From="other"} 4000'), lines.at(-1));
+    assert(lines.includes('etcd_network_peer_received_bytes_total{From="0"} 1'));
+  } finally {
+    metrics.close();
+  }
+});
+
+/** Read by etcd's alert rules and dashboards, or asked for by tools that were seen to stop without them. */
+const wanted = `
+etcd_cluster_version etcd_debugging_mvcc_keys_total etcd_debugging_snap_save_total_duration_seconds
+etcd_debugging_store_watchers etcd_disk_backend_commit_duration_seconds etcd_disk_backend_defrag_duration_seconds
+etcd_disk_defrag_inflight etcd_disk_wal_fsync_duration_seconds etcd_mvcc_db_total_size_in_bytes
+etcd_mvcc_db_total_size_in_use_in_bytes etcd_mvcc_delete_total etcd_mvcc_hash_rev_duration_seconds
+etcd_mvcc_put_total etcd_mvcc_range_total etcd_mvcc_txn_total etcd_network_client_grpc_received_bytes_total
+etcd_network_client_grpc_sent_bytes_total etcd_network_peer_received_bytes_total etcd_network_peer_sent_bytes_total
+etcd_network_peer_round_trip_time_seconds etcd_network_peer_sent_failures_total etcd_server_has_leader etcd_server_leader_changes_seen_total
+etcd_server_proposals_applied_total etcd_server_proposals_committed_total etcd_server_proposals_failed_total
+etcd_server_proposals_pending etcd_server_quota_backend_bytes grpc_server_handled_total grpc_server_handling_seconds
+grpc_server_started_total process_resident_memory_bytes
+`
+  .trim()
+  .split(/\s+/);
+
+test("every metric that is read elsewhere is there under its name", async () => {
+  const metrics = new PrometheusMetrics();
+  const page = await metrics.scrape();
+  assert.deepEqual(
+    wanted.filter((name) => !page.includes(`# TYPE ${name} `)),
+    [],
+  );
+  const labels = { grpc_type: "unary", grpc_service: "s", grpc_method: "m" };
+  const seconds = metrics.histogram("grpc_server_handling_seconds", labels);
+  for (const value of [0.001, 0.005, 0.02, 20]) seconds.observe(value);
+  const lines = (await metrics.scrape()).split("\n").filter((line) => line.startsWith("grpc_server_handling_seconds"));
+  const numberIn = (start: string): string | undefined =>
+    lines.find((line) => line.startsWith(`grpc_server_handling_seconds${start}`))?.split(" ")[1];
+  assert.deepEqual(['_bucket{le="0.005"', '_bucket{le="0.025"', '_bucket{le="+Inf"', "_sum", "_count"].map(numberIn), [
+    "2",
+    "3",
+    "4",
+    "20.026",
+    "4",
+  ]);
+  metrics.close();
+});

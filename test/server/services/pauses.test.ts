@@ -1,0 +1,229 @@
+// Streams that hold their client up, or are held up by it, go on again whichever way the reason passes: every request is
+// answered in the end, whatever reads slowly, answers late, or does both by turns.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { CallContext } from "nice-grpc-common";
+import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { createRandom, type Random } from "../../../server/lib/random.ts";
+import type { Replica } from "../../../server/replica/replica.ts";
+import { Access } from "../../../server/services/auth/access.ts";
+import { noTokens } from "../../../server/services/auth/no-tokens.ts";
+import { Header } from "../../../server/services/grpc/header.ts";
+import { RpcGuard } from "../../../server/services/grpc/interceptor.ts";
+import { createKeepAliveService } from "../../../server/services/grpc/lease-service.ts";
+import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
+import { createWatchService } from "../../../server/services/grpc/watch-service.ts";
+import { StateMachine } from "../../../server/state/state-machine.ts";
+import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
+import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import { type MessageSink, type PushSource, pushTo } from "../../../server/transport/grpc/push-source.ts";
+import { WatchHub } from "../../../server/watch/watch-hub.ts";
+import { seedFromEnvironment } from "../../support/seed.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+
+const seed = seedFromEnvironment();
+const clock = new VirtualClock();
+const header = new Header({ clusterId: 1n, memberId: 1n, raftTerm: () => 1, revision: () => 1 });
+const state = new StateMachine(new BufferedBackend(new MemoryStore()));
+const guard = new RpcGuard({
+  access: new Access({ state, tokens: noTokens, clock, readBarrier: () => undefined }),
+  logger: silentLogger,
+  clock,
+  hasLeader: () => true,
+  isLearner: () => false,
+  onDamaged: assert.fail,
+  electionTimeoutMs: 1000,
+});
+
+/** A client on one stream, over a carrier that pushes, as ours does, or one that is iterated over. */
+class Client<Request> {
+  answers = 0;
+  /** The most requests that were taken and not answered. */
+  unansweredMax = 0;
+  #sent = 0;
+  readonly #requests: readonly Request[];
+  readonly #controller = new AbortController();
+  #service: MessageSink<Request> | undefined;
+  #mayPush = true;
+  #out: MessageSink<unknown> | undefined;
+  #iterator: AsyncIterator<unknown> | undefined;
+  /** Answers that the client takes before it pauses again. */
+  #appetite = Number.POSITIVE_INFINITY;
+  /** It has paused: only then does a carrier say that there is room again. */
+  #isFull = false;
+  #isPulling = false;
+
+  constructor(requests: readonly Request[]) {
+    this.#requests = requests;
+  }
+
+  /** Opens the stream; true: the carrier pushes. */
+  open(
+    serve: (requests: AsyncIterable<Request>, context: CallContext) => AsyncIterable<unknown>,
+    pushes: boolean,
+  ): void {
+    const context = { metadata: new Map(), signal: this.#controller.signal } as unknown as CallContext;
+    const source = serve(pushes ? this.#pushed() : this.#iterated(), context);
+    if (pushes) {
+      const out: MessageSink<unknown> = {
+        onReady: undefined,
+        write: () => {
+          this.answers++;
+          this.#isFull = --this.#appetite <= 0;
+          return !this.#isFull;
+        },
+        end: () => assert(this.#controller.signal.aborted, "the stream ended by itself"),
+      };
+      this.#out = out;
+      (source as PushSource<unknown>)[pushTo](out);
+    } else this.#iterator = source[Symbol.asyncIterator]();
+  }
+
+  #pushed(): AsyncIterable<Request> {
+    const source = {
+      [pushTo]: (sink: MessageSink<Request>) => {
+        this.#service = sink;
+        sink.onReady = () => {
+          this.#mayPush = true;
+          this.#push();
+        };
+      },
+    };
+    return source as unknown as PushSource<Request>;
+  }
+
+  async *#iterated(): AsyncIterable<Request> {
+    for (const request of this.#requests) {
+      this.#note();
+      yield request;
+    }
+    // The client stays to listen.
+    const { signal } = this.#controller;
+    await new Promise((resolve) => signal.addEventListener("abort", resolve));
+  }
+
+  #note(): void {
+    this.#sent++;
+    this.unansweredMax = Math.max(this.unansweredMax, this.#sent - this.answers);
+  }
+
+  #push(): void {
+    while (this.#mayPush && this.#sent < this.#requests.length) {
+      this.#mayPush = false;
+      const request = this.#requests[this.#sent] as Request;
+      this.#note();
+      if (this.#service?.write(request) === true) this.#mayPush = true;
+    }
+  }
+
+  send(): void {
+    this.#push();
+  }
+
+  /** Takes so many further answers, if they come. */
+  read(count: number): void {
+    this.#appetite = count;
+    if (this.#iterator !== undefined) void this.#pull(this.#iterator);
+    else if (this.#isFull) {
+      this.#isFull = false;
+      this.#out?.onReady?.();
+    }
+  }
+
+  async #pull(iterator: AsyncIterator<unknown>): Promise<void> {
+    if (this.#isPulling) return;
+    this.#isPulling = true;
+    while (this.#appetite-- > 0) {
+      const isOver = await iterator.next().then(
+        ({ done }) => done === true,
+        () => true,
+      );
+      if (isOver) return;
+      this.answers++;
+    }
+    this.#isPulling = false;
+  }
+
+  close(): void {
+    this.#controller.abort();
+  }
+}
+
+/** Lease ids that are asked for, and a replica that answers at once, or when told to. */
+function keepAlives(random: Random, answersAtOnce: () => boolean) {
+  const waiting: (() => void)[] = [];
+  const replica = {
+    lessor: { isPrimary: true, renewAtOnce: () => 60 },
+    leadershipBarrier: () => (answersAtOnce() ? undefined : Promise.resolve()),
+    leaderCalls: { renewLease: () => new Promise<number>((resolve) => waiting.push(() => resolve(60))) },
+  } as unknown as Replica;
+  const reads = new RangeReads(new VirtualClock());
+  const service = createKeepAliveService({ replica, header, guard, clock, random, reads, ttlSecondsMin: 1 });
+  return {
+    requests: Array.from({ length: 4500 }, (_, index) => BigInt(index + 1)),
+    serve: service.leaseKeepAlive as never,
+    answerSome: (count: number) => {
+      for (const answer of waiting.splice(0, count)) answer();
+    },
+  };
+}
+
+/** Watchers that are made, and a hub that answers each creation and waits for its client. */
+function watchers(random: Random) {
+  const hub = new WatchHub({ currentRevision: 1, compactRevision: -1, readEvents: () => [] } as never, () => undefined);
+  const service = createWatchService({
+    hub,
+    header,
+    guard,
+    clock,
+    random,
+    progressIntervalMs: 600_000,
+    fragmentBytes: 1_000_000,
+  });
+  const create = { $case: "createRequest", value: { key: Buffer.from("k"), rangeEnd: Buffer.alloc(0), filters: [] } };
+  const request = {
+    requestUnion: { ...create, value: { ...create.value, startRevision: 0n, watchId: 0n, fragment: false } },
+  } as unknown as WatchRequest;
+  return {
+    requests: Array.from({ length: 24_000 }, () => request),
+    serve: service.watch as never,
+    answerSome: () => undefined,
+  };
+}
+
+const streams = {
+  "keepalives answered at once": (random: Random) => keepAlives(random, () => true),
+  "keepalives that ask others": (random: Random) => keepAlives(random, () => false),
+  "keepalives of both kinds": (random: Random) => keepAlives(random, () => random.below(3) > 0),
+  "watchers that are made": watchers,
+};
+
+const readers: { readonly [name: string]: (random: Random) => number } = {
+  "a client that reads all at once": () => Number.POSITIVE_INFINITY,
+  "a client that reads one by one": () => 1,
+  "a client that reads by fits and starts": (random) => random.below(3000),
+};
+
+for (const [stream, open] of Object.entries(streams)) {
+  for (const [reader, appetite] of Object.entries(readers)) {
+    for (const pushes of [true, false]) {
+      test(`${stream}, ${reader}, ${pushes ? "pushed" : "iterated"}`, async () => {
+        const random = createRandom(seed).fork(stream + reader);
+        const { requests, serve, answerSome } = open(random);
+        const client = new Client<unknown>(requests);
+        client.open(serve, pushes);
+        client.send();
+        for (let rounds = 0; client.answers < requests.length; rounds++) {
+          assert(rounds < requests.length * 4, `stands still after ${client.answers} answers to ${requests.length}`);
+          answerSome(1 + random.below(700));
+          await new Promise(setImmediate);
+          client.read(appetite(random));
+          await new Promise(setImmediate);
+        }
+        assert(client.unansweredMax < requests.length, "the client was never held up");
+        client.close();
+      });
+    }
+  }
+}

@@ -1,0 +1,33 @@
+// RangeStream gives what Range gives, in pieces, whatever it is asked to sort by.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createChannel, createClient } from "nice-grpc";
+import { KVDefinition, type RangeRequest, RangeRequest_SortTarget } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+
+const keyCount = 35;
+
+test("a stream with a sort target and no order sorts ascending, as a range does", async (t) => {
+  await using member = await startHere(scratchFolder(t));
+  const channel = createChannel(member.clientUrls[0]!);
+  t.after(() => channel.close());
+  const client = createClient(KVDefinition, channel);
+  const text = (number: number): Uint8Array => Buffer.from(`k${String(number).padStart(3, "0")}`);
+  // By every target another order: values fall, versions go up and down, later keys were changed earlier.
+  for (let i = keyCount; i > 0; i--) await client.put({ key: text(i), value: text(900 - i) });
+  for (let i = 1; i <= keyCount; i += 3) await client.put({ key: text(i), value: text(400 + ((i * 7) % 100)) });
+  const targets = Object.values(RangeRequest_SortTarget).filter((target) => Number(target) >= 0);
+  assert.equal(targets.length, 5);
+  for (const sortTarget of targets as RangeRequest["sortTarget"][]) {
+    for (const limit of [0n, 1n, 12n, 34n, 35n]) {
+      const request = { key: text(0), rangeEnd: text(999), sortTarget, limit };
+      const whole = await client.range(request);
+      const pieces = [];
+      for await (const { rangeResponse } of client.rangeStream(request)) pieces.push(rangeResponse!);
+      const streamed = pieces.flatMap(({ kvs }) => kvs);
+      assert.deepEqual(streamed, whole.kvs, `by ${sortTarget}, limit ${limit}`);
+      assert.deepEqual({ ...pieces.at(-1), kvs: [] }, { ...whole, kvs: [] });
+      assert(limit === 1n || pieces.length > 1, "it came in one piece");
+    }
+  }
+});

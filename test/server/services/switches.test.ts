@@ -1,0 +1,22 @@
+// What a member does not serve when it is told not to, and which pages of others may call it.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+
+test("a member without gateway and /v2 answers neither, and lets in the origins that it was told", async (t) => {
+  const flags = ["--enable-grpc-gateway=false", "--enable-v2=false", "--cors=http://a.example,http://b.example"];
+  await using member = await startHere(scratchFolder(t), undefined, flags);
+  const ask = (path: string, origin: string): Promise<Response> =>
+    fetch(`${member.clientUrls[0]}${path}`, { headers: { origin } });
+  for (const path of ["/v3/kv/range", "/v2/keys"]) {
+    const answer = await ask(path, "http://a.example");
+    assert.deepEqual([answer.status, await answer.text()], [404, "404 page not found\n"], path);
+  }
+  const allowed = async (origin: string): Promise<string | null> => {
+    const answer = await ask("/version", origin);
+    assert.equal(answer.status, 200);
+    return answer.headers.get("access-control-allow-origin");
+  };
+  assert.equal(await allowed("http://b.example"), "http://b.example");
+  assert.equal(await allowed("http://c.example"), null);
+});

@@ -1,0 +1,22 @@
+// Asks a real etcd 3.5 the sessions: `node dist/test/server/services/v2/record.js`, with etcd on PATH or in $QUORATE_ETCD_DIR.
+// Later ones have no `/v2/` any more.
+import { freePorts } from "../../../support/free-ports.ts";
+import { findEtcd, ServerUnderTest } from "../../../support/server-under-test.ts";
+import { ask } from "./ask.ts";
+import { type Recorded, writeRecorded } from "./recorded.ts";
+import { sessions } from "./sessions.ts";
+
+const program = findEtcd("etcd");
+if (program === undefined) throw new Error("no etcd on PATH or in $QUORATE_ETCD_DIR");
+const [client, peer] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`) as [string, string];
+await using server = new ServerUnderTest(
+  "etcd",
+  program,
+  [],
+  { args: ["--enable-v2=true"] },
+  { name: "default", clientUrl: client, peerUrl: peer, initialCluster: `default=${peer}` },
+);
+await server.start();
+const recorded: { [name: string]: Recorded[string] } = {};
+for (const session of sessions) recorded[session.name] = await ask(server.endpoint, session);
+console.log(`written to ${writeRecorded(recorded)}`);

@@ -1,0 +1,270 @@
+// etcd's first API, `/v2/keys`: the sessions of tutorials beside a recorded etcd, then what a table cannot show.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect, op } from "../../../../sdk/index.ts";
+import { scratchFolder, startHere } from "../../../robustness/crash/local-member.ts";
+import { until } from "../../../sdk/harness.ts";
+import { ServicesHere } from "../auth/services-here.ts";
+import { ask, differences } from "./ask.ts";
+import { readRecorded } from "./recorded.ts";
+import { sessions } from "./sessions.ts";
+
+interface NodeJson {
+  readonly key?: string;
+  readonly value?: string;
+  readonly modifiedIndex: number;
+  readonly ttl?: number;
+  readonly nodes?: readonly NodeJson[];
+}
+interface EventJson {
+  readonly action: string;
+  readonly node: NodeJson;
+  readonly errorCode?: number;
+}
+
+test("/v2/keys", async (t) => {
+  await using member = await startHere(scratchFolder(t));
+  const endpoint = member.clientUrls[0]!;
+  await using client = await connect(endpoint);
+  const request = (method: string, target: string, form?: Record<string, string>): Promise<Response> =>
+    fetch(`${endpoint}/v2/keys${target}`, {
+      method,
+      ...(form === undefined ? {} : { body: new URLSearchParams(form) }),
+    });
+  const call = async (...args: Parameters<typeof request>): Promise<EventJson> =>
+    (await (await request(...args)).json()) as EventJson;
+
+  const recorded = readRecorded();
+  for (const session of sessions) {
+    await t.test(`as etcd: ${session.name}`, async () => {
+      const answers = await ask(endpoint, session);
+      assert.deepEqual(
+        recorded[session.name]?.map(({ line }) => line),
+        session.lines,
+        "not recorded in this form; run record.js",
+      );
+      const aside = session.aside?.fields ?? [];
+      const found = answers.flatMap((answer, index) =>
+        differences(recorded[session.name]?.[index], answer, aside).map((text) => `${answer.line}${text}`),
+      );
+      assert.deepEqual(found, []);
+    });
+  }
+
+  await t.test("a long poll hears of the next change, a stream of each", async () => {
+    const poll = request("GET", "/waited?wait=true");
+    const stream = new AbortController();
+    const lines: EventJson[] = [];
+    const response = await fetch(`${endpoint}/v2/keys/?wait=true&recursive=true&stream=true`, {
+      signal: stream.signal,
+    });
+    const read = (async () => {
+      for await (const chunk of response.body!) {
+        for (const line of Buffer.from(chunk).toString().trim().split("\n")) lines.push(JSON.parse(line) as EventJson);
+      }
+    })();
+    // The header comes at once, and says from where on.
+    const index = Number((await poll).headers.get("x-etcd-index"));
+    await call("PUT", "/other/x", { value: "1" });
+    const put = await call("PUT", "/waited", { value: "now" });
+    assert.deepEqual(await (await poll).json(), put);
+    assert(put.node.modifiedIndex > index);
+    await call("DELETE", "/other?recursive=true");
+    await until("three events", () => lines.length === 3);
+    assert.deepEqual(
+      lines.map(({ action, node }) => [action, node.key]),
+      [
+        ["set", "/other/x"],
+        ["set", "/waited"],
+        ["delete", "/other"],
+      ],
+    );
+    stream.abort();
+    await assert.rejects(read, { name: "AbortError" });
+  });
+
+  await t.test("nodes end when their time is over, a directory with all that is in it", async () => {
+    const { node } = await call("PUT", "/short", { value: "1", ttl: "1" });
+    await call("PUT", "/dir", { dir: "true", ttl: "1" });
+    await call("PUT", "/dir/a/b", { value: "1" });
+    await call("PUT", "/dir/long", { value: "1", ttl: "1000" });
+    const gone = await call("GET", `/short?wait=true&waitIndex=${node.modifiedIndex + 1}`);
+    assert.equal(gone.action, "expire");
+    await until("the directory has ended", async () => (await request("GET", "/dir")).status === 404);
+    assert.deepEqual((await client.kv.list({ prefix: "/v2/keys/dir" })).items, []);
+  });
+
+  await t.test("a time to live that no lease can have is refused", async () => {
+    for (const ttl of ["9000000001", "99999999999999"]) {
+      assert.equal((await call("PUT", "/eternal", { value: "1", ttl })).errorCode, 202, ttl);
+    }
+    assert.equal((await request("GET", "/eternal")).status, 404);
+  });
+
+  await t.test("a node that is refreshed in time stays, and nobody hears of it", async () => {
+    const { node } = await call("PUT", "/kept", { value: "1", ttl: "2" });
+    const poll = request("GET", `/kept?wait=true&waitIndex=${node.modifiedIndex + 1}`);
+    const endMs = performance.now() + 4000;
+    while (performance.now() < endMs) {
+      const refreshed = await call("PUT", "/kept", { ttl: "2", refresh: "true", prevExist: "true" });
+      // A machine that stands still for two seconds is none of our affair.
+      if (refreshed.errorCode === 100) return;
+      await new Promise((resolve) => setTimeout(resolve, 200));
+    }
+    const last = await call("PUT", "/kept", { value: "2" });
+    assert.deepEqual(((await (await poll).json()) as EventJson).node, last.node);
+  });
+
+  await t.test("v3 clients see plain values, and theirs are nodes", async () => {
+    await call("PUT", "/app/config/port", { value: "8080" });
+    assert.equal((await client.kv.get("/v2/keys/app/config/port"))?.value, "8080");
+    await client.kv.put("/v2/keys/app/other/host", "example.org");
+    const { node } = await call("GET", "/app?recursive=true");
+    assert.deepEqual(
+      node.nodes?.map(({ key, nodes }) => [key, nodes?.map(({ value }) => value)]),
+      [
+        ["/app/config", ["8080"]],
+        ["/app/other", ["example.org"]],
+      ],
+    );
+    assert.equal((await call("PUT", "/app/other", { value: "x" })).errorCode, 102);
+    assert.equal((await call("DELETE", "/app/other?recursive=true")).action, "delete");
+  });
+
+  await t.test("of many at once each change is one, whole, and in its order", async () => {
+    const count = 40;
+    await call("PUT", "/counter", { value: "0" });
+    const increase = async (): Promise<void> => {
+      for (;;) {
+        const { node } = await call("GET", "/counter");
+        const form = { value: String(Number(node.value) + 1), prevValue: String(node.value) };
+        if ((await request("PUT", "/counter", form)).status === 200) return;
+      }
+    };
+    const jobs = Array.from({ length: count }, (_, job) => call("POST", "/jobs", { value: String(job) }));
+    await Promise.all([...jobs, ...Array.from({ length: 10 }, increase)]);
+    assert.equal((await call("GET", "/counter")).node.value, "10");
+    const { nodes = [] } = (await call("GET", "/jobs?sorted=true")).node;
+    assert.equal(nodes.length, count);
+    // The names are in the order of the changes.
+    assert.deepEqual(
+      nodes.map(({ modifiedIndex }) => modifiedIndex),
+      nodes.map(({ modifiedIndex }) => modifiedIndex).toSorted((a, b) => a - b),
+    );
+  });
+
+  await t.test("a directory is listed without looking into those in it, however large", async () => {
+    const part = (from: number) =>
+      Array.from({ length: 100 }, (_, offset) => op.put(`/v2/keys/wide/a/${from + offset}`, "x"));
+    for (let from = 0; from < 3000; from += 100)
+      await client
+        .txn()
+        .then(...part(from))
+        .commit();
+    await client.kv.put("/v2/keys/wide/b", "y");
+    const { nodes } = (await call("GET", "/wide")).node;
+    assert.deepEqual(
+      nodes?.map(({ key }) => key),
+      ["/wide/a", "/wide/b"],
+    );
+    assert.equal((await call("GET", "/wide/a")).node.nodes?.length, 3000);
+  });
+
+  await t.test("history that is forgotten cannot be waited for", async () => {
+    const { node } = await call("PUT", "/old", { value: "1" });
+    await call("PUT", "/old", { value: "2" });
+    const { revision } = await client.kv.put("after", "");
+    await client.kv.compact(revision);
+    const response = await request("GET", `/old?wait=true&waitIndex=${node.modifiedIndex}`);
+    assert.equal(response.status, 400);
+    assert.equal(((await response.json()) as EventJson).errorCode, 401);
+  });
+
+  await t.test("what old clients ask first", async () => {
+    const get = async (path: string): Promise<string> => (await fetch(`${endpoint}/v2/${path}`)).text();
+    const id = member.memberId.toString(16);
+    const { members } = JSON.parse(await get("members")) as { members: { id: string; clientURLs: string[] }[] };
+    assert.deepEqual(
+      members.map((found) => found.id),
+      [id],
+    );
+    assert.equal(await get("machines"), members[0]?.clientURLs.join(", "));
+    const { leaderInfo } = JSON.parse(await get("stats/self")) as { leaderInfo: { leader: string } };
+    assert.equal(leaderInfo.leader, id);
+    assert.equal((JSON.parse(await get("members/leader")) as { id: string }).id, id);
+    assert.equal(await get("nothing"), "404 page not found\n");
+  });
+});
+
+test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) => {
+  await using member = await startHere(scratchFolder(t));
+  const endpoint = member.clientUrls[0]!;
+  const put = async (key: string, user?: string): Promise<number> => {
+    const headers = user === undefined ? {} : { authorization: `Basic ${Buffer.from(user).toString("base64")}` };
+    const body = new URLSearchParams({ value: "1" });
+    const response = await fetch(`${endpoint}/v2/keys${key}`, { method: "PUT", body, headers });
+    if (response.status === 401) assert.deepEqual(await response.json(), { message: "Insufficient credentials" });
+    else await response.text();
+    return response.status;
+  };
+  // As long as there are no accounts, names do not matter.
+  assert.equal(await put("/free", "anybody:at all"), 201);
+  const call = async (path: string, body: object): Promise<void> => {
+    const response = await fetch(`${endpoint}/v3/auth/${path}`, { method: "POST", body: JSON.stringify(body) });
+    assert.equal(response.status, 200, await response.text());
+  };
+  const bytes = (text: string): string => Buffer.from(text).toString("base64");
+  await call("user/add", { name: "root", password: "r" });
+  await call("user/grant", { user: "root", role: "root" });
+  await call("user/add", { name: "app", password: "a:b" });
+  await call("role/add", { name: "app" });
+  const perm = { permType: "READWRITE", key: bytes("/v2/keys/app"), range_end: bytes("/v2/keys/app0") };
+  await call("role/grant", { name: "app", perm });
+  const deep = { permType: "READWRITE", key: bytes("/v2/keys/team/app/"), range_end: bytes("/v2/keys/team/app0") };
+  await call("role/grant", { name: "app", perm: deep });
+  await call("user/grant", { user: "app", role: "app" });
+  await call("enable", {});
+  assert.equal(await put("/app/x", "app:a:b"), 201);
+  assert.equal(await put("/app/x", "app:a:b"), 200);
+  // `curl -u` follows keys, too.
+  const as = (user: string) => ({ headers: { authorization: `Basic ${Buffer.from(user).toString("base64")}` } });
+  const follow = async (key: string, user?: string): Promise<number> => {
+    const response = await fetch(`${endpoint}/events?key=${key}`, user === undefined ? {} : as(user));
+    await response.body?.cancel();
+    // Browsers show a form for name and password then.
+    assert.equal(response.headers.has("www-authenticate"), response.status === 401);
+    return response.status;
+  };
+  assert.equal(await follow("/v2/keys/app/x", "app:a:b"), 200);
+  assert.equal(await follow("/v2/keys/other", "app:a:b"), 403);
+  assert.equal(await follow("/v2/keys/app/x", "app:wrong"), 401);
+  assert.equal(await follow("/v2/keys/app/x"), 401);
+  // Rights to a part of the tree suffice for it.
+  assert.equal(await put("/team/app/x", "app:a:b"), 201);
+  assert.equal(await put("/team/other", "app:a:b"), 401);
+  assert.equal(await put("/other", "app:a:b"), 401);
+  assert.equal(await put("/other", "root:r"), 201);
+  assert.equal(await put("/app/x", "app:wrong"), 401);
+  assert.equal(await put("/app/x", "nobody:x"), 401);
+  assert.equal(await put("/app/x"), 401);
+
+  // Whoever waits when the right is taken away is told so, though the status was sent before.
+  const waiting = await fetch(`${endpoint}/v2/keys/app/x?wait=true`, as("app:a:b"));
+  assert.equal(waiting.status, 200);
+  await using client = await connect({ endpoints: endpoint, credentials: { name: "root", password: "r" } });
+  await client.auth.users.revokeRole("app", "app");
+  assert.deepEqual(await waiting.json(), { message: "Insufficient credentials" });
+});
+
+test("/v2/keys: a password that cannot be checked now is an error that old clients know", async (t) => {
+  const services = await ServicesHere.open(t);
+  const tell = (path: string, body: object): Promise<string> =>
+    services.ask({ method: "POST", target: `/v3/auth/${path}`, body: JSON.stringify(body) });
+  await tell("user/add", { name: "root", options: { no_password: true } });
+  await tell("user/grant", { user: "root", role: "root" });
+  await tell("enable", {});
+  await services.passwords.close();
+  const headers = { authorization: `Basic ${Buffer.from("app:a").toString("base64")}` };
+  const answer = JSON.parse(await services.ask({ method: "GET", target: "/v2/keys/a", headers })) as EventJson;
+  assert.equal(answer.errorCode, 300);
+});

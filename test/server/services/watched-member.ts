@@ -1,0 +1,53 @@
+// A member in this process that is looked after while somebody does everything to it: what it logs as an error, a promise
+// that nobody minded, and its end are faults, and afterwards it must still serve.
+import assert from "node:assert/strict";
+import type { Logger } from "../../../server/lib/logger.ts";
+import { startHere } from "../../robustness/crash/local-member.ts";
+
+export interface WatchedMember {
+  readonly url: string;
+  /** What went wrong so far. */
+  readonly faults: readonly string[];
+  /** Largest resident set that was seen by {@link look}. */
+  readonly residentBytesMax: number;
+  look(): void;
+}
+
+/** Runs `siege` against a fresh member. @param args Further flags for it. */
+export async function withWatchedMember(
+  dataDir: string,
+  siege: (member: WatchedMember) => Promise<void>,
+  args: readonly string[] = [],
+): Promise<void> {
+  const faults: string[] = [];
+  const logger: Logger = {
+    log: (level, message, fields) => {
+      if (level === "error") faults.push(`${message} ${JSON.stringify(fields)}`);
+    },
+    child: () => logger,
+  };
+  const onRejection = (error: unknown): void => {
+    faults.push(`unhandled rejection: ${String(error)}`);
+  };
+  process.on("unhandledRejection", onRejection);
+  const member = await startHere(dataDir, (error) => faults.push(String(error)), args, logger);
+  const url = member.clientUrls[0]!;
+  let residentBytesMax = 0;
+  try {
+    await siege({
+      url,
+      faults,
+      get residentBytesMax() {
+        return residentBytesMax;
+      },
+      look: () => {
+        residentBytesMax = Math.max(residentBytesMax, process.memoryUsage().rss);
+      },
+    });
+    assert.equal((await fetch(`${url}/health`)).status, 200);
+  } finally {
+    await member.close();
+    process.off("unhandledRejection", onRejection);
+  }
+  assert.deepEqual(faults, []);
+}

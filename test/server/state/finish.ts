@@ -1,0 +1,32 @@
+// Takes work that is cut into steps to its end, for tests that look at what comes out.
+import type { Event, EventBatch } from "../../../server/state/mvcc/events.ts";
+import type { MvccStore } from "../../../server/state/mvcc/mvcc-store.ts";
+import { Pace, type Steps } from "../../../server/state/work-budget.ts";
+
+export function finish<Result>(work: (pace: Pace) => Steps<Result>): Result {
+  const steps = work(new Pace());
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done === true) return value;
+  }
+}
+
+/** The same for a read. */
+export function readAll<Result>(read: { step(rowsMax: number): Result | undefined }): Result {
+  for (;;) {
+    const result = read.step(1000);
+    if (result !== undefined) return result;
+  }
+}
+
+/** The changes of a revision, also of one that has so many that they are read in pieces. */
+export function eventsOf(mvcc: MvccStore, { revision, events }: EventBatch): readonly Event[] {
+  if (events !== undefined) return events;
+  const all: Event[] = [];
+  for (let from: number | undefined = 0; from !== undefined; ) {
+    const piece = mvcc.readEventsOf(revision, from, 100);
+    all.push(...piece.events);
+    from = piece.nextSub;
+  }
+  return all;
+}

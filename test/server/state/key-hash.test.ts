@@ -1,0 +1,120 @@
+// The hash of all keys is etcd's, whatever was compacted and however much of that was swept.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { crc32c, joinCrc32c } from "../../../server/lib/crc32c.ts";
+import { createRandom } from "../../../server/lib/random.ts";
+import type { Command } from "../../../server/state/command.ts";
+import { type HashPoint, hashKeys } from "../../../server/state/mvcc/key-hash.ts";
+import { StateMachine } from "../../../server/state/state-machine.ts";
+import { Pace } from "../../../server/state/work-budget.ts";
+import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
+import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import { seedFromEnvironment } from "../../support/seed.ts";
+import { EtcdBucket, plainCrc32c } from "./etcd-bucket.ts";
+import { NaiveStore } from "./naive-store.ts";
+import { RandomCommands } from "./random-commands.ts";
+
+test("CRC-32C is what its standard says, at any length and in pieces", () => {
+  assert.equal(crc32c(Buffer.from("123456789")), 0xe3069283);
+  const bytes = Buffer.from(Array.from({ length: 100 }, (_, index) => (index * 37) & 0xff));
+  for (let start = 0; start < 9; start++) {
+    for (let end = start; end <= bytes.length; end++) {
+      assert.equal(crc32c(bytes, start, end), plainCrc32c(bytes.subarray(start, end)));
+    }
+  }
+  assert.equal(crc32c(bytes, 41, 100, crc32c(bytes, 0, 41)), crc32c(bytes));
+  for (const cut of [0, 1, 41, 100]) {
+    assert.equal(joinCrc32c(crc32c(bytes, 0, cut), crc32c(bytes, cut), bytes.length - cut), crc32c(bytes));
+  }
+});
+
+function machineOn(store = new MemoryStore()): { readonly machine: StateMachine; apply(command: Command): void } {
+  const machine = new StateMachine(new BufferedBackend(store));
+  let index = 0;
+  return { machine, apply: (command) => void machine.apply(++index, 1, command) };
+}
+
+/** Hashes in steps of a few rows, with something else in between. */
+function hashIn(machine: StateMachine, point: HashPoint, between: () => void = () => undefined, rows = 3): number {
+  const pace = new Pace();
+  const steps = hashKeys(machine.mvcc, point, pace);
+  const release = machine.mvcc.hold(point.compactRevision);
+  try {
+    for (;;) {
+      pace.begin(rows);
+      const { done, value } = steps.next();
+      if (done === true) return value;
+      between();
+    }
+  } finally {
+    release();
+  }
+}
+
+test("a known history has the hashes that etcd gave for it", () => {
+  const { machine, apply } = machineOn();
+  const at = (revision: number, compactRevision: number, isOfCompaction = false): number =>
+    hashIn(machine, { revision, compactRevision, isOfCompaction });
+  assert.equal(at(1, -1), 1084519789);
+  for (const key of ["sa", "sb", "sc", "sa", "sb"]) {
+    apply({
+      kind: "put",
+      key,
+      value: Buffer.from("v"),
+      lease: 0n,
+      ignoresValue: false,
+      ignoresLease: false,
+      wantsPrevious: false,
+    });
+  }
+  assert.deepEqual(
+    [2, 3, 4, 5, 6].map((revision) => at(revision, 0)),
+    [3247022858, 154823142, 1614282056, 1328092673, 593544266],
+  );
+  apply({ kind: "compact", revision: 4, isPhysical: false });
+  assert.deepEqual([at(4, -1, true), at(5, 4), at(6, 4)], [1614282056, 4107350533, 1777580251]);
+  while (!machine.mvcc.sweep(10));
+  assert.deepEqual([at(5, 4), at(6, 4)], [4107350533, 1777580251]);
+});
+
+test("random histories have the hashes of etcd's bucket, while they go on and are swept", () => {
+  const seed = seedFromEnvironment();
+  const random = createRandom(seed).fork("key-hash");
+  for (let history = 0; history < 15; history++) {
+    const { machine, apply } = machineOn();
+    const naive = new NaiveStore();
+    const bucket = new EtcdBucket();
+    // Few keys, so that often none is left.
+    const keys = ["a", "b", "b/1", "\xff".repeat(901)].slice(0, 1 + random.below(4));
+    const commands = new RandomCommands(random.fork(`commands ${history}`), keys);
+    let told = 0;
+    const applyOne = (command: Command): void => {
+      naive.apply(command);
+      apply(command);
+      bucket.add(naive.events.slice(told));
+      told = naive.events.length;
+    };
+    const goOn = (): void => {
+      if (random.below(3) > 0) machine.mvcc.sweep(1 + random.below(3));
+      else applyOne({ kind: "delete-range", range: { kind: "key", key: "a" }, wantsPrevious: false });
+    };
+    for (let step = 0; step < 150; step++) {
+      const command = commands.command(naive.revision, naive.compactRevision);
+      const { compactRevision } = naive;
+      if (command.kind !== "compact") applyOne(command);
+      else if (command.revision > compactRevision && command.revision <= naive.revision) {
+        const { revision } = command;
+        applyOne(command);
+        bucket.compact(revision);
+        const found = hashIn(machine, { revision, compactRevision, isOfCompaction: true }, goOn);
+        assert.deepEqual({ hash: found, revision, compactRevision }, bucket.compactions.at(-1), `seed ${seed}`);
+      }
+      if (random.below(4) > 0) continue;
+      const oldest = Math.max(1, naive.compactRevision);
+      const revision = oldest + random.below(naive.revision - oldest + 1);
+      const expected = bucket.hash(revision);
+      const point = { revision, compactRevision: naive.compactRevision, isOfCompaction: false };
+      assert.equal(hashIn(machine, point, goOn), expected.hash, `seed ${seed}, revision ${revision}`);
+    }
+  }
+});

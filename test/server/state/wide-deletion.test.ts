@@ -1,0 +1,36 @@
+// A deletion that is carried out while other commands go on, or wait for it.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { StateMachine } from "../../../server/state/state-machine.ts";
+import type { Row } from "../../../server/storage/backend.ts";
+import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
+import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import { putOf } from "../../bench/micro/store.ts";
+
+class CountingBackend extends BufferedBackend {
+  scans = 0;
+
+  override scan(...range: Parameters<BufferedBackend["scan"]>): IterableIterator<Row> {
+    this.scans++;
+    return super.scan(...range);
+  }
+}
+
+test("a command that waits for a deletion is looked at once, not every time it is its turn", () => {
+  const backend = new CountingBackend(new MemoryStore());
+  const machine = new StateMachine(backend);
+  for (let i = 1; i <= 1000; i++) machine.apply(i, 1, putOf(`key ${i}`, "value"));
+  const deletion = {
+    kind: "delete-range",
+    range: { kind: "interval", from: "key", to: "kez" },
+    wantsPrevious: false,
+  } as const;
+  assert.equal(machine.begin(1001, 1, deletion), "deleting");
+  assert.equal(machine.begin(1002, 1, deletion), "blocked");
+  backend.scans = 0;
+  for (let turn = 0; turn < 100; turn++) assert.equal(machine.begin(1002, 1, deletion), "blocked");
+  assert.equal(backend.scans, 0);
+  while (machine.stepDeletion() === undefined);
+  const again = machine.begin(1002, 1, deletion);
+  assert(typeof again === "object" && again.result.kind === "delete-range" && again.result.deleted === 0);
+});

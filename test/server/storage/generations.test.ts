@@ -1,0 +1,148 @@
+// Rewriting a real LMDB store: the copy, and failures on either side of the commit point.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdirSync, promises, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { writeOriginalIdentity } from "../../../server/datadir/identity.ts";
+import { noMetrics } from "../../../server/lib/metrics.ts";
+import { systemClock } from "../../../server/lib/system-clock.ts";
+import { systemDisk } from "../../../server/lib/system-disk.ts";
+import { encodeChanges } from "../../../server/storage/batch-codec.ts";
+import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
+import { tableKeyBytesMax, tableNames } from "../../../server/storage/tables.ts";
+import { withWire } from "../../robustness/crash/fs-faults/writes.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+
+function openStore(t: TestContext, folder: string): LmdbStore {
+  const store = new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
+  t.after(() => store.close());
+  return store;
+}
+
+const put = (store: LmdbStore, key: string, value = Buffer.from("v")) =>
+  store.write(encodeChanges([{ table: "current", key, value }]), () => undefined);
+
+function failFsyncOf(t: TestContext, dir: string): void {
+  const { open } = promises;
+  const mocked = t.mock.method(promises, "open", async (path: string, flags: string) => {
+    const file = await open(path, flags);
+    if (path === dir) file.sync = () => Promise.reject(Object.assign(new Error("EIO: i/o error"), { code: "EIO" }));
+    return file;
+  });
+  syncBuiltinESMExports();
+  t.after(() => {
+    mocked.mock.restore();
+    syncBuiltinESMExports();
+  });
+}
+
+test("lmdb is pinned to the version that defines the store format", () => {
+  const { dependencies } = JSON.parse(readFileSync(join(repositoryRoot, "package.json"), "utf8"));
+  assert.equal(dependencies.lmdb, "2.9.4", "read decision 6 of server/storage/DESIGN.md before changing the version");
+});
+
+test("defragmentation copies every row of every table", async (t) => {
+  const store = openStore(t, scratchFolder(t));
+  const keys = ["\0", "\0\0", "\x01", "a", "a".repeat(tableKeyBytesMax), "\xff"];
+  const sizes = [0, 1, 4096, 20_000, 100, 1_500_000];
+  const rows = tableNames.flatMap((table) => keys.map((key, i) => ({ table, key, value: randomBytes(sizes[i]!) })));
+  await store.write(encodeChanges(rows), () => undefined);
+  await store.defragment();
+  for (const { table, key, value } of rows)
+    assert(value.equals(store.get(table, key)!), `${table}, ${value.length} bytes`);
+  for (const table of tableNames) assert.equal(store.rowCount(table), keys.length);
+});
+
+test("large values are copied into the read buffer instead of exposing the memory map", async (t) => {
+  const store = openStore(t, scratchFolder(t));
+  await put(store, "small");
+  await put(store, "large", Buffer.alloc(4_000_000));
+  assert(store.locate("current", "small")!.bytes.buffer === store.locate("current", "large")!.bytes.buffer);
+});
+
+test("aborting a defragmentation rolls it back", async (t) => {
+  const dir = scratchFolder(t);
+  const store = openStore(t, dir);
+  for (let i = 0; i < 20; i++) await put(store, `k${i}`, Buffer.alloc(2 ** 20));
+  const controller = new AbortController();
+  process.once("worker", () => controller.abort());
+  await assert.rejects(store.defragment(controller.signal), { code: "rolled-back", message: /the copy was aborted/ });
+  assert.deepEqual(readdirSync(dir), ["gen-1"]);
+  await put(store, "after");
+  assert.equal(store.rowCount("current"), 21);
+});
+
+test("a store rejects writes after a failure past the commit point", async (t) => {
+  const dir = scratchFolder(t);
+  const store = openStore(t, dir);
+  failFsyncOf(t, dir);
+  await assert.rejects(store.defragment(), /EIO/);
+  await assert.rejects(put(store, "k"), { code: "io" });
+  assert.deepEqual(readdirSync(dir), ["gen-1", "gen-2"]);
+});
+
+for (const [side, dir, isFatal] of [
+  ["before", "gen-2.tmp", false],
+  ["after", "", true],
+] as const) {
+  test(`a member ${isFatal ? "stops" : "keeps serving"} when defragmentation fails ${side} the commit point`, async (t) => {
+    const dataDir = scratchFolder(t);
+    const failures: unknown[] = [];
+    await using member = await startHere(dataDir, (error) => failures.push(error));
+    failFsyncOf(t, join(dataDir, "member", "store", dir));
+    await withWire(member.clientUrls[0]!, async ({ kv, maintenance }) => {
+      await assert.rejects(maintenance.defragment({}), isFatal ? /UNAVAILABLE/ : /failed to rewrite the store.*EIO/);
+      assert.equal(failures.length, isFatal ? 1 : 0);
+      await (isFatal ? assert.rejects : assert.doesNotReject)(kv.put({ key: Buffer.from("k") }));
+    });
+  });
+}
+
+test("a store in the legacy layout is never opened for writing", async (t) => {
+  for (const legacyDir of ["", "2"]) {
+    const [source, dir] = [scratchFolder(t), scratchFolder(t)];
+    await openStore(t, source).close();
+    mkdirSync(join(dir, legacyDir), { recursive: true });
+    renameSync(join(source, "gen-1", "data.mdb"), join(dir, legacyDir, "data.mdb"));
+    assert.throws(() => openStore(t, dir), /written by lmdb 3\.x/);
+  }
+});
+
+test("received snapshots are kept when the store does not match the WAL", async (t) => {
+  const [dataDir, otherDir] = [scratchFolder(t), scratchFolder(t)];
+  for (const dir of [dataDir, otherDir, otherDir]) await (await startHere(dir)).close();
+  renameSync(join(dataDir, "member", "store"), join(otherDir, "replaced"));
+  renameSync(join(otherDir, "member", "store"), join(dataDir, "member", "store"));
+  const snapshots = join(dataDir, "member", "snapshots");
+  writeFileSync(join(snapshots, "received-9-2.snapshot"), "");
+  await assert.rejects(startHere(dataDir), /a part of it is missing or was replaced/);
+  assert.deepEqual(readdirSync(snapshots), ["received-9-2.snapshot"]);
+});
+
+test("a restored member does not start without its store", async (t) => {
+  const dataDir = scratchFolder(t);
+  const peerUrls = ["http://localhost:2380"];
+  const member = {
+    name: "default",
+    initialCluster: [{ name: "default", peerUrls }],
+    initialClusterToken: "token",
+    initialAdvertisePeerUrls: peerUrls,
+  };
+  mkdirSync(join(dataDir, "member"));
+  await writeOriginalIdentity(systemDisk, join(dataDir, "member"), member, Buffer.from("digest of a snapshot"));
+  await assert.rejects(async () => (await startHere(dataDir)).close(), /data\.mdb is missing or empty/);
+});
+
+test("a store with a corrupted table name is rejected unchanged", async (t) => {
+  const dir = scratchFolder(t);
+  await openStore(t, dir).close();
+  const file = join(dir, "gen-1", "data.mdb");
+  const corrupted = readFileSync(file, "latin1").replaceAll("current", "currenu");
+  writeFileSync(file, corrupted, "latin1");
+  assert.throws(() => openStore(t, dir), { code: "corrupt", message: /unknown table/ });
+  assert(readFileSync(file, "latin1") === corrupted);
+});

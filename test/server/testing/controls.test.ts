@@ -1,0 +1,272 @@
+// Every control of a test server, as our SDK and the recipes see it.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Mutex, openSession, Registry } from "../../../recipes/index.ts";
+import { type Client, type ClientOptions, CompactedError, connect, type KeyInfo } from "../../../sdk/index.ts";
+import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
+import { patient, rejection, until } from "../../sdk/harness.ts";
+
+interface Pair extends AsyncDisposable {
+  readonly server: TestServer;
+  readonly client: Client;
+}
+
+/** A server and a client of it. */
+async function start(options: Partial<ClientOptions> = {}): Promise<Pair> {
+  const server = await startTestServer();
+  const client = await connect({ endpoints: server.endpoint, ...patient, ...options });
+  return {
+    server,
+    client,
+    async [Symbol.asyncDispose]() {
+      await client.close();
+      await server.close();
+    },
+  };
+}
+
+/** Whether a promise has settled by the time that others were answered in full. */
+async function isSettled(promise: Promise<unknown>, others: () => Promise<unknown>): Promise<boolean> {
+  let settled = false;
+  const note = (): void => {
+    settled = true;
+  };
+  promise.then(note, note);
+  await others();
+  return settled;
+}
+
+test("leases run out when time is advanced, and not before", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  const { id } = await client.lease.grant({ ttl: "10m" });
+  await client.kv.put("a", "1", { leaseId: id });
+  await client.kv.put("b", "1");
+  const watch = client.watch("a", { only: "delete" });
+  await server.advance("9m");
+  assert.equal((await client.kv.get("a"))?.value, "1");
+  await server.advance("1m");
+  assert.equal(await client.kv.get("a"), undefined);
+  assert.equal((await client.kv.get("b"))?.value, "1");
+  const { value } = await watch.next();
+  assert.deepEqual([value?.events[0]?.type, value?.events[0]?.key], ["delete", "a"]);
+});
+
+test("hundreds of leases are gone when the time is over, and those with more time are not", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  const grants = Array.from({ length: 300 }, async (_, index) => {
+    const { id } = await client.lease.grant({ ttl: index % 2 === 0 ? "10s" : "1h" });
+    await client.kv.put(`leased/${index}`, "", { leaseId: id });
+  });
+  await Promise.all(grants);
+  await server.advance("10s");
+  const { items } = await client.kv.list({ prefix: "leased/" });
+  assert.equal(items.length, 150);
+});
+
+test("a lease expires by command: its keys go, and its session ends", async () => {
+  await using pair = await start({ electionTimeout: 100 });
+  const { server, client } = pair;
+  const session = await openSession(client, { ttl: "3s" });
+  await client.kv.put("mine", "1", { leaseId: session.id });
+  const { id: other } = await client.lease.grant({ ttl: "1h" });
+  await server.expire(session.id);
+  assert.equal(await client.kv.get("mine"), undefined);
+  await until("the session is lost", () => session.state === "lost");
+  assert.equal((session.signal.reason as Error).name, "SessionLostError");
+  await server.expire(other);
+  assert.match((await rejection(server.expire(other))).message, /^there is no lease [0-9a-f]+/);
+});
+
+test("a lock is lost when its session expires, and the next in line gets it", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  const session = await openSession(client, { ttl: "1h" });
+  const lock = await new Mutex(client, "orders/42", { session }).acquire();
+  const next = new Mutex(client, "orders/42", { session: await openSession(client, { ttl: "1h" }) }).acquire();
+  await server.expire(session.id);
+  await until("the lock is lost", () => lock.signal.aborted);
+  assert((await next).token > lock.token);
+});
+
+test("a paused server is silent and loses no lease, and answers afterwards", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  await using other = await start();
+  const { id } = await client.lease.grant({ ttl: "3s" });
+  await client.kv.put("a", "1", { leaseId: id });
+  server.pause();
+  server.pause();
+  const read = client.kv.get("a");
+  const isAnswered = await isSettled(read, async () => {
+    // As long as the lease would have lived.
+    const { id: theirs } = await other.client.lease.grant({ ttl: "3s" });
+    await other.client.kv.put("a", "1", { leaseId: theirs });
+    await until("the other server's lease is over", async () => (await other.client.kv.get("a")) === undefined);
+  });
+  assert.equal(isAnswered, false);
+  assert.match((await rejection(server.advance("1s"))).message, /paused: call resume\(\) before advance\(\)/);
+  server.resume();
+  server.resume();
+  assert.equal((await read)?.value, "1");
+});
+
+test("a partition breaks connections off and lets none in, until it is healed", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  await client.kv.put("a", "1");
+  server.partition();
+  assert.match((await rejection(client.kv.get("a", { deadline: 200 }))).name, /UnavailableError|DeadlineError/);
+  assert.match((await rejection(connect({ endpoints: server.endpoint, connectTimeout: 200 }))).name, /Unavailable/);
+  server.heal();
+  server.heal();
+  await client.waitForReady({ deadline: "30s" });
+  assert.equal((await client.kv.get("a", { deadline: "30s" }))?.value, "1");
+});
+
+test("a silent partition keeps what is sent until it is healed, while leases run out", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  const { id } = await client.lease.grant({ ttl: "10s" });
+  await client.kv.put("a", "1", { leaseId: id });
+  server.partition({ as: "silence" });
+  const read = client.kv.get("a");
+  assert.equal(await isSettled(read, () => server.advance("10s")), false);
+  server.heal();
+  assert.equal(await read, undefined);
+});
+
+test("a registration comes back after a partition that outlasted its session", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  await using visitor = await connect({ endpoints: server.endpoint, ...patient });
+  await using _registration = await new Registry(client).register({
+    service: "billing",
+    address: "10.0.0.7",
+    port: 8443,
+  });
+  const list = async () => (await visitor.kv.list({ prefix: "" }, { deadline: "30s" })).items;
+  const [before] = await list();
+  assert(before !== undefined);
+  server.partition();
+  await server.advance("1h");
+  server.heal();
+  // Under its old name, by a session of its own.
+  const isAnew = ({ key, createRevision }: KeyInfo): boolean =>
+    key === before.key && createRevision > before.createRevision;
+  await until("it is listed again", async () => (await list()).some(isAnew));
+});
+
+test("a watch goes on over restarts, crashes and compaction, and misses nothing", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  const watch = client.watch({ prefix: "n/" });
+  const seen: string[] = [];
+  const reading = (async () => {
+    for await (const { events } of watch) {
+      for (const event of events) seen.push(event.key);
+      if (seen.length === 8) return;
+    }
+  })();
+  const put = (key: string): Promise<unknown> => client.kv.put(key, "", { deadline: "30s" });
+  await put("n/1");
+  await server.restart();
+  await put("n/2");
+  await server.compact();
+  await put("n/3");
+  await server.crash();
+  await put("n/4");
+  const [first] = await Promise.all([server.restart(), server.crash()]);
+  assert.equal(first, undefined);
+  for (const key of ["n/5", "n/6", "n/7", "n/8"]) await put(key);
+  await reading;
+  assert.deepEqual(seen, ["n/1", "n/2", "n/3", "n/4", "n/5", "n/6", "n/7", "n/8"]);
+  assert.deepEqual(
+    (await client.kv.list({ prefix: "n/" })).items.map(({ key }) => key),
+    seen,
+  );
+});
+
+test("what was acknowledged is there after a crash, with its lease", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  const { id } = await client.lease.grant({ ttl: "10m" });
+  await client.kv.put("leased", "1", { leaseId: id });
+  let acknowledged = 0;
+  let isOver = false;
+  const writing = (async () => {
+    for (let next = 1; !isOver; next++) {
+      await client.kv.put("counter", `${next}`, { deadline: "30s" }).then(
+        () => {
+          acknowledged = next;
+        },
+        // Broken off in the middle: it may be there or not.
+        () => undefined,
+      );
+    }
+  })();
+  for (let round = 1; round <= 5; round++) {
+    const before = acknowledged;
+    await until("something was written", () => acknowledged > before);
+    await server.crash();
+  }
+  isOver = true;
+  await writing;
+  assert(Number((await client.kv.get("counter"))?.value) >= acknowledged);
+  assert.equal((await client.kv.get("leased"))?.value, "1");
+  // A new leader gives a lease its time anew, and an election on top.
+  await server.advance("11m");
+  assert.equal(await client.kv.get("leased"), undefined);
+});
+
+test("compaction forgets what was", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  const { header } = await client.kv.put("a", "1");
+  await client.kv.put("a", "2");
+  const revision = await server.compact();
+  assert.equal(revision, header.revision + 1n);
+  assert.equal(await server.compact(), revision);
+  assert((await rejection(client.kv.get("a", { revision: header.revision }))) instanceof CompactedError);
+  assert.equal((await client.kv.get("a", { revision }))?.value, "2");
+});
+
+test("a limit is run into as a test has set it", async () => {
+  await using server = await startTestServer({ settings: { requestBytesMax: 1000 } });
+  await using client = await connect(server.endpoint);
+  assert.match((await rejection(client.kv.put("a", "x".repeat(2000)))).message, /too large/);
+});
+
+test("a client that asks the cluster for its members finds the way back", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  assert.deepEqual(await client.refreshEndpoints(), [server.endpoint]);
+  await client.kv.put("a", "1");
+});
+
+test("snapshots, accounts and pages are those of every member", async () => {
+  await using pair = await start();
+  const { server, client } = pair;
+  await client.kv.put("a", "1");
+  let bytes = 0;
+  for await (const { blob } of client.maintenance.snapshot()) bytes += blob.length;
+  assert(bytes > 4096);
+  const lines = (await (await fetch(`${server.endpoint}/metrics`)).text()).split("\n");
+  // There with zero, before anything of that kind has happened.
+  const internal = lines.find((line) => /^grpc_server_handled_total.*"Put".*"Internal"/.test(line));
+  assert.match(internal ?? "", / 0$/);
+  assert.deepEqual(
+    lines.filter((line) => /^(process|nodejs)_/.test(line)),
+    [],
+  );
+  await client.auth.users.add("root", "secret");
+  await client.auth.roles.add("root");
+  await client.auth.users.grantRole("root", "root");
+  await client.auth.enable();
+  await using root = await connect({ endpoints: server.endpoint, credentials: { name: "root", password: "secret" } });
+  assert.equal((await root.kv.get("a"))?.value, "1");
+  // Its token has run out by now; it gets another.
+  await server.advance("10m");
+  assert.equal((await root.kv.get("a"))?.value, "1");
+});

@@ -1,0 +1,52 @@
+// Every example in the documentation of test servers compiles against the declarations that ship, and does what it says.
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { examplesIn } from "../../support/examples.ts";
+import { repositoryRoot } from "../../support/paths.ts";
+
+/** What examples take for granted, by the names under which users import it. */
+const imports = {
+  "quorate/testing": "startTestServer",
+  "quorate/sdk": "connect, op, CompactedError, DeadlineError",
+  "quorate/recipes": "LockLostError, Mutex, openSession",
+};
+
+function programOf(examples: readonly string[]): string {
+  const lines = Object.entries(imports).map(([from, names]) => `import { ${names} } from ${JSON.stringify(from)};`);
+  const functions = examples.map((code) => `async () => {\n${code}\n}`);
+  return `import assert from ${JSON.stringify("node:assert/strict")};
+${lines.join("\n")}
+export const used = [op, CompactedError, DeadlineError, LockLostError, Mutex, openSession];
+for (const example of [${functions.join(",\n")}]) await example();
+`;
+}
+
+test("the examples for test servers compile, run, and let the process end", () => {
+  const source = readFileSync(join(repositoryRoot, "server", "testing", "test-server.ts"), "utf8");
+  const examples = examplesIn(source);
+  assert(examples.length >= 6, `${examples.length} examples found`);
+  // Inside the package, so that its own name leads to what it exports.
+  const scratch = mkdtempSync(join(repositoryRoot, "dist", "examples-"));
+  try {
+    writeFileSync(join(scratch, "examples.ts"), programOf(examples));
+    const compilerOptions = { rootDir: repositoryRoot, outDir: join(scratch, "out"), declaration: false };
+    const config = {
+      extends: join(repositoryRoot, "tsconfig.json"),
+      compilerOptions,
+      include: [],
+      files: ["examples.ts"],
+    };
+    writeFileSync(join(scratch, "tsconfig.json"), JSON.stringify(config));
+    const compiler = join(repositoryRoot, "node_modules", "typescript", "bin", "tsc");
+    const compiled = spawnSync(process.execPath, [compiler, "-p", scratch, "--listEmittedFiles"], { encoding: "utf8" });
+    assert.equal(compiled.status, 0, compiled.stdout + compiled.stderr);
+    const program = /^TSFILE: (.*examples\.js)$/m.exec(compiled.stdout)?.[1] ?? "";
+    const run = spawnSync(process.execPath, [program], { encoding: "utf8", timeout: 120_000 });
+    assert.equal(run.status, 0, run.stdout + run.stderr);
+  } finally {
+    rmSync(scratch, { recursive: true });
+  }
+});

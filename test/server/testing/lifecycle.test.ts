@@ -1,0 +1,140 @@
+// Test servers come and go: side by side, one after another, in whatever state, and nothing of them stays.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { queryObjects } from "node:v8";
+import { connect } from "../../../sdk/index.ts";
+import { Replica } from "../../../server/replica/replica.ts";
+import { StorageError } from "../../../server/storage/backend.ts";
+import { MemoryStore } from "../../../server/storage/memory-store.ts";
+import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
+import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
+import { GrpcServer } from "../../../server/transport/grpc-server.ts";
+import { rejection, until } from "../../sdk/harness.ts";
+
+/** What keeps a process alive or listens to it. */
+const traces = () => ({
+  resources: process.getActiveResourcesInfo().filter((name) => /TCP|Worker|Pipe|Timeout|Message/.test(name)).length,
+  listeners: process.eventNames().map((name) => `${String(name)} ${process.listenerCount(name)}`),
+});
+
+/** A timer that never fires, as a fake one does until a test says so. */
+const never = (): object => {
+  const timer = { ref: () => timer, unref: () => timer };
+  return timer;
+};
+
+async function use(server: TestServer, value: string): Promise<void> {
+  await using client = await connect(server.endpoint);
+  const watch = client.watch("key");
+  await client.kv.put("key", value);
+  await watch.next();
+  assert.equal((await client.kv.get("key"))?.value, value);
+  assert.equal((await client.kv.list({ prefix: "" })).count, 1);
+}
+
+test("servers one after another leave nothing open and nothing in memory", async () => {
+  const before = traces();
+  // A function of its own: what a loop had in its hands last would stay there.
+  const live = async (round: number): Promise<void> => {
+    await using server = await startTestServer();
+    await use(server, `${round}`);
+    if (round % 5 === 0) await server.crash();
+  };
+  for (let round = 0; round < 20; round++) await live(round);
+  await until("nothing is open any more", () => traces().resources <= before.resources);
+  assert.deepEqual(traces().listeners, before.listeners);
+  const left = () => [Replica, MemoryDisk, GrpcServer].map((part) => queryObjects(part, { format: "count" }));
+  await until("the memory is free", () => left().every((count) => count === 0));
+});
+
+test("servers side by side have nothing in common", async () => {
+  const servers = await Promise.all(Array.from({ length: 10 }, () => startTestServer()));
+  try {
+    assert.equal(new Set(servers.map(({ endpoint }) => endpoint)).size, servers.length);
+    await Promise.all(servers.map((server, index) => use(server, `${index}`)));
+    const clusters = servers.map(async ({ endpoint }) => {
+      await using client = await connect(endpoint);
+      return (await client.cluster.list()).header.clusterId;
+    });
+    assert.equal(new Set(await Promise.all(clusters)).size, servers.length);
+  } finally {
+    await Promise.all(servers.map((server) => server.close()));
+  }
+});
+
+test("a server ends in whatever state it is, and says so to who comes later", async () => {
+  const states: ((server: TestServer) => unknown)[] = [
+    () => undefined,
+    (server) => server.pause(),
+    (server) => server.partition(),
+    (server) => server.partition({ as: "silence" }),
+  ];
+  for (const bring of states) {
+    const server = await startTestServer();
+    await using client = await connect(server.endpoint);
+    const watch = client.watch("key");
+    const reading = rejection(watch.next());
+    bring(server);
+    await Promise.all([server.close(), server.close()]);
+    await server.close();
+    await watch.close();
+    await reading.catch(() => undefined);
+    const text = /this test server is closed; start another one/;
+    for (const call of [() => server.pause(), () => server.resume(), () => server.partition(), () => server.heal()])
+      assert.throws(call, text);
+    const calls = [server.advance(1), server.expire(1n), server.compact(), server.restart(), server.crash()];
+    for (const call of calls) assert.match((await rejection(call)).message, text);
+  }
+});
+
+test("a server that is closed while it starts again leaves nothing", async () => {
+  const before = traces();
+  for (const begin of ["restart", "crash"] as const) {
+    const server = await startTestServer();
+    const again = rejection(server[begin]());
+    await server.close();
+    assert.match((await again).message, /this test server is closed/);
+  }
+  await until("nothing is open any more", () => traces().resources <= before.resources);
+});
+
+test("a server that cannot go on breaks off, and says why to whoever runs the test", async (t) => {
+  const server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  await client.kv.put("key", "value");
+  const { mock } = t.mock.method(MemoryStore.prototype, "write", async () => {
+    throw new StorageError("io", "planned");
+  });
+  const text = /the test server cannot go on: planned/;
+  // Time enough for what was written to reach the store.
+  assert.match((await rejection(server.advance("10s"))).message, text);
+  mock.restore();
+  assert.match((await rejection(client.kv.get("key", { deadline: 200 }))).name, /UnavailableError|DeadlineError/);
+  assert.match((await rejection(server.compact())).message, text);
+  assert.match((await rejection(server.close())).message, text);
+});
+
+test("a server goes on while a test runner's fakes stand in the place of timers", async () => {
+  await using server = await startTestServer();
+  await using client = await connect(server.endpoint);
+  const fakes = { setTimeout: never, setImmediate: never, setInterval: never, queueMicrotask: never };
+  const genuine = Object.fromEntries(Object.keys(fakes).map((name) => [name, Reflect.get(globalThis, name)]));
+  const { now } = performance;
+  Object.assign(globalThis, fakes);
+  performance.now = () => 0;
+  try {
+    const { id } = await client.lease.grant({ ttl: "10s" });
+    await client.kv.put("key", "value", { leaseId: id });
+    await server.advance("10s");
+    assert.equal(await client.kv.get("key"), undefined);
+    await server.restart();
+  } finally {
+    Object.assign(globalThis, genuine);
+    performance.now = now;
+  }
+});
+
+test("a duration that is none is refused", async () => {
+  await using server = await startTestServer();
+  assert.match((await rejection(server.advance("soon" as "1s"))).message, /duration: expected milliseconds or a text/);
+});

@@ -1,0 +1,102 @@
+// Time as a member under test has it: it follows the system's, and a test's hand.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemberClock } from "../../../server/testing/member-clock.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+
+interface Watched {
+  readonly clock: MemberClock;
+  readonly fired: string[];
+  note(name: string, delayMs: number): void;
+}
+
+function watched(system: VirtualClock): Watched {
+  const clock = new MemberClock(system);
+  const fired: string[] = [];
+  return { clock, fired, note: (name, delayMs) => void clock.setTimer(delayMs, () => fired.push(name)) };
+}
+
+/** Advances, while the system's clock stands and gives turns. */
+async function advance(system: VirtualClock, clock: MemberClock, byMs: number): Promise<void> {
+  let isDone = false;
+  const done = clock.advance(byMs).then(() => {
+    isDone = true;
+  });
+  while (!isDone) await system.settle();
+  await done;
+}
+
+test("time passes as the system's does, and timers fire in their order", async () => {
+  const system = new VirtualClock(1000);
+  const { clock, fired, note } = watched(system);
+  note("b", 20);
+  note("a", 10);
+  clock.setTimer(15, () => fired.push("never")).cancel();
+  await system.advance(15);
+  assert.deepEqual(fired, ["a"]);
+  assert.equal(clock.nowMs(), 1015);
+  await system.advance(5);
+  assert.deepEqual(fired, ["a", "b"]);
+});
+
+test("time that is advanced fires all timers on the way, those included that are set meanwhile", async () => {
+  const system = new VirtualClock();
+  const { clock, note, fired } = watched(system);
+  const times: number[] = [];
+  const tick = (): void => {
+    times.push(clock.nowMs());
+    clock.setTimer(500, tick);
+  };
+  clock.setTimer(500, tick);
+  note("later", 10_001);
+  await advance(system, clock, 10_000);
+  assert.deepEqual(
+    times,
+    Array.from({ length: 20 }, (_, index) => (index + 1) * 500),
+  );
+  assert.deepEqual(fired, []);
+  assert.equal(system.nowMs(), 0);
+  // What was set before is due by the new time.
+  await system.advance(1);
+  assert.deepEqual(fired, ["later"]);
+});
+
+test("time stands still between stop and go", async () => {
+  const system = new VirtualClock();
+  const { clock, fired, note } = watched(system);
+  note("a", 10);
+  await system.advance(4);
+  clock.stop();
+  await system.advance(1000);
+  assert.deepEqual([clock.nowMs(), fired.length], [4, 0]);
+  clock.go();
+  await system.advance(5);
+  assert.deepEqual(fired, []);
+  await system.advance(1);
+  assert.deepEqual(fired, ["a"]);
+});
+
+test("a process that stood still has lost next to no time", async () => {
+  const system = new VirtualClock();
+  const { clock, fired, note } = watched(system);
+  note("a", 10);
+  system.standStill(5000);
+  assert.equal(clock.nowMs(), 110);
+  await system.advance(0);
+  assert.deepEqual(fired, ["a"]);
+  // With nothing to fire there is nothing that could be late.
+  system.standStill(5000);
+  assert.equal(clock.nowMs(), 5110);
+});
+
+test("a timer whose callback fails does not keep the others from firing", async () => {
+  const system = new VirtualClock();
+  const { clock, fired, note } = watched(system);
+  clock.setTimer(5, () => {
+    throw new Error("planned");
+  });
+  note("a", 5);
+  await assert.rejects(system.advance(5), /planned/);
+  await system.advance(1);
+  assert.deepEqual(fired, ["a"]);
+});

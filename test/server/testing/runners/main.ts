@@ -1,0 +1,60 @@
+// `npm run test:runners`: the package as it would be published, in projects with the test runners that people use. Takes some
+// 180 MB from the registry, so it is no part of the tests.
+import { spawnSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { delimiter, join } from "node:path";
+import { repositoryRoot } from "../../../support/paths.ts";
+import { type Project, projects } from "./projects.ts";
+
+const runMsMax = 120_000;
+
+interface Ran {
+  readonly isGood: boolean;
+  readonly output: string;
+}
+
+function run(folder: string, command: readonly string[], environment: Project["environment"] = {}): Ran {
+  const [program = "", ...args] = command;
+  const result = spawnSync(program, args, {
+    cwd: folder,
+    encoding: "utf8",
+    timeout: runMsMax,
+    shell: process.platform === "win32",
+    // Runners behave otherwise when they find that a test runs them.
+    env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...environment },
+  });
+  return { isGood: result.status === 0, output: `${result.stdout}${result.stderr}${result.error ?? ""}` };
+}
+
+function mustRun(folder: string, command: readonly string[]): string {
+  const { isGood, output } = run(folder, command);
+  if (!isGood) throw new Error(`${command.join(" ")} failed:\n${output}`);
+  return output;
+}
+
+/** Runners say so of what holds a process up, and end it all the same. */
+const isHeldUp = (output: string): boolean => /did not exit|force.?exit|close timed out/i.test(output);
+
+const scratch = mkdtempSync(join(tmpdir(), "quorate-runners-"));
+let failures = 0;
+try {
+  mustRun(repositoryRoot, ["npm", "pack", "--pack-destination", scratch]);
+  const archive = readdirSync(scratch).find((name) => name.endsWith(".tgz")) ?? "";
+  writeFileSync(join(scratch, "package.json"), `{ "private": true }`);
+  const packages = [...new Set(projects.flatMap((project) => project.packages))];
+  mustRun(scratch, ["npm", "install", "--no-audit", "--no-fund", "--save-exact", `./${archive}`, ...packages]);
+  const path = [join(scratch, "node_modules", ".bin"), process.env["PATH"]].join(delimiter);
+  for (const [index, { name, files, command, environment }] of projects.entries()) {
+    const folder = join(scratch, `project-${index + 1}`);
+    mkdirSync(folder);
+    for (const [file, text] of Object.entries(files)) writeFileSync(join(folder, file), text);
+    const { isGood, output } = run(folder, command, { ...environment, PATH: path });
+    const passes = isGood && !isHeldUp(output);
+    process.stdout.write(`${passes ? "passes" : "FAILS "}  ${name}\n${passes ? "" : output}`);
+    if (!passes) failures++;
+  }
+} finally {
+  rmSync(scratch, { recursive: true, force: true });
+}
+process.exitCode = failures === 0 ? 0 : 1;

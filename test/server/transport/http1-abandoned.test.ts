@@ -1,0 +1,65 @@
+// A streamed HTTP/1.1 response holds memory that all clients share, so it must end when its client leaves or stalls.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer } from "node:net";
+import { type TestContext, test } from "node:test";
+import { Http1Adapter } from "../../../server/transport/http/http1-adapter.ts";
+import { defaultLimits } from "../../../server/transport/limits.ts";
+import { until } from "../../support/until.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
+
+/** Pipelines two requests. The first response never ends, so the second is blocked behind it. */
+async function pipelineTwo(t: TestContext, isCrowded: boolean) {
+  const clock = new VirtualClock();
+  const streaming = new Set<string>();
+  const signals: AbortSignal[] = [];
+  async function* body(target: string, signal: AbortSignal): AsyncGenerator<string> {
+    streaming.add(target);
+    try {
+      if (target === "/first") await once(signal, "abort");
+      else while (true) yield "x".repeat(100_000);
+    } finally {
+      streaming.delete(target);
+    }
+  }
+  const adapter = new Http1Adapter({
+    handler: ({ target, signal }) => {
+      signals.push(signal);
+      return { status: 200, body: body(target, signal) };
+    },
+    limits: defaultLimits,
+    isCrowded: () => isCrowded,
+    clock,
+    onError: (error) => assert.fail(error as Error),
+  });
+  const info = { peer: "test", isTls: false, clientCertificate: undefined };
+  const server = createServer((socket) => adapter.accept(socket, info)).listen(0, "127.0.0.1");
+  t.after(() => {
+    adapter.close();
+    server.close();
+  });
+  await once(server, "listening");
+  const client = connect((server.address() as AddressInfo).port, "127.0.0.1").on("error", () => undefined);
+  t.after(() => client.destroy());
+  client.write("GET /first HTTP/1.1\r\nHost: a\r\n\r\nGET /second HTTP/1.1\r\nHost: a\r\n\r\n");
+  await until("both responses are streaming", () => streaming.size === 2);
+  const ended = () => until("both end", () => streaming.size === 0 && signals.every(({ aborted }) => aborted));
+  return { client, clock, ended };
+}
+
+test("a pipelined response ends when its connection closes", async (t) => {
+  const { client, ended } = await pipelineTwo(t, false);
+  client.destroy();
+  await ended();
+});
+
+for (const [isCrowded, limit] of [
+  [false, "sendStallTimeoutMs"],
+  [true, "crowdedStallTimeoutMs"],
+] as const) {
+  test(`a stalled response ends after ${limit}`, async (t) => {
+    const { clock, ended } = await pipelineTwo(t, isCrowded);
+    await clock.advance(defaultLimits[limit] + 1000);
+    await ended();
+  });
+}

@@ -1,0 +1,151 @@
+// What watching takes is counted in bytes: keys of watchers, and events that clients do not read.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
+import { WatchHub } from "../../../server/watch/watch-hub.ts";
+import { type WatchLimits, type WatchStream, watchLimitsDefault } from "../../../server/watch/watch-stream.ts";
+import { StoreBench } from "../../bench/micro/store.ts";
+
+class Scene {
+  readonly bench = new StoreBench();
+  readonly hub: WatchHub;
+
+  constructor(limits: Partial<WatchLimits> = {}, pool?: MemoryBudget) {
+    this.hub = new WatchHub(this.bench.machine.mvcc, () => undefined, { ...watchLimitsDefault, ...limits }, pool);
+  }
+
+  watch(key: string, stream: WatchStream = this.hub.openStream(() => undefined)): WatchStream {
+    const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: false, wantsProgress: false };
+    const range = { kind: "key", key } as const;
+    this.hub.create(stream, { range, startRevision: 0, watchId: 0n, allowsFragments: false, ...wants });
+    return stream;
+  }
+
+  put(key: string, value: string): void {
+    const { events } = this.bench.apply({
+      kind: "put",
+      key,
+      value: Buffer.from(value),
+      lease: 0n,
+      wantsPrevious: false,
+      ignoresValue: false,
+      ignoresLease: false,
+    });
+    if (events !== undefined) this.hub.notify(events);
+  }
+}
+
+test("watchers on long keys are refused before they fill the memory, and let in again when others have gone", () => {
+  const scene = new Scene();
+  const stream = scene.hub.openStream(() => undefined);
+  const longKey = "k".repeat(1_000_000);
+  const answers = Array.from({ length: 1000 }, (_, index) => {
+    scene.watch(`${longKey}${index}`, stream);
+    return stream.take();
+  });
+  const refused = answers.filter((answer) => answer?.kind === "canceled");
+  const { watchers } = scene.hub.counts;
+  assert(watchers > 50 && watchers < 100, `${watchers} keys of a megabyte are held`);
+  assert.equal(refused.length, 1000 - watchers);
+  assert(refused.every((answer) => answer?.kind === "canceled" && answer.reason === "etcdserver: too many requests"));
+  scene.watch("short", stream);
+  assert.equal(stream.take()?.kind, "created", "a short key needs little room");
+  scene.hub.cancel(stream, 0n);
+  assert.equal(stream.take()?.kind, "canceled");
+  scene.watch(longKey, stream);
+  assert.equal(stream.take()?.kind, "created");
+});
+
+test("many clients that do not read hold little together, and miss nothing", () => {
+  const clients = 20;
+  const rounds = 300;
+  const value = "v".repeat(10_000);
+  const scene = new Scene({ allQueuesBytesMax: 1_000_000, crowdedQueueBytesMax: 50_000 });
+  const streams = Array.from({ length: clients }, (_, index) => scene.watch(`key ${index}`));
+  let most = 0;
+  for (let round = 0; round < rounds; round++) {
+    for (let index = 0; index < clients; index++) scene.put(`key ${index}`, value);
+    most = Math.max(most, scene.hub.counts.queuedBytes);
+  }
+  assert(most < 1_000_000 + clients * 70_000, `${most} bytes waited`);
+  for (const stream of streams) {
+    let events = 0;
+    for (let idle = 0; events < rounds && idle < 10; idle++) {
+      for (let message = stream.take(); message !== undefined; message = stream.take()) {
+        if (message.kind !== "events") continue;
+        events += message.events.length;
+        idle = 0;
+      }
+      scene.hub.catchUp();
+    }
+    assert.equal(events, rounds);
+  }
+  assert.equal(scene.hub.counts.queuedBytes, 0);
+});
+
+test("watchers receive all of a revision that exceeds the memory limit, in several passes", () => {
+  const scene = new Scene({ revisionBytesMax: 500_000 });
+  for (let i = 0; i < 2000; i++) scene.put(`k/${i}`, "v");
+  const streams = Array.from({ length: 40 }, (_, index) => {
+    const stream = scene.hub.openStream(() => undefined);
+    const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: false, wantsProgress: false };
+    const range = { kind: "interval", from: "k/", to: `k0${index % 20}` } as const;
+    scene.hub.create(stream, { range, startRevision: 0, watchId: 0n, allowsFragments: false, ...wants });
+    assert.equal(stream.take()?.kind, "created");
+    return stream;
+  });
+  const range = { kind: "interval", from: "k/", to: "k0" } as const;
+  scene.hub.notify(scene.bench.apply({ kind: "delete-range", range, wantsPrevious: false }).events!);
+  const received: number[] = [];
+  let passes = 0;
+  for (let hasMore = true; hasMore; ) {
+    hasMore = scene.hub.catchUp();
+    const messages = streams.flatMap((stream) => stream.take() ?? []);
+    if (messages.length > 0) passes++;
+    for (const message of messages) received.push(message.kind === "events" ? message.events.length : -1);
+  }
+  assert.deepEqual(received, Array(40).fill(2000));
+  assert(passes > 1);
+});
+
+test("large events wait while the shared pool is full, and are delivered once it drains", () => {
+  const pool = new MemoryBudget(1_000_000);
+  const scene = new Scene({}, pool);
+  const streams = Array.from({ length: 10 }, (_, index) => scene.watch(`key ${index}`));
+  for (const stream of streams) assert.equal(stream.take()?.kind, "created");
+  for (let index = 0; index < 10; index++) scene.put(`key ${index}`, "v".repeat(400_000));
+  const received = new Set<WatchStream>();
+  for (let round = 0; round < 20; round++) {
+    assert(pool.usedBytes < 1_500_000, `${pool.usedBytes} bytes were queued`);
+    for (const stream of streams) if (stream.take()?.kind === "events") received.add(stream);
+    scene.hub.catchUp();
+  }
+  assert.equal(received.size, 10);
+  assert.equal(pool.usedBytes, 0);
+});
+
+test("an event that waits for many clients counts once", () => {
+  const scene = new Scene();
+  const streams = Array.from({ length: 100 }, () => scene.watch("shared"));
+  scene.put("shared", "v".repeat(100_000));
+  assert(scene.hub.counts.queuedBytes < 101_000);
+  for (const stream of streams.slice(1)) scene.hub.closeStream(stream);
+  assert(scene.hub.counts.queuedBytes > 100_000, "one still waits for it");
+  scene.hub.closeStream(streams[0] as WatchStream);
+  assert.equal(scene.hub.counts.queuedBytes, 0);
+});
+
+test("of many long keys of one length, each watcher hears of its own", () => {
+  const scene = new Scene();
+  const prefix = "k".repeat(200_000);
+  const stream = scene.hub.openStream(() => undefined);
+  for (let i = 0; i < 200; i++) scene.watch(`${prefix}${1000 + i}`, stream);
+  assert.equal(scene.hub.counts.watchers, 200);
+  scene.put(`${prefix}1042`, "v");
+  const events = [];
+  for (let message = stream.take(); message !== undefined; message = stream.take())
+    if (message.kind === "events") events.push(message);
+  assert.equal(events.length, 1);
+  scene.hub.closeStream(stream);
+  assert.equal(scene.hub.counts.watchers, 0);
+});
