@@ -466,7 +466,7 @@ function readSettings(options: ClientOptions) {
     electionTimeoutMs: ms(options.electionTimeout, 1000, "electionTimeout"),
     attemptsMax,
     retryShare: options.retry?.budget ?? 0.1,
-    backoff: { firstMs: ms(options.retry?.backoff, 50, "retry.backoff"), maxMs: 1000 },
+    backoff: { initialMs: ms(options.retry?.backoff, 50, "retry.backoff"), maxMs: 1000 },
     connection: {
       tls: options.tls,
       connectTimeoutMs,

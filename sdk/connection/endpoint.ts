@@ -3,7 +3,7 @@
 import { connectionChannel } from "../diagnostics.ts";
 import { GuardError } from "../errors.ts";
 import { monotonicMs, onAbort, sleep } from "../internal/abort.ts";
-import { backoffMs } from "../retry.ts";
+import { backoffMs } from "../internal/backoff.ts";
 import type { Address } from "./address.ts";
 import { Connection, type ConnectionOptions } from "./connection.ts";
 import { CallFailure, grpcStatus, SilenceFailure } from "./grpc-status.ts";
@@ -27,7 +27,7 @@ interface Opened {
 }
 
 /** Backoff between attempts on one member. Short at the top, since a lease may depend on the only member there is. */
-const backoff = { firstMs: 100, maxMs: 1000 };
+const backoff = { initialMs: 100, maxMs: 1000 };
 /** A member that was refused by a guard is looked at again after this time; an operator may have put it right. */
 const refusedMs = 5000;
 /**

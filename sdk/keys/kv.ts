@@ -6,8 +6,8 @@ import type { Caller } from "../call/unary-invoker.ts";
 import { deadlineMs } from "../call/unary-invoker.ts";
 import { CompactedError, ContentionError, DeadlineError, InvalidArgumentError } from "../errors.ts";
 import { monotonicMs, sleep } from "../internal/abort.ts";
+import { backoffMs } from "../internal/backoff.ts";
 import type { CallOptions } from "../options.ts";
-import { backoffMs } from "../retry.ts";
 import { type Codec, encodeValue, string } from "./codec.ts";
 import { compare } from "./compare.ts";
 import { type Header, type KeyInfo, type KeyValue, toHeader, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
@@ -74,7 +74,7 @@ export interface ScanOptions<T> extends WithCodec<T>, CallOptions {
   readonly revision?: bigint;
 }
 
-const updateBackoff = { firstMs: 5, maxMs: 500 };
+const updateBackoff = { initialMs: 5, maxMs: 500 };
 const updateAttempts = 16;
 
 /**

@@ -15,8 +15,8 @@ import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.
 import { leaseChannel } from "../diagnostics.ts";
 import { ClientError, GuardError } from "../errors.ts";
 import { monotonicMs, onAbort, sleep, timerMsMax } from "../internal/abort.ts";
+import { backoffMs } from "../internal/backoff.ts";
 import type { Logger } from "../logger.ts";
-import { backoffMs } from "../retry.ts";
 import { nextDueMs } from "./keep-alive-interval.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
 import { Agenda } from "./timer-queue.ts";
@@ -46,7 +46,7 @@ interface FadingStream {
   readonly sentMs: Map<bigint, number>;
 }
 
-const reopenBackoff = { firstMs: 50, maxMs: 500 };
+const reopenBackoff = { initialMs: 50, maxMs: 500 };
 const reachTimeoutMs = 1000;
 /** Lateness of a timer that counts as a stall of the event loop. */
 const stallMs = 100;

@@ -16,9 +16,9 @@ import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import { ClientError, GuardError } from "../errors.ts";
 import { monotonicMs, sleep } from "../internal/abort.ts";
+import { backoffMs } from "../internal/backoff.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { Logger } from "../logger.ts";
-import { backoffMs } from "../retry.ts";
 
 /** A watch as the stream sees it. */
 export interface MuxWatcher {
@@ -57,7 +57,7 @@ interface OpenStream {
   isProven: boolean;
 }
 
-const restartBackoff = { firstMs: 50, maxMs: 1000 };
+const restartBackoff = { initialMs: 50, maxMs: 1000 };
 /** Broadcasts (answers to a progress request) carry this id. */
 const everyWatch = -1n;
 

@@ -14,11 +14,11 @@ import {
   WatchOverflowError,
 } from "../errors.ts";
 import { createDeferred, type Deferred, monotonicMs, onAbort, sleep } from "../internal/abort.ts";
+import { backoffMs } from "../internal/backoff.ts";
 import { type Codec, string } from "../keys/codec.ts";
 import type { Header } from "../keys/key-value.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
 import { type Page, pagesOf } from "../keys/scan.ts";
-import { backoffMs } from "../retry.ts";
 import { type RawBatch, WatchBuffer } from "./watch-buffer.ts";
 import { toWatchBatch, type WatchBatch } from "./watch-event.ts";
 import type { WatchHost } from "./watch-host.ts";
@@ -30,7 +30,7 @@ import { byModRevision, putEvent, WatchState } from "./watch-state.ts";
 const ended = new Error("the watch has ended");
 const closed = closedError("the watch");
 
-const listBackoff = { firstMs: 50, maxMs: 1000 };
+const listBackoff = { initialMs: 50, maxMs: 1000 };
 
 /**
  * A running watch, read with `for await`. It starts with the call that made it and ends with `close()`, `return` from the

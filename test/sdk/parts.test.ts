@@ -10,10 +10,11 @@ import { FrameReader, frameMessage } from "../../sdk/connection/framing.ts";
 import { CallFailure, grpcStatus, type Progress } from "../../sdk/connection/grpc-status.ts";
 import { toMs, toWholeSeconds } from "../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../sdk/errors.ts";
+import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../sdk/keys/keys.ts";
 import { nextDueMs } from "../../sdk/lease/keep-alive-interval.ts";
 import { Agenda } from "../../sdk/lease/timer-queue.ts";
-import { backoffMs, RetryBudget } from "../../sdk/retry.ts";
+import { RetryBudget } from "../../sdk/retry.ts";
 import { repositoryRoot } from "../support/paths.ts";
 
 const none = new Uint8Array(0);
@@ -130,7 +131,7 @@ test("frames are found however the bytes are cut, and a broken or huge one is re
 });
 
 test("backoff grows, is bounded and is never the same for two", () => {
-  const backoff = { firstMs: 10, maxMs: 100 };
+  const backoff = { initialMs: 10, maxMs: 100 };
   assert.deepEqual(
     [1, 2, 3, 4, 5, 50].map((attempt) => backoffMs(backoff, attempt, () => 1)),
     [10, 20, 40, 80, 100, 100],
