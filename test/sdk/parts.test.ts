@@ -187,6 +187,7 @@ test("what became of a write follows from how far it came and what the server sa
       "unknown",
       "INDETERMINATE",
     ],
+    ["answered", grpcStatus.resourceExhausted, "Received message larger than max", "unknown", "INDETERMINATE"],
     ["answered", grpcStatus.resourceExhausted, "too many request bytes wait", "notApplied", "RESOURCE_EXHAUSTED"],
     ["answered", grpcStatus.unimplemented, "unknown method", "notApplied", "UNIMPLEMENTED"],
   ];
@@ -196,6 +197,7 @@ test("what became of a write follows from how far it came and what the server sa
     assert.deepEqual([outcomeOf(failure, "write"), error.outcome, error.code], [outcome, outcome, code], message);
     assert.equal(toClientError(failure, "read", "http://a").outcome, "notApplied", message);
     if (outcome === "unknown") assert.equal(error.retryable, false, message);
+    if (code === "RESOURCE_EXHAUSTED") assert.equal(error.retryable, true, message);
   }
 });
 
