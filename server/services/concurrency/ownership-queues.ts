@@ -23,6 +23,7 @@ import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib
 import type { Clock } from "../../lib/clock.ts";
 import { pause } from "../../lib/sleep.ts";
 import type { Author } from "../../state/auth/auth-command.ts";
+import { toErrorAfterWrite } from "../grpc/errors.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
@@ -129,7 +130,7 @@ export class OwnershipQueues {
         return { header: position.header, key, token, leaseId };
       } catch (error) {
         this.#leave(place);
-        throw error;
+        throw place.token === 0n ? error : toErrorAfterWrite(error);
       } finally {
         if (crowd.last === place) crowd.last = undefined;
         if (--crowd.size === 0) this.#crowds.delete(place.prefix);

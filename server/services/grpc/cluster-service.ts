@@ -8,6 +8,7 @@ import type { Member } from "../../state/cluster/member-codec.ts";
 import { memberIdOf } from "../../state/cluster/member-id.ts";
 import type { MembershipCommand } from "../../state/command.ts";
 import type { Caller } from "../auth/caller.ts";
+import { toErrorAfterWrite } from "./errors.ts";
 import type { Header } from "./header.ts";
 import type { RpcGuard } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
@@ -59,10 +60,7 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
     memberPromote: guard.unary(path("MemberPromote"), async ({ ID }) => {
       await replica.leaderCalls.promoteMember(ID);
       // The leader has applied it; this member may be a moment behind.
-      await replica.readBarrier()?.catch((cause: unknown) => {
-        // "stalled" tells clients that nothing was done.
-        throw cause instanceof ReplicaError && cause.code === "stalled" ? new ReplicaError("timed-out") : cause;
-      });
+      await replica.readBarrier()?.catch((error: unknown) => Promise.reject(toErrorAfterWrite(error)));
       return { header: fields(), members: members() };
     }),
   };

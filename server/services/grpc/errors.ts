@@ -124,6 +124,16 @@ export function wireStatusOf(error: unknown): WireStatus | undefined {
   return undefined;
 }
 
+/**
+ * The error to report when a step fails after the call's write was applied. "Unhealthy cluster member" would tell the client
+ * that nothing was applied, so it becomes a timeout, whose outcome is unknown. Accepts the errors of local calls too.
+ */
+export function toErrorAfterWrite(error: unknown): unknown {
+  const details = error instanceof ServerError ? error.details : wireStatusOf(error)?.[1];
+  const isRejection = details === replicaStatuses.stalled[1] || details === replicaStatuses["disk-full"][1];
+  return isRejection ? new ReplicaError("timed-out", undefined, { cause: error }) : error;
+}
+
 /** The names that Go has for the codes of refusals. */
 const refusalNames: { readonly [S in Status]?: string } = {
   [Status.INVALID_ARGUMENT]: "InvalidArgument",
