@@ -63,7 +63,10 @@ for (const [name, [stall, resume]] of Object.entries(stalls)) {
 test("leadership stays when every WAL is equally slow", async () => {
   const { world, leader, term } = await three();
   for (const member of world.members) member.diskLatencyMs = 6000;
-  await writeFor(world, leader, 60);
+  for (let second = 0; second < 60; second++) {
+    await writeFor(world, leader, 1);
+    for (const { replica } of world.members) assert.equal(replica.health.stall, undefined);
+  }
   for (const member of world.members) member.diskLatencyMs = 0;
   assert.notEqual(leader.local("load"), undefined);
   assert.deepEqual(termsOf(world), [term]);
