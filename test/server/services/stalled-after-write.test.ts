@@ -2,15 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient, Status } from "nice-grpc";
-import { ClusterDefinition } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { ElectionDefinition } from "../../proto/gen/v3electionpb/v3election.ts";
-import { LockDefinition } from "../../proto/gen/v3lockpb/v3lock.ts";
-import { connect } from "../../sdk/index.ts";
-import { ReplicaError } from "../../server/replica/errors.ts";
-import { LeaderCalls } from "../../server/replica/leader-calls.ts";
-import { MemberHealth } from "../../server/replica/member-health.ts";
-import { Replica } from "../../server/replica/replica.ts";
-import { scratchFolder, startHere } from "../crash/local-member.ts";
+import { ClusterDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
+import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
+import { connect } from "../../../sdk/index.ts";
+import { ReplicaError } from "../../../server/replica/errors.ts";
+import { LeaderCalls } from "../../../server/replica/leader-forwarder.ts";
+import { MemberHealth } from "../../../server/replica/member-health.ts";
+import { Replica } from "../../../server/replica/replica.ts";
+import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
 
 const timedOut = { code: Status.UNAVAILABLE, details: "etcdserver: request timed out" };
 const stalled = { code: Status.UNAVAILABLE, details: "etcdserver: unhealthy cluster member: its storage has stalled" };

@@ -1,9 +1,9 @@
 // Recording the cluster feature version in a data directory that fails.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FeatureVersionMonitor } from "../../server/feature-version-monitor.ts";
-import { silentLogger } from "../../server/lib/logger.ts";
-import { VirtualClock } from "../support/virtual-clock.ts";
+import { silentLogger } from "../../../server/lib/logger.ts";
+import { FeatureVersionMonitor } from "../../../server/member/feature-version-monitor.ts";
+import { VirtualClock } from "../../support/virtual-clock.ts";
 
 /** A follower that has applied version 2. Recording throws each of `errors` once, and then succeeds. */
 function createMonitor(...errors: Error[]) {
