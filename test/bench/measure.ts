@@ -1,6 +1,7 @@
 // One measurement: a fresh server, what the row needs in it, a warm-up, then the load, with what the server used
 // meanwhile. Refuses to report a load whose answers were not all what they should be.
-import { setTimeout as sleep } from "node:timers/promises";
+
+import { sleep } from "../support/wait.ts";
 import { hasH2load, runH2load } from "./h2load.ts";
 import { Histogram } from "./lib/histogram.ts";
 import { machineCpuSeconds } from "./lib/process-usage.ts";

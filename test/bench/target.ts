@@ -6,6 +6,7 @@ import { StatusResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { quorateProgram } from "../support/paths.ts";
 import { ServerUnderTest } from "../support/server-under-test.ts";
+import { sleep } from "../support/wait.ts";
 import { turnAccountsOn } from "./accounts.ts";
 import { peakMemoryBytes, totalCpuSeconds } from "./lib/process-usage.ts";
 import { H2Client } from "./load/h2-client.ts";
@@ -140,7 +141,7 @@ export class RunningContender implements AsyncDisposable {
     const initialCluster = [...this.#servers.map((server, i) => `m${i + 1}=${server.peerUrl}`), `${name}=${peerUrl}`];
     const { kind, program, programArgs, env = {} } = this.contender;
     const args = [...commonArgs, "--initial-cluster-state", "existing"];
-    const options = { dataDir: join(this.#folder, name), args, env, startWithinMs: joinWithinMs };
+    const options = { dataDir: join(this.#folder, name), args, env, startTimeoutMs: joinWithinMs };
     const plan = { name, clientUrl, peerUrl, initialCluster: initialCluster.join(",") };
     await announce(peerUrl);
     const server = new ServerUnderTest(kind, program, programArgs, options, plan);
@@ -161,7 +162,7 @@ export class RunningContender implements AsyncDisposable {
         return;
       }
       if (Date.now() > deadlineMs) throw new Error(`${this.contender.name}: no leader after 10 s`);
-      await new Promise((resolve) => setTimeout(resolve, 100));
+      await sleep(100);
     }
   }
 

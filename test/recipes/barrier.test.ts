@@ -10,7 +10,8 @@ import {
   UnconfirmedError,
   WaitTimeoutError,
 } from "../../recipes/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, isSettled, keysBelow, patient } from "./support.ts";
 
 eachTarget((world) => {
@@ -24,7 +25,7 @@ eachTarget((world) => {
     assert.equal(await barrier.hold(), true);
     assert.equal(await barrier.hold(), false);
     const waiting = [barrier.wait(), new Barrier(await world.connect(), name).wait()];
-    await pause(50);
+    await sleep(50);
     for (const one of waiting) assert(!(await isSettled(one)));
     assert((await rejection(barrier.wait({ wait: 50 }))) instanceof WaitTimeoutError);
     assert.equal(await barrier.release(), true);
@@ -75,7 +76,7 @@ eachTarget((world) => {
           // Nobody is inside before all have come, and nobody is in the next round before all have left this one.
           assert.equal(begun, (round + 1) * clients.length);
           inside.add(index);
-          if (index === 0) await pause(10);
+          if (index === 0) await sleep(10);
           await place.leave({ wait: "60s" });
         }
       }),
@@ -92,7 +93,7 @@ eachTarget((world) => {
     const mortal = new DoubleBarrier(client, name, { count: 2, session });
     const [survivor, victim] = (await Promise.all([barrier.enter(), mortal.enter()])) as [BarrierPlace, BarrierPlace];
     const leaving = survivor.leave({ wait: "60s" });
-    await pause(50);
+    await sleep(50);
     assert(!(await isSettled(leaving)));
     await session.close();
     await leaving;
@@ -114,12 +115,12 @@ eachTarget((world) => {
     lost.catch(() => undefined);
     const barrier = new DoubleBarrier(client, name, { count: 3 });
     const first = barrier.enter();
-    await until("two have come", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
+    await waitFor("two have come", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
     await session.close();
     assert((await rejection(lost)) instanceof RecipeError);
     const second = barrier.enter();
-    await until("two are there again", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
-    await pause(50);
+    await waitFor("two are there again", async () => (await keysBelow(client, `${name}/waiters/`)).length === 2);
+    await sleep(50);
     assert(!(await isSettled(first)));
     const places = await Promise.all([first, second, barrier.enter()]);
     await Promise.all(places.map((place) => place.leave()));

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { Group, type GroupMemberList, openSession, WaitTimeoutError } from "../../recipes/index.ts";
 import { InvalidArgumentError, SchemaError } from "../../sdk/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, patient } from "./support.ts";
 
 const ids = (list: readonly { readonly id: string }[]): string => list.map(({ id }) => id).join(" ");
@@ -30,18 +31,18 @@ eachTarget((world) => {
     const session = await openSession(client, { ttl: "60s" });
     const a = await group.join({ id: "a", data: { slots: 4 } });
     const b = await new Group(client, name, { session }).join({ id: "b" });
-    await until("both are there", () => ids(list.members) === "a b");
+    await waitFor("both are there", () => ids(list.members) === "a b");
     assert.deepEqual([list.get("a")?.data, list.get("b")?.data], [{ slots: 4 }, undefined]);
     assert(Math.abs(Date.now() - list.get("a")!.since!.getTime()) < 3_600_000);
     assert(list.get("a")!.joinRevision < list.get("b")!.joinRevision);
     const { incarnation } = list.get("a")!;
     await a.update({ slots: 5 });
-    await until("the change", () => seen.length === 3);
+    await waitFor("the change", () => seen.length === 3);
     assert.deepEqual([list.get("a")?.data, list.get("a")?.incarnation], [{ slots: 5 }, incarnation]);
     assert.deepEqual(await a.leave(), { removed: true });
     // As when a process dies: nobody says farewell, and nobody comes back.
     await client.lease.revoke(session.id);
-    await until("nobody is left", () => list.members.length === 0);
+    await waitFor("nobody is left", () => list.members.length === 0);
     assert.deepEqual(seen.slice(0, 5), ["joined a", "joined b", "updated a", "left a", "lost b"]);
     assert.equal(a.state, "left");
     await b.leave();
@@ -60,19 +61,19 @@ eachTarget((world) => {
     membership.on("state", (state) => states.push(state));
     await using own = await group.members();
     await cut.proxy.refuse();
-    await until("the others see it go", () => seen.at(-1) === "lost a");
+    await waitFor("the others see it go", () => seen.at(-1) === "lost a");
     assert.equal(ids(own.members), "a", "whoever is cut off keeps the last list");
     assert(own.staleForMs() > 0);
     const waiting = await rejection(group.join({ id: "late", wait: 100 }));
     assert(waiting instanceof WaitTimeoutError, String(waiting));
     assert.match(waiting.message, /membership late of .*: the cluster gave no answer within 100 ms: .*127\.0\.0\.1/);
     await cut.proxy.accept();
-    await until("it is back", () => ids(list.members) === "a" && membership.state === "joined");
+    await waitFor("it is back", () => ids(list.members) === "a" && membership.state === "joined");
     assert(membership.epoch >= 2);
     assert.equal(list.get("a")?.data, 1);
     assert(states.includes("joining"), states.join());
     await membership.leave();
-    await until("it left", () => seen.at(-1) === "left a");
+    await waitFor("it left", () => seen.at(-1) === "left a");
   });
 
   test("a membership that was removed by hand comes back; who joins with its id replaces it", async () => {
@@ -80,9 +81,9 @@ eachTarget((world) => {
     const name = `${world.prefix()}g`;
     const first = await new Group(one, name).join({ id: "a", data: "first" });
     await two.kv.delete(first.key);
-    await until("it is back", () => first.epoch === 2 && first.state === "joined");
+    await waitFor("it is back", () => first.epoch === 2 && first.state === "joined");
     const second = await new Group(two, name).join({ id: "a", data: "second" });
-    await until("the first hears of it", () => first.state === "replaced");
+    await waitFor("the first hears of it", () => first.state === "replaced");
     await first.leave();
     await using list = await new Group(one, name).members();
     assert.deepEqual([ids(list.members), list.get("a")?.data], ["a", "second"]);
@@ -105,7 +106,7 @@ eachTarget((world) => {
     await client.kv.put(`${name}/bad`, "not JSON");
     await client.kv.put(`${name}/below/x`, '{"port":1}');
     await client.kv.put(`${name}/other`, '{"port":81}');
-    await until("the last", () => list.get("other") !== undefined);
+    await waitFor("the last", () => list.get("other") !== undefined);
     const ports: number[] = list.members.map(({ data }) => data.port);
     assert.deepEqual(ports.sort(), [80, 81]);
     assert.deepEqual(invalid, [`${name}/bad`]);
@@ -123,6 +124,6 @@ eachTarget((world) => {
     assert(!result.removed);
     assert.match(result.error.message, /still trying/);
     await cut.proxy.accept();
-    await until("it is gone", async () => (await direct.kv.count({ prefix: name })) === 0);
+    await waitFor("it is gone", async () => (await direct.kv.count({ prefix: name })) === 0);
   });
 });

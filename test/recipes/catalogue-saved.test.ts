@@ -6,7 +6,8 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { RecipeError, Registry, type Resolver, registerGrpcResolver, WaitTimeoutError } from "../../recipes/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const scratch = mkdtempSync(join(tmpdir(), "quorate-lists-"));
@@ -29,7 +30,7 @@ eachTarget((world) => {
     await (await registry.resolve(service)).close();
     const cut = await connectThroughProxy(world);
     await cut.proxy.refuse();
-    await until("it is cut off", () => cut.client.status !== "connected");
+    await waitFor("it is cut off", () => cut.client.status !== "connected");
     return { direct, registrations, cut };
   }
 
@@ -51,14 +52,14 @@ eachTarget((world) => {
       () => resolver.pick(),
       (error) => error instanceof RecipeError && error.code === "STALE",
     );
-    await until("it is told", () =>
+    await waitFor("it is told", () =>
       warnings.some((text) => text.includes(file) && /2 instances, last known .* 36\d\d s ago/.test(text)),
     );
     assert.equal(statSync(file).mtime.getTime(), savedAt.getTime(), "what is not known to be true is not marked so");
     await registrations[0]!.close();
     const third = await new Registry(direct).register({ service, address: "c:1" });
     await cut.proxy.accept();
-    await until("the list of now", () => addresses(resolver) === "b:1 c:1");
+    await waitFor("the list of now", () => addresses(resolver) === "b:1 c:1");
     assert.equal(resolver.savedAt, undefined);
     resolver.pick()[Symbol.dispose]();
     await resolver.close();
@@ -78,8 +79,8 @@ eachTarget((world) => {
     await Promise.all(registrations.map((registration) => registration.close()));
     assert.equal(await direct.kv.count({ prefix: service }), 0);
     await cut.proxy.accept();
-    await until("the cluster is heard", () => doubting.endpoints.length === 0);
-    await until("both have heard it", () => believing.savedAt === undefined);
+    await waitFor("the cluster is heard", () => doubting.endpoints.length === 0);
+    await waitFor("both have heard it", () => believing.savedAt === undefined);
     assert.equal(addresses(believing), "a:1 b:1");
     await cut[Symbol.asyncDispose]();
   });
@@ -93,7 +94,7 @@ eachTarget((world) => {
     const file = join(cacheFolder, `${encodeURIComponent(service)}.json`);
     writeFileSync(file, readFileSync(file, "utf8").slice(0, -10));
     assert((await rejection(registry.resolve(service, { wait: 100 }))) instanceof WaitTimeoutError);
-    await until("it is told", () =>
+    await waitFor("it is told", () =>
       warnings.some((text) => text.startsWith(`${service}: the list in ${file} cannot be used`)),
     );
     await cut.proxy.accept();
@@ -113,9 +114,9 @@ eachTarget((world) => {
     assert.equal(addresses(resolver), "a:1");
     const told = (): number =>
       warnings.filter((text) => text.includes("its list cannot be kept") && text.includes(notFolder)).length;
-    await until("it is told", () => told() > 0);
+    await waitFor("it is told", () => told() > 0);
     await registration.update({ weight: 2 });
-    await until("the list has changed", () => resolver.endpoints[0]?.weight === 2);
+    await waitFor("the list has changed", () => resolver.endpoints[0]?.weight === 2);
     await resolver.close();
     assert.equal(told(), 1);
     await registration.close();
@@ -141,7 +142,7 @@ eachTarget((world) => {
       },
     );
     resolver.updateResolution();
-    await until("it is told", () => told.length === 1);
+    await waitFor("it is told", () => told.length === 1);
     assert.equal(told[0], '[{"addresses":[{"host":"a","port":1}]},{"addresses":[{"host":"b","port":1}]}]');
     resolver.destroy();
     await cut.proxy.accept();

@@ -11,7 +11,8 @@ import {
   registerGrpcResolver,
 } from "../../recipes/index.ts";
 import { InvalidArgumentError } from "../../sdk/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
 
 /** Who is picked, over so many calls that went well. */
@@ -110,9 +111,9 @@ eachTarget((world) => {
     });
     assert.equal(picked(resolver), "b:1");
     await old.update({ metadata: { version: 3 } });
-    await until("the other passes too", () => picked(resolver) === "a:1 b:1");
+    await waitFor("the other passes too", () => picked(resolver) === "a:1 b:1");
     await Promise.all([old.update({ metadata: { version: 1 } }), young.update({ metadata: { version: 1 } })]);
-    await until("none passes", () => resolver.endpoints.length === 0);
+    await waitFor("none passes", () => resolver.endpoints.length === 0);
     assert.throws(
       () => resolver.pick(),
       (error) =>
@@ -153,9 +154,9 @@ eachTarget((world) => {
     // A new incarnation starts with a clean slate.
     await b.drain();
     await b.resume();
-    await until("the zone is served again", () => picked(resolver) === "b:1");
+    await waitFor("the zone is served again", () => picked(resolver) === "b:1");
     await b.update({ weight: 0 });
-    await until("it wants no calls", () => picked(resolver) === "b:1 d:1");
+    await waitFor("it wants no calls", () => picked(resolver) === "b:1 d:1");
     await Promise.all([a, b, c, d].map((registration) => registration.close()));
   });
 
@@ -183,9 +184,9 @@ eachTarget((world) => {
         assert.deepEqual([await call(all), await call(first), await call(choosy)], ["near", "near", "far"]);
       }
       near.server.forceShutdown();
-      await until("it tries the next", async () => (await call(first).catch(() => "")) === "far");
+      await waitFor("it tries the next", async () => (await call(first).catch(() => "")) === "far");
       await one.close();
-      await until("nobody is listed there", async () => (await call(all).catch(() => "")) === "far");
+      await waitFor("nobody is listed there", async () => (await call(all).catch(() => "")) === "far");
     } finally {
       all.close();
       first.close();

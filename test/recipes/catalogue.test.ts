@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Registry, type ServiceList, WaitTimeoutError } from "../../recipes/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
@@ -35,11 +36,11 @@ eachTarget((world) => {
       await client.kv.put(prefix + key, value!);
     }
     await using list = await registry.services({ prefix });
-    await until(
+    await waitFor(
       "both workers have their keys again",
       async () => (await client.kv.count({ prefix: `${prefix}user/` })) === 4,
     );
-    await until("it has all", () => shown(list) === "go:1 go/deep:1 user:2 user/admin:1");
+    await waitFor("it has all", () => shown(list) === "go:1 go/deep:1 user:2 user/admin:1");
     for (const { name, instances } of list.services) {
       await using resolver = await registry.resolve(name);
       assert.equal(resolver.endpoints.length, instances, name);
@@ -62,21 +63,21 @@ eachTarget((world) => {
       seen.push(`+${names(added)} -${names(removed)} ~${names(updated)}`);
     });
     const one = await registry.register({ service: `${prefix}a`, address: "a:1" });
-    await until("it came", () => seen.length === 1);
+    await waitFor("it came", () => seen.length === 1);
     const { revision } = list.services[0]!;
     await one.update({ weight: 2 });
-    await until("it changed", () => seen.length === 2);
+    await waitFor("it changed", () => seen.length === 2);
     assert(list.services[0]!.revision > revision);
     await client.kv.put(`${prefix}a/x`, goValue("b:1"));
     await client.kv.put(`${prefix}a/x`, "no endpoint any more");
     await one.close();
-    await until("it went", () => list.services.length === 0);
+    await waitFor("it went", () => list.services.length === 0);
     assert.deepEqual(seen, ["+a - ~", "+ - ~a", "+ - ~a", "+ - ~a", "+ -a ~"]);
     const names: number[] = [];
     const reading = (async () => {
       for await (const services of list.changes()) names.push(services.length);
     })();
-    await until("the list as it is", () => names.length === 1);
+    await waitFor("the list as it is", () => names.length === 1);
     await list.close();
     await reading;
     assert.deepEqual(names, [0]);
@@ -92,14 +93,14 @@ eachTarget((world) => {
     await using list = await new Registry(cut.client).services({ prefix });
     assert.equal(shown(list), "a:1 b:1");
     await cut.proxy.refuse();
-    await until("its age is told", () => list.staleForMs() > 0);
+    await waitFor("its age is told", () => list.staleForMs() > 0);
     await one!.close();
     const three = await direct.register({ service: `${prefix}c`, address: "a:1" });
     assert.equal(shown(list), "a:1 b:1");
     const error = await rejection(new Registry(cut.client).services({ prefix, wait: 100 }));
     assert(error instanceof WaitTimeoutError, String(error));
     await cut.proxy.accept();
-    await until("it has caught up", () => shown(list) === "b:1 c:1");
+    await waitFor("it has caught up", () => shown(list) === "b:1 c:1");
     await Promise.all([two!.close(), three.close()]);
   });
 

@@ -5,7 +5,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { LockLostError, Mutex } from "../../recipes/index.ts";
 import type { CallDiagnostics, WatchDiagnostics } from "../../sdk/index.ts";
-import { until } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 eachTarget(
@@ -15,7 +15,7 @@ eachTarget(
       const direct = await world.connect();
       const name = `${world.prefix()}lock`;
       const lock = await new Mutex(cut.client, name, { session: { ttl: "60s" } }).acquire();
-      await until("it watches its key", () => cut.client.inspect().watches.some(({ keys }) => keys === lock.key));
+      await waitFor("it watches its key", () => cut.client.inspect().watches.some(({ keys }) => keys === lock.key));
       await cut.proxy.refuse();
       for (let i = 0; i < 5; i++) await direct.kv.put(`${name}-other`, String(i));
       await direct.kv.compact((await direct.kv.list(name)).revision);
@@ -35,8 +35,8 @@ eachTarget(
       subscribe("quorate:call", onCall);
       try {
         await cut.proxy.accept();
-        await until("the watch was told that its events are forgotten", () => isSilent);
-        await until("the question has failed", () => failures > 0);
+        await waitFor("the watch was told that its events are forgotten", () => isSilent);
+        await waitFor("the question has failed", () => failures > 0);
       } finally {
         unsubscribe("quorate:call", onCall);
         unsubscribe("quorate:watch", onWatch);
@@ -45,7 +45,7 @@ eachTarget(
       await cut.client.waitForReady({ deadline: "30s" });
       assert.equal(lock.state, "held");
       await direct.kv.delete(lock.key);
-      await until("the loss is known", () => lock.signal.aborted);
+      await waitFor("the loss is known", () => lock.signal.aborted);
       const { lost } = lock;
       assert(lost instanceof LockLostError && lost.reason === "deleted");
     });
@@ -56,7 +56,7 @@ eachTarget(
       const name = `${world.prefix()}lock`;
       const holder = await new Mutex(direct, name).acquire();
       const waiting = new Mutex(cut.client, name, { session: { ttl: "60s" } }).acquire();
-      await until("it watches", () => cut.client.inspect().watches.some(({ keys }) => keys === holder.key));
+      await waitFor("it watches", () => cut.client.inspect().watches.some(({ keys }) => keys === holder.key));
       await cut.proxy.refuse();
       await holder.release();
       await direct.kv.put(`${name}-other`, "x");

@@ -7,7 +7,8 @@ import { after, test } from "node:test";
 import { z } from "zod";
 import { ConfigError, cluster, defaults, loadConfig } from "../../recipes/index.ts";
 import { AbortError, type Logger } from "../../sdk/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, isSettled } from "./support.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "quorate-config-start-"));
@@ -48,9 +49,9 @@ eachTarget((world) => {
     );
     assert(!existsSync(lastGood), "nothing good was heard of the cluster");
     await cut.proxy.accept();
-    await until("it is whole", () => config.origin.kind === "live");
+    await waitFor("it is whole", () => config.origin.kind === "live");
     assert.deepEqual(config.current, { port: 80, mode: "fast" });
-    await until("it is kept", () => existsSync(lastGood) && readFileSync(lastGood, "utf8").includes("fast"));
+    await waitFor("it is kept", () => existsSync(lastGood) && readFileSync(lastGood, "utf8").includes("fast"));
   });
 
   test("a start that needs the cluster's values waits for them: as long as it is told to, or as long as it takes", async () => {
@@ -67,7 +68,7 @@ eachTarget((world) => {
     const giveUp = new AbortController();
     const vain = loadConfig({ ...options, signal: giveUp.signal });
     const loading = loadConfig(options);
-    await until("both say that they wait", () => {
+    await waitFor("both say that they wait", () => {
       return logger.warnings.filter((text) => /waiting for the cluster/.test(text)).length === 2;
     });
     giveUp.abort(new Error("enough"));

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
 import { cluster, defaults, env, file, loadConfig } from "../../recipes/index.ts";
-import { until } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
 
 const anything = z.record(z.string(), z.unknown());
@@ -97,7 +97,7 @@ eachTarget((world) => {
     const refused: string[] = [];
     config.on("rejected", ({ error }) => refused.push(error.message));
     await client.kv.put(`${prefix}http/`, "something");
-    await until("it is refused", () => refused.length > 0);
+    await waitFor("it is refused", () => refused.length > 0);
     assert.match(refused[0]!, /a name is empty/);
   });
 });

@@ -18,7 +18,8 @@ import {
   loadConfig,
 } from "../../recipes/index.ts";
 import { type Logger, op, type StandardSchema } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "quorate-config-"));
@@ -93,7 +94,7 @@ eachTarget((world) => {
         op.put(`${prefix}mode`, "fast"),
       )
       .commit();
-    await until("the change", () => changes.length > 0);
+    await waitFor("the change", () => changes.length > 0);
     assert.deepEqual(config.current, { ...before, http: { port: 8080, timeoutMs: 5 }, mode: "fast" });
     assert.equal(before.http.port, 1, "what was read before is not touched");
     assert.deepEqual(changes, [
@@ -112,11 +113,11 @@ eachTarget((world) => {
     // What changes nothing is no change.
     await client.kv.put(`${prefix}mode`, '"fast"');
     await client.kv.delete(`${prefix}http/timeoutMs`);
-    await until("the next change", () => changes.length > 1);
+    await waitFor("the next change", () => changes.length > 1);
     assert.deepEqual(changes[1]?.differences, [{ path: "http.timeoutMs", before: 5, after: 1000 }]);
     // What is as it was at the start needs no restart any more.
     await client.kv.put(`${prefix}http/port`, "1");
-    await until("it is changed back", () => config.current.http.port === 1);
+    await waitFor("it is changed back", () => config.current.http.port === 1);
     assert.deepEqual([changes[2]?.restartRequired, config.pendingRestart], [["http.port"], []]);
   });
 
@@ -138,7 +139,7 @@ eachTarget((world) => {
         .then(op.put(`${prefix}a`, `${index}`), op.put(`${prefix}b`, `${index}`))
         .commit();
     }
-    await until("the last", () => config.current.a === 100);
+    await waitFor("the last", () => config.current.a === 100);
     assert.deepEqual(rejections, []);
     assert.deepEqual(
       seen,
@@ -160,7 +161,7 @@ eachTarget((world) => {
     const { changes, rejections } = record(config);
     const before = config.current;
     const { revision } = await client.kv.put(`${prefix}http/port`, "eighty");
-    await until("it is refused", () => rejections.length > 0);
+    await waitFor("it is refused", () => rejections.length > 0);
     assert.equal(config.current, before);
     assert.equal(config.rejected, rejections[0]);
     assert.equal(rejections[0]?.revision, revision);
@@ -171,10 +172,10 @@ eachTarget((world) => {
     assert(logger.lines.some((line) => line.includes("http.port")));
     // Still refused as a whole: half a state is none.
     await client.kv.put(`${prefix}mode`, "fast");
-    await until("it is refused again", () => rejections.length > 1);
+    await waitFor("it is refused again", () => rejections.length > 1);
     assert.equal(config.current.mode, "safe");
     await client.kv.put(`${prefix}http/port`, "80");
-    await until("it is taken", () => changes.length > 0);
+    await waitFor("it is taken", () => changes.length > 0);
     assert.deepEqual([config.current.http.port, config.current.mode, config.rejected], [80, "fast", undefined]);
     // Keys that contradict each other, names that reach into objects, bytes that are no text.
     for (const [key, value] of [
@@ -185,9 +186,9 @@ eachTarget((world) => {
     ] as const) {
       const count = rejections.length;
       await client.kv.put(prefix + key, value);
-      await until(`${key} is refused`, () => rejections.length > count);
+      await waitFor(`${key} is refused`, () => rejections.length > count);
       await client.kv.delete(prefix + key);
-      await until("and forgotten", () => config.rejected === undefined);
+      await waitFor("and forgotten", () => config.rejected === undefined);
     }
     assert.equal(({} as { polluted?: unknown }).polluted, undefined);
     assert.equal(changes.length, 1);
@@ -205,7 +206,7 @@ eachTarget((world) => {
           assert.equal(++running, 1);
           const { n } = value as { n: number };
           // The first takes longest: a judge that did not wait would show it last.
-          await pause(Math.max(0, 20 - n * 5));
+          await sleep(Math.max(0, 20 - n * 5));
           running -= 1;
           return n % 2 === 0 ? { issues: [{ message: "even", path: ["n"] }] } : { value: { n } };
         },
@@ -221,7 +222,7 @@ eachTarget((world) => {
     config.on("change", ({ n }) => seen.push(n));
     config.on("rejected", ({ error }) => refused.push(error.message));
     for (let n = 1; n <= 9; n++) await client.kv.put(`${prefix}n`, String(n));
-    await until("the last", () => config.current.n === 9);
+    await waitFor("the last", () => config.current.n === 9);
     assert.deepEqual(seen, [1, 3, 5, 7, 9]);
     assert.deepEqual(refused, Array(4).fill(`n: even (in cluster ${prefix}*)`));
   });
@@ -235,12 +236,12 @@ eachTarget((world) => {
       logger: memoryLogger(),
     });
     await client.kv.put(key, JSON.stringify({ http: { port: 7 } }));
-    await until("it is taken", () => config.current.http.port === 7);
+    await waitFor("it is taken", () => config.current.http.port === 7);
     await client.kv.put(key, "[1]");
-    await until("it is refused", () => config.rejected !== undefined);
+    await waitFor("it is refused", () => config.rejected !== undefined);
     assert.match(config.rejected?.error.message ?? "", /not a JSON object/);
     await client.kv.delete(key);
-    await until("the defaults are back", () => config.current.http.port === 1);
+    await waitFor("the defaults are back", () => config.current.http.port === 1);
   });
 
   test("secrets are shown to the program and to nobody else", async () => {
@@ -256,10 +257,10 @@ eachTarget((world) => {
     const { changes, rejections } = record(config);
     assert.equal(config.current.db.password, "hunter2-hunter2");
     await client.kv.put(`${prefix}db/password`, "correct-horse");
-    await until("the change", () => changes.length > 0);
+    await waitFor("the change", () => changes.length > 0);
     assert.equal(config.current.db.password, "correct-horse");
     await client.kv.put(`${prefix}db/password`, "short7!");
-    await until("it is refused", () => rejections.length > 0);
+    await waitFor("it is refused", () => rejections.length > 0);
     const shown = [
       JSON.stringify(config),
       inspect(config),
@@ -289,12 +290,12 @@ eachTarget((world) => {
     assert.equal((await states.next()).value?.http.port, 1);
     await client.kv.put(`${prefix}mode`, "fast");
     await client.kv.put(`${prefix}http/port`, "2");
-    await until("both", () => config.current.http.port === 2);
+    await waitFor("both", () => config.current.http.port === 2);
     assert.deepEqual([told, toldHttp, port.current], [[1, 2], 1, 2]);
     assert.equal((await states.next()).value?.http.port, 2);
     port[Symbol.dispose]();
     await client.kv.put(`${prefix}http/port`, "3");
-    await until("the next", () => http.current.port === 3);
+    await waitFor("the next", () => http.current.port === 3);
     assert.deepEqual([told, port.current], [[1, 2], 2]);
     await config.close();
     assert.equal((await states.next()).value?.http.port, 3);
@@ -329,10 +330,10 @@ eachTarget((world) => {
     assert(config.staleForMs() > 0);
     const { changes } = record(config);
     await cut.proxy.accept();
-    await until("it follows", () => config.origin.kind === "live");
+    await waitFor("it follows", () => config.origin.kind === "live");
     assert.equal(config.current.http.port, 8);
     assert.equal(changes.length, 1);
-    await until("it is connected", () => config.staleForMs() === 0);
+    await waitFor("it is connected", () => config.staleForMs() === 0);
   });
 
   test("a start with an invalid state in the cluster takes the last good one; without one it is an error", async () => {
@@ -350,7 +351,7 @@ eachTarget((world) => {
     assert.equal(config.current.http.port, 7);
     assert.equal(config.rejected?.error.code, "CONFIG_INVALID");
     await client.kv.put(`${prefix}http/port`, "9");
-    await until("it is live", () => config.origin.kind === "live" && config.current.http.port === 9);
+    await waitFor("it is live", () => config.origin.kind === "live" && config.current.http.port === 9);
     assert.equal(config.rejected, undefined);
     // A last good state that does not fit a newer program does not help.
     await client.kv.put(`${prefix}http/port`, "nonsense");
@@ -432,7 +433,7 @@ eachTarget((world) => {
     const { revision } = await direct.kv.put(`${prefix}http/port`, "3");
     await direct.kv.compact(revision);
     await cut.proxy.accept();
-    await until("it is true", () => config.current.http.port === 3);
+    await waitFor("it is true", () => config.current.http.port === 3);
     assert.equal(config.current.mode, "safe");
   });
 });

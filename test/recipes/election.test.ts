@@ -11,7 +11,8 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { formatLeaseId, op } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, connectTwoWays, eachTarget, isSettled, keysBelow, passes } from "./support.ts";
 
 eachTarget((world) => {
@@ -50,14 +51,14 @@ eachTarget((world) => {
         new Election(client, name).lead(value, async ({ epoch }) => {
           assert.equal(++leading, 1);
           order.push(value);
-          await pause(5);
+          await sleep(5);
           leading -= 1;
           return epoch;
         }),
       );
       const stands = async (): Promise<boolean> =>
         (await client.kv.list({ prefix: `${name}/` })).items.some((kv) => kv.value === value);
-      await until("it stands or stood", async () => order.includes(value) || (await stands()));
+      await waitFor("it stands or stood", async () => order.includes(value) || (await stands()));
     }
     const epochs = await Promise.all(candidates);
     assert.deepEqual(order, ["a", "b", "c", "d"]);
@@ -76,7 +77,7 @@ eachTarget((world) => {
     const campaign = new Election(other, name, { session }).campaign("two");
     campaign.catch(() => undefined);
     const key = `${name}/${formatLeaseId(session.id)}`;
-    await until("it stands", async () => (await one.kv.get(key)) !== undefined);
+    await waitFor("it stands", async () => (await one.kv.get(key)) !== undefined);
     await one.kv.delete(key);
     await one.kv.put(key, "forged", { leaseId: session.id });
     await leader.resign();
@@ -119,11 +120,11 @@ eachTarget((world) => {
         if (change.leader?.value === "end") break;
       }
     })();
-    await until("it has begun", () => seen.length > 0);
+    await waitFor("it has begun", () => seen.length > 0);
     await before.proclaim("renamed");
     // Standing changes nothing for those who observe.
     const waiting = new Election(observer, name).campaign("next");
-    await until("it stands", async () => (await keysBelow(client, `${name}/`)).length === 2);
+    await waitFor("it stands", async () => (await keysBelow(client, `${name}/`)).length === 2);
     await before.resign();
     const next = await waiting;
     await next.resign();
@@ -173,8 +174,8 @@ eachTarget((world) => {
     const { revision } = (await direct.kv.list(leadership.key)).header;
     proxy.heal();
     // Whatever was held has arrived once something sent after it through the proxy is answered.
-    await until("the proxy is in use again", async () => (await passes(proxy)) && (await direct.kv.count("x")) === 0);
-    await pause(200);
+    await waitFor("the proxy is in use again", async () => (await passes(proxy)) && (await direct.kv.count("x")) === 0);
+    await sleep(200);
     const now = await direct.kv.get(leadership.key);
     assert.equal(now?.value, "2");
     assert(now.modRevision <= revision);
@@ -191,11 +192,11 @@ eachTarget((world) => {
       await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
       events.push("first stops");
     });
-    await until("it leads", () => events.length > 0);
+    await waitFor("it leads", () => events.length > 0);
     const second = new Election(other, name).lead("second", () => {
       events.push("second leads");
     });
-    await until("another stands", async () => (await keysBelow(other, `${name}/`)).length === 2);
+    await waitFor("another stands", async () => (await keysBelow(other, `${name}/`)).length === 2);
     cut.proxy.blackhole();
     const [error] = await Promise.all([rejection(first), second]);
     assert(error instanceof LeadershipLostError && error.reason === "session");
@@ -212,7 +213,7 @@ eachTarget((world) => {
     assert.equal(leader?.value, "one");
     assert.deepEqual(candidates, []);
     const third = other.campaign("e", "three");
-    await until("it stands", async () => (await other.election("e").inspect()).candidates[0]?.value === "three");
+    await waitFor("it stands", async () => (await other.election("e").inspect()).candidates[0]?.value === "three");
     assert(!(await isSettled(third)));
     await leadership.resign();
     await (await third).resign();
@@ -247,7 +248,7 @@ eachTarget((world) => {
     await using watch = new Election(cut.client, name).observe();
     const { value: start } = await watch.next();
     assert.equal(start?.leader?.value, "first");
-    await until("it is connected", () => watch.staleForMs() === 0);
+    await waitFor("it is connected", () => watch.staleForMs() === 0);
     await cut.proxy.refuse();
     await first.resign();
     await (await election.campaign("skipped")).resign();

@@ -6,9 +6,9 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
 import { endOnSignal } from "../../recipes/index.ts";
-import { until } from "../sdk/harness.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
 
 const program = join(repositoryRoot, "dist", "test", "recipes", "orderly-service.js");
@@ -31,7 +31,7 @@ eachTarget((world) => {
         if (isAway) await proxy.refuse();
         const exited = once(child, "exit");
         child.kill("SIGTERM");
-        await until("nothing new is taken", async () => {
+        await waitFor("nothing new is taken", async () => {
           // Whoever gets in before that is answered, too.
           const signal = AbortSignal.timeout(50);
           return fetch(`http://127.0.0.1:${port}`, { signal }).then(
@@ -73,7 +73,7 @@ test("the end begins once, names what fails, goes on with the rest, and does not
     assert.deepEqual([codes, done, server.listening], [[1], ["released"], false]);
     using endless = endOnSignal({ servers: [() => new Promise(() => undefined)], limit: 20, exit });
     assert.equal(await endless.begin(), 1);
-    await until("both are told", () => warnings.length === 2);
+    await waitFor("both are told", () => warnings.length === 2);
     assert.match(warnings.join("\n"), /a server failed to end: stuck\nnot everything has ended within 20 ms/);
   } finally {
     process.off("warning", onWarning);

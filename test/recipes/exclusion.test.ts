@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { KeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { Election, Mutex, once, Queue, ReadWriteLock, Semaphore } from "../../recipes/index.ts";
 import { type Client, formatLeaseId, op } from "../../sdk/index.ts";
-import { eachTarget, until } from "../sdk/harness.ts";
+import { eachTarget } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 
 const locks = {
   mutex: (client: Client, name: string) => new Mutex(client, name),
@@ -97,7 +98,7 @@ eachTarget((world) => {
     let runs = 0;
     const body = async (): Promise<void> => {
       runs += 1;
-      await until("both contend", async () => runs > 1 || (await a.kv.count({ prefix: `${name}/` })) === 2);
+      await waitFor("both contend", async () => runs > 1 || (await a.kv.count({ prefix: `${name}/` })) === 2);
     };
     await Promise.all([once(a, name, body), once(b, name, body)]);
     assert.equal(runs, 1);

@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { type GrpcModule, Registry, registerGrpcResolver } from "../../recipes/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const identity = (bytes: Buffer): Buffer => bytes;
@@ -94,17 +95,17 @@ eachTarget((world) => {
     const second = await registry.register({ service, address: "127.0.0.1", port: two.port });
     using caller = new Caller(`${scheme}:///${service}`);
     const both = new Set([one.address, two.address]);
-    await until("both are called", async () => (await caller.callers(4)).size === 2);
+    await waitFor("both are called", async () => (await caller.callers(4)).size === 2);
     assert.deepEqual(await caller.callers(10), both);
     // One dies without a word. Calls may fail until it is off the list, and reach the other.
     one.server.forceShutdown();
     await first.close();
-    await until("only the other is called", async () => {
+    await waitFor("only the other is called", async () => {
       const answers = await caller.callers(4).catch(() => new Set<string>());
       return answers.size === 1 && answers.has(two.address);
     });
     const third = await registry.register({ service, address: "127.0.0.1", port: three.port });
-    await until("the new one is called", async () => (await caller.callers(4)).has(three.address));
+    await waitFor("the new one is called", async () => (await caller.callers(4)).has(three.address));
     await Promise.all([second.close(), third.close()]);
   });
 
@@ -129,10 +130,10 @@ eachTarget((world) => {
       }
       return [heavy, light, none].map(({ address }) => counts.get(address) ?? 0).join(" ");
     };
-    await until("three to one", async () => (await shares()) === "30 10 0");
+    await waitFor("three to one", async () => (await shares()) === "30 10 0");
     await registrations[1]!.update({ weight: 1.5 });
     await registrations[2]!.update({ weight: 0.5 });
-    await until("six to three to one", async () => (await shares()) === "24 12 4");
+    await waitFor("six to three to one", async () => (await shares()) === "24 12 4");
     await Promise.all(registrations.map((registration) => registration.close()));
   });
 
@@ -166,11 +167,11 @@ eachTarget((world) => {
       registerGrpcResolver(grpc, registry, { scheme, serviceConfig });
       using caller = new Caller(`${scheme}:///${service}`);
       const calls: Promise<string>[] = [];
-      await until("the victim has taken calls", async () => {
+      await waitFor("the victim has taken calls", async () => {
         const call = caller.call({ waitForReady: true });
         call.catch(() => undefined);
         calls.push(call);
-        await pause(5);
+        await sleep(5);
         return taken >= 2;
       });
       // As when a process is killed: its connections end in the middle, and nobody listens any more.
@@ -219,14 +220,14 @@ eachTarget((world) => {
     await first.close();
     assert.equal(await caller.call(), one.address);
     await cut.proxy.accept();
-    await until("the change is taken up", async () => (await caller.call()) === two.address);
+    await waitFor("the change is taken up", async () => (await caller.call()) === two.address);
     await second.close();
   });
 
   test("a call that cannot wait for the cluster any longer hears what is in the way", async () => {
     await using cut = await connectThroughProxy(world);
     await cut.proxy.refuse();
-    await until("it is cut off", () => cut.client.status !== "connected");
+    await waitFor("it is cut off", () => cut.client.status !== "connected");
     const scheme = ownScheme();
     registerGrpcResolver(grpc, new Registry(cut.client), { scheme });
     using caller = new Caller(`${scheme}:///billing`);
@@ -251,9 +252,9 @@ eachTarget((world) => {
     const isWatching = (): boolean =>
       client.inspect().watches.some(({ keys }) => keys.startsWith(service) && keys.endsWith("*"));
     assert(isWatching());
-    await until("the resolver is let go", () => !isWatching());
+    await waitFor("the resolver is let go", () => !isWatching());
     assert.equal(await caller.call({ waitForReady: true }), one.address, "nothing has changed");
-    await until("it is let go again", () => !isWatching());
+    await waitFor("it is let go again", () => !isWatching());
     const second = await registry.register({ service, address: "127.0.0.1", port: two.port });
     await first.close();
     assert.equal(await caller.call({ waitForReady: true }), two.address);
@@ -321,16 +322,16 @@ eachTarget((world) => {
       const resolver = new ResolverOf!({ path: `/${service}` }, listener);
       resolver.updateResolution();
       assert.equal(told.length, 0, "never from within");
-      await until("the first list", () => told.length === 1);
+      await waitFor("the first list", () => told.length === 1);
       resolver.updateResolution();
       // Nothing that a channel needs to know.
       await registration.update({ metadata: told.length });
       const unix = await registry.register({ service, address: "unix:/run/x.sock" });
-      await until("the new one", () => told.length === 2);
+      await waitFor("the new one", () => told.length === 2);
       await unix.close();
-      await until("one again", () => told.length === 3);
+      await waitFor("one again", () => told.length === 3);
       await registration.drain();
-      await until("the end", () => told.length === 5);
+      await waitFor("the end", () => told.length === 5);
       const one = brief([{ addresses: [{ host: "10.0.0.1", port: 80 }] }]);
       const two = brief([{ addresses: [{ host: "10.0.0.1", port: 80 }] }, { addresses: [{ path: "/run/x.sock" }] }]);
       assert.deepEqual(told.splice(0), [one, two, one, "[]", `error ${grpc.status.UNAVAILABLE}`]);

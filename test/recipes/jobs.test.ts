@@ -13,7 +13,8 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { type Client, op } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const untilAborted = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
@@ -42,7 +43,7 @@ eachTarget((world) => {
     };
     const jobs = await Promise.all(clients.map((client, index) => start(client, `instance ${index}`)));
     const current = async () => {
-      await until("one of them runs", () => running.length > 0);
+      await waitFor("one of them runs", () => running.length > 0);
       assert.equal(running.length, 1);
       return jobs.find(({ id }) => id === running[0])!;
     };
@@ -59,9 +60,9 @@ eachTarget((world) => {
     const failures: unknown[] = [];
     waiting.job.on("failure", (error) => failures.push(error));
     await clients[0]!.lease.revoke(second.session.id);
-    await until("the next one has failed", () => failures.length === 1);
+    await waitFor("the next one has failed", () => failures.length === 1);
     assert.match(String(failures[0]), /bad luck/);
-    await until("the one that lost its session has stopped", () => !running.includes(second.id));
+    await waitFor("the one that lost its session has stopped", () => !running.includes(second.id));
     // Its own session is lost for good, so only the one that failed is left, and begins anew.
     assert.equal(await current(), waiting);
     await Promise.all(jobs.map(({ job }) => job.close()));
@@ -73,7 +74,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}migration`;
     let times = 0;
     const work = async (): Promise<void> => {
-      await pause(20);
+      await sleep(20);
       times += 1;
     };
     const results = await Promise.all(
@@ -123,7 +124,7 @@ eachTarget((world) => {
       end = resolve;
     });
     const working = once(client, name, () => ended);
-    await until("it has begun", async () => (await client.kv.keys({ prefix: `${name}/` })).length > 0);
+    await waitFor("it has begun", async () => (await client.kv.keys({ prefix: `${name}/` })).length > 0);
     const error = await rejection(once(client, name, () => undefined, { wait: 50 }));
     assert(error instanceof WaitTimeoutError);
     end();
@@ -140,11 +141,11 @@ eachTarget((world) => {
     });
     for (let handOvers = 0; handOvers < 2; handOvers++) {
       const { length } = slots;
-      await until("it has run twice more", () => slots.length >= length + 2);
+      await waitFor("it has run twice more", () => slots.length >= length + 2);
       const leader = jobs.find(({ state }) => state === "running");
       await leader?.close();
     }
-    await until("the last one runs it", () => jobs.filter(({ state }) => state === "running").length === 1);
+    await waitFor("the last one runs it", () => jobs.filter(({ state }) => state === "running").length === 1);
     await Promise.all(jobs.map((job) => job.close()));
     // Every second from the first to the last, none twice and none left out.
     const expected = slots.map((_, index) => slots[0]! + index * 1000);
@@ -166,10 +167,10 @@ eachTarget((world) => {
       await client.kv.put(prefix + name, record(outcome));
       const runs: number[] = [];
       await using job = schedule(client, prefix + name, "0 0 * * *", ({ slot }) => runs.push(slot.getTime()), options);
-      await until("it is ready", () => job.state === "running");
+      await waitFor("it is ready", () => job.state === "running");
       const expected = { all: 3, latest: 1, none: 0 }[options.missed ?? "latest"] + (options.repeatInterrupted ? 1 : 0);
-      await until("it has run", () => runs.length >= expected);
-      await pause(50);
+      await waitFor("it has run", () => runs.length >= expected);
+      await sleep(50);
       return runs.map((slot) => (slot - today) / dayMs);
     };
     assert.deepEqual(await runsOf("a", "done", { missed: "all" }), [-2, -1, 0]);
@@ -190,8 +191,8 @@ eachTarget((world) => {
     const job = schedule(client, name, "* * * * * *", body);
     const failures: unknown[] = [];
     job.on("failure", (error) => failures.push(error));
-    await until("it has failed", () => failures.length === 1);
-    await until("it has run again", () => runs > 1);
+    await waitFor("it has failed", () => failures.length === 1);
+    await waitFor("it has run again", () => runs > 1);
     await job.close();
     assert.throws(
       () => schedule(client, name, "61 * * * *", body),

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Barrier, Counter, Mutex, once, Queue, SharedValue, Topic } from "../../recipes/index.ts";
-import { pause, until } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectTwoWays, eachTarget, keysBelow, passes } from "./support.ts";
 
 const uses = 20;
@@ -40,7 +40,7 @@ eachTarget(
         ...(await keysBelow(client, `__${name}c//writers`)),
       ];
       assert.equal((await left()).length, 3);
-      await until("they are gone", async () => (await left()).length === 0);
+      await waitFor("they are gone", async () => (await left()).length === 0);
       assert.equal(await new Counter(client, `${name}a`).add(), BigInt(uses) + 1n);
     });
 
@@ -55,12 +55,12 @@ eachTarget(
       proxy.blackhole("toServer");
       await add("a");
       await add("b");
-      await until("others are gone", async () => (await keysBelow(direct, `__${name}b//writers`)).length === 0);
+      await waitFor("others are gone", async () => (await keysBelow(direct, `__${name}b//writers`)).length === 0);
       await using queue = new Queue(direct, `${name}a`);
       await (await queue.take()).done();
       proxy.heal();
-      await until("the proxy is in use again", () => passes(proxy));
-      await pause(200);
+      await waitFor("the proxy is in use again", () => passes(proxy));
+      await sleep(200);
       assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, poison: 0 });
     });
   },

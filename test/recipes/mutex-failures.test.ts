@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LockLostError, Mutex, openSession, SessionLostError, UnconfirmedError } from "../../recipes/index.ts";
 import { AbortError, formatLeaseId, op } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, connectTwoWays, eachTarget, isSettled, keysBelow, passes, patient } from "./support.ts";
 
 eachTarget((world) => {
@@ -22,7 +23,7 @@ eachTarget((world) => {
       await lock.release();
       const again = await new Mutex(cut.client, name, { session }).acquire({ wait: "30s" });
       assert(again.token > lock.token);
-      await pause(100);
+      await sleep(100);
       assert.equal(again.state, "held");
       assert.equal((await direct.kv.get(again.key))?.createRevision, again.token);
       await again.release();
@@ -40,7 +41,7 @@ eachTarget((world) => {
     cut.proxy.blackhole("toServer");
     const joining = new Mutex(cut.client, name, { session }).acquire({ signal: giveUp.signal });
     joining.catch(() => undefined);
-    await pause(50);
+    await sleep(50);
     giveUp.abort();
     const error = await rejection(joining);
     assert(error instanceof UnconfirmedError && error.outcome === "unknown", String(error));
@@ -49,17 +50,17 @@ eachTarget((world) => {
     cut.proxy.heal();
     await cut.client.waitForReady({ deadline: "30s" });
     // However late it is carried out, it is taken away again, while the session goes on.
-    await until("its key is gone for good", async () => {
+    await waitFor("its key is gone for good", async () => {
       const { items } = await direct.kv.list({ prefix: `${name}/` });
       return items.length === 0 && (await cut.client.kv.get("any")) === undefined;
     });
-    await pause(300);
-    await until("nothing is left", async () => (await keysBelow(direct, `${name}/`)).length === 0);
+    await sleep(300);
+    await waitFor("nothing is left", async () => (await keysBelow(direct, `${name}/`)).length === 0);
     assert.equal(session.state, "held");
     assert(revision > 0n);
     // And the name can be locked, by this session as by others.
     const lock = await new Mutex(cut.client, name, { session }).acquire({ wait: "30s" });
-    await pause(100);
+    await sleep(100);
     assert.equal(lock.state, "held");
     await lock.release();
   });
@@ -77,10 +78,10 @@ eachTarget((world) => {
     const other = await new Mutex(direct, name).acquire();
     proxy.heal();
     // Now the first request arrives: its key appears behind the new holder, and is swept.
-    await until("the proxy is in use again", () => passes(proxy));
-    await until("only the holder is there", async () => (await keysBelow(direct, `${name}/`)).join() === other.key);
-    await pause(200);
-    await until("only the holder is left", async () => (await keysBelow(direct, `${name}/`)).join() === other.key);
+    await waitFor("the proxy is in use again", () => passes(proxy));
+    await waitFor("only the holder is there", async () => (await keysBelow(direct, `${name}/`)).join() === other.key);
+    await sleep(200);
+    await waitFor("only the holder is left", async () => (await keysBelow(direct, `${name}/`)).join() === other.key);
     await other.release();
   });
 
@@ -95,11 +96,11 @@ eachTarget((world) => {
     // What a request does that was thought to be lost: it makes the key when nobody wants it any more.
     const key = `${name}/${formatLeaseId(session.id)}`;
     const ghost = await direct.kv.put(key, "late", { leaseId: session.id });
-    await until("it is swept", async () => (await direct.kv.get(key)) === undefined);
+    await waitFor("it is swept", async () => (await direct.kv.get(key)) === undefined);
     // Only what this session made: the same name in other hands stays.
     const other = await direct.lease.grant({ ttl: "60s" });
     await direct.kv.put(key, "not ours", { leaseId: other.id });
-    await pause(200);
+    await sleep(200);
     assert.equal((await direct.kv.get(key))?.value, "not ours");
     assert(ghost.revision > 0n);
     await direct.lease.revoke(other.id);
@@ -128,7 +129,7 @@ eachTarget((world) => {
     assert((await rejection(releasing)) instanceof UnconfirmedError);
     const next = new Mutex(cut.client, name, { session }).acquire();
     next.catch(() => undefined);
-    await pause(50);
+    await sleep(50);
     assert(!(await isSettled(next)));
     cut.proxy.heal();
     const again = await next;
@@ -149,7 +150,7 @@ eachTarget((world) => {
       lostFirst ??= false;
       return held;
     });
-    await until("it waits", async () => (await keysBelow(other, `${prefix}lock/`)).length === 2);
+    await waitFor("it waits", async () => (await keysBelow(other, `${prefix}lock/`)).length === 2);
     cut.proxy.blackhole();
     const successor = await next;
     assert.equal(lostFirst, true, "two believed to hold the lock at the same time");
@@ -171,17 +172,17 @@ eachTarget((world) => {
     const session = await openSession(cut.client, { ttl: "12s" });
     const waiting = new Mutex(cut.client, name, { session }).acquire();
     waiting.catch(() => undefined);
-    await until("it waits", async () => (await keysBelow(other, `${name}/`)).length === 2);
+    await waitFor("it waits", async () => (await keysBelow(other, `${name}/`)).length === 2);
     await cut.proxy.refuse();
     await holder.release();
-    await pause(300);
+    await sleep(300);
     assert(!(await isSettled(waiting)));
     await cut.proxy.accept();
     const lock = await waiting;
     const second = new Mutex(await world.connect(), name).acquire();
-    await until("another waits", async () => (await keysBelow(other, `${name}/`)).length === 2);
+    await waitFor("another waits", async () => (await keysBelow(other, `${name}/`)).length === 2);
     cut.proxy.blackhole();
-    await until("the lock is lost", () => lock.signal.aborted);
+    await waitFor("the lock is lost", () => lock.signal.aborted);
     const third = await rejection(new Mutex(cut.client, name, { session }).acquire());
     assert(third instanceof SessionLostError);
     await (await second).release();

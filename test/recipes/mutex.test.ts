@@ -14,7 +14,8 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { AbortError, type Client, compare, formatLeaseId, op } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, countCalls, eachTarget, isSettled, keysBelow, patient } from "./support.ts";
 
 /** As many contenders as there are clients, each queued behind the one before. */
@@ -25,7 +26,7 @@ async function queueUp(clients: readonly Client[], name: string): Promise<Promis
     const lock = new Mutex(client, name).acquire();
     lock.catch(() => undefined);
     waiting.push(lock);
-    await until("it is in the queue", async () => (await keysBelow(client, `${name}/`)).length > length);
+    await waitFor("it is in the queue", async () => (await keysBelow(client, `${name}/`)).length > length);
   }
   return waiting;
 }
@@ -70,7 +71,7 @@ eachTarget((world) => {
     const keys = await keysBelow(clients[0]!, `${name}/`);
     for (const [index, client] of clients.entries()) {
       // The holder watches its own key, so that it hears when somebody removes it.
-      await until("it watches", () => client.inspect().watches.length === 1);
+      await waitFor("it watches", () => client.inspect().watches.length === 1);
       assert.equal(client.inspect().watches[0]?.keys, keys[Math.max(0, index - 1)]);
     }
     for (const lock of waiting) await (await lock).release();
@@ -83,7 +84,7 @@ eachTarget((world) => {
     const waiting = await queueUp(clients.slice(0, 2), name);
     const middle = new Mutex(clients[2]!, name).acquire({ signal: giveUp.signal });
     middle.catch(() => undefined);
-    await until("it is in the queue", async () => (await keysBelow(clients[0]!, `${name}/`)).length === 3);
+    await waitFor("it is in the queue", async () => (await keysBelow(clients[0]!, `${name}/`)).length === 3);
     for (const client of clients.slice(3)) waiting.push(...(await queueUp([client], name)));
     const before = clients.map((client) =>
       client
@@ -94,7 +95,7 @@ eachTarget((world) => {
     giveUp.abort();
     assert((await rejection(middle)) instanceof AbortError);
     const predecessor = (await keysBelow(clients[0]!, `${name}/`))[1];
-    await until("its successor waits for its predecessor", () => {
+    await waitFor("its successor waits for its predecessor", () => {
       const [watch] = clients[3]!.inspect().watches;
       return watch?.keys === predecessor;
     });
@@ -127,11 +128,11 @@ eachTarget((world) => {
             .join(),
         )
         .join();
-    await until("all watch", () => clients.every((client) => client.inspect().watches.length === 1));
+    await waitFor("all watch", () => clients.every((client) => client.inspect().watches.length === 1));
     const before = watches();
     await holder.release();
     const next = await second!;
-    await pause(50);
+    await sleep(50);
     assert.notEqual(watches(), before);
     for (const [index, client] of clients.slice(2).entries()) {
       assert.equal(client.inspect().watches.length, 1);
@@ -150,7 +151,7 @@ eachTarget((world) => {
     const waiting = new Mutex(waiter!, name, { session }).acquire();
     waiting.catch(() => undefined);
     const key = `${name}/${formatLeaseId(session.id)}`;
-    await until("it waits", async () => (await holder!.kv.get(key)) !== undefined);
+    await waitFor("it waits", async () => (await holder!.kv.get(key)) !== undefined);
     // Removed and made anew by another hand, under the same lease: that is another place in the queue.
     await holder!.kv.delete(key);
     await holder!.kv.put(key, "", { leaseId: session.id });
@@ -166,7 +167,7 @@ eachTarget((world) => {
     const held = await new Mutex(holder!, name).acquire();
     const waiting = new Mutex(waiter!, name).acquire();
     waiting.catch(() => undefined);
-    await until("it waits", async () => (await keysBelow(holder!, `${name}/`)).length === 2);
+    await waitFor("it waits", async () => (await keysBelow(holder!, `${name}/`)).length === 2);
     await holder!.kv.delete((await keysBelow(holder!, `${name}/`))[1]!);
     await held.release();
     assert(((await rejection(waiting)) as RecipeError).code === "REMOVED");
@@ -180,13 +181,13 @@ eachTarget((world) => {
       const session = await openSession(waiter!, { ttl: "60s" });
       const waiting = new Mutex(waiter!, name, { session }).acquire();
       waiting.catch(() => undefined);
-      await until("it waits", async () => (await keysBelow(holder!, `${name}/`)).length === 2);
+      await waitFor("it waits", async () => (await keysBelow(holder!, `${name}/`)).length === 2);
       await Promise.all([holder!.lease.revoke(session.id), held.release()]);
       const outcome = await waiting.catch((error: unknown) => error as Error);
       if (outcome instanceof Error) assert(outcome instanceof RecipeError, String(outcome));
       else {
         // The release came first and the lock was real for a moment. It must not last.
-        await until("it is lost", () => outcome.signal.aborted);
+        await waitFor("it is lost", () => outcome.signal.aborted);
         assert(outcome.lost instanceof LockLostError);
       }
       assert.deepEqual(await keysBelow(holder!, `${name}/`), []);
@@ -207,7 +208,7 @@ eachTarget((world) => {
           assert(token > last);
           last = token;
           seen.push(index);
-          await pause(1);
+          await sleep(1);
           inside -= 1;
         }),
       ),
@@ -238,7 +239,7 @@ eachTarget((world) => {
     for (let index = 0; index < 20; index++) nested.push(await new Mutex(one!, `${name}/${index}`).acquire());
     const outer = await new Mutex(other!, name).acquire({ wait: "30s" });
     const queued = new Mutex(one!, name).acquire();
-    await until("it waits", async () => (await new Mutex(one!, name).inspect()).waiters.length === 1);
+    await waitFor("it waits", async () => (await new Mutex(one!, name).inspect()).waiters.length === 1);
     assert.equal(await new Mutex(await world.connect(), name).tryAcquire(), undefined);
     await outer.release();
     await (await queued).release();
@@ -285,7 +286,7 @@ eachTarget((world) => {
       const waiting = new Mutex(other!, name).acquire({ signal: giveUp.signal });
       waiting.catch(() => undefined);
       // At every stage: before anything was sent, while the key is made, while waiting.
-      await pause(round);
+      await sleep(round);
       giveUp.abort(why);
       const error = await rejection(waiting);
       assert(error instanceof AbortError && error.cause === why, String(error));
@@ -301,7 +302,7 @@ eachTarget((world) => {
     const session = await openSession(client, { ttl: "60s" });
     const lock = await new Mutex(client, name, { session }).acquire();
     await client.kv.delete(lock.key);
-    await until("it is lost", () => lock.signal.aborted);
+    await waitFor("it is lost", () => lock.signal.aborted);
     assert(lock.lost instanceof LockLostError && lock.lost.reason === "deleted");
     assert.deepEqual([lock.state, lock.remainingMs(), session.state], ["lost", 0, "held"]);
     const release = await lock.release();
@@ -337,8 +338,8 @@ eachTarget((world) => {
     const session = await openSession(client, { ttl: "5m" });
     const locks = await Promise.all([1, 2, 3].map((n) => new Mutex(client, `${prefix}${n}`, { session }).acquire()));
     await client.lease.revoke(session.id);
-    await until("all are lost", () => locks.every(({ state }) => state === "lost"));
-    await until("the session is lost", () => session.state === "lost");
+    await waitFor("all are lost", () => locks.every(({ state }) => state === "lost"));
+    await waitFor("the session is lost", () => session.state === "lost");
     assert.equal(session.lost?.reason, "notFound");
   });
 
@@ -394,7 +395,7 @@ eachTarget((world) => {
     assert.equal(await rejection(failing), ownError);
 
     const remove = (lock: HeldLock): Promise<unknown> => client.kv.delete(lock.key);
-    const untilLost = (lock: HeldLock): Promise<unknown> => until("it is lost", () => lock.signal.aborted);
+    const untilLost = (lock: HeldLock): Promise<unknown> => waitFor("it is lost", () => lock.signal.aborted);
     const unnoticed = mutex.runExclusive(async (lock) => {
       await remove(lock);
       return "done";
@@ -422,7 +423,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(one!, name, { label: "the first" }).acquire();
     const waiting = new Mutex(other!, name, { label: "the second" }).acquire();
-    await until("it waits", async () => (await new Mutex(one!, name).inspect()).waiters.length === 1);
+    await waitFor("it waits", async () => (await new Mutex(one!, name).inspect()).waiters.length === 1);
     const foreign = await one!.lease.grant({ ttl: "60s" });
     await one!.kv.put(`${name}/${formatLeaseId(foreign.id)}`, "", { leaseId: foreign.id });
     const { holder, waiters } = await new Locks(other!).inspect(name);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession } from "../../recipes/index.ts";
 import { formatLeaseId } from "../../sdk/index.ts";
-import { until } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, patient } from "./support.ts";
 
 eachTarget((world) => {
@@ -21,7 +21,7 @@ eachTarget((world) => {
     await client.kv.put(`${name}/${formatLeaseId(leased.id + 1n)}`, "here", { leaseId: leased.id });
     const lock = await new Mutex(client, name).acquire({ wait: "20s" });
     const text = new RegExp(`${name}/(42|cafe) lies where the queue for ${name} is`);
-    await until("the user is warned", () => warnings.some(({ message }) => text.test(message)));
+    await waitFor("the user is warned", () => warnings.some(({ message }) => text.test(message)));
     process.off("warning", onWarning);
     const { holder, waiters } = await new Mutex(client, name).inspect();
     assert.deepEqual([holder?.key, waiters.length], [lock.key, 0]);
@@ -54,7 +54,7 @@ eachTarget((world) => {
     // As after an election, when every lease begins anew: the server would keep it, and the next in line would wait.
     await direct.lease.adopt(session.id);
     cut.proxy.blackhole("toClient");
-    await until("it is lost", () => lock.signal.aborted);
+    await waitFor("it is lost", () => lock.signal.aborted);
     const next = new Mutex(direct, name).acquire({ wait: "60s" });
     cut.proxy.heal();
     const successor = await next;
@@ -66,13 +66,13 @@ eachTarget((world) => {
   test("a session that had to wait for the cluster has its whole time when it is opened", async () => {
     await using cut = await connectThroughProxy(world);
     await cut.proxy.refuse();
-    await until("it is noticed", () => cut.client.status !== "connected");
+    await waitFor("it is noticed", () => cut.client.status !== "connected");
     const opening = openSession(cut.client, { ttl: "1s", deadline: "60s" });
     // Longer than the session itself: what counts is when it was granted, not when it was asked for.
     setTimeout(() => void cut.proxy.accept(), 1500);
     const session = await opening;
     assert.equal(session.lost, undefined);
-    await until("it was kept alive", () => session.remainingMs() > 0 && session.state === "held");
+    await waitFor("it was kept alive", () => session.remainingMs() > 0 && session.state === "held");
     await session.close();
   });
 
@@ -80,7 +80,7 @@ eachTarget((world) => {
     await using cut = await connectThroughProxy(world, { connectTimeout: 300 });
     const name = `${world.prefix()}lock`;
     await cut.proxy.refuse();
-    await until("it is noticed", () => cut.client.status !== "connected");
+    await waitFor("it is noticed", () => cut.client.status !== "connected");
     const mutex = new Mutex(cut.client, name);
     await assert.rejects(mutex.acquire({ wait: "1s" }), (error: Error) => {
       assert.match(error.message, /the cluster gave no answer within 1000 ms: .*(connect|reach|unavailable)/i);

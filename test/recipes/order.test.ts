@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type RegistrationState, Registry } from "../../recipes/index.ts";
-import { until } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
 const goValue = (address: string): string => JSON.stringify({ Op: 0, Addr: address, Metadata: null });
@@ -23,7 +23,7 @@ eachTarget((world) => {
     await using resolver = await registry.resolve(service);
     assert.equal(await registry.drain(instance!), "done");
     // At once, though it was the last one: this is no outage.
-    await until("resolvers have left it", () => resolver.endpoints.length === 0);
+    await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
     assert.deepEqual([registration.state, await keysBelow(other, service)], ["drained", []]);
     // What it says of itself changes, but that does not bring it back.
     await registration.update({ metadata: { version: 2 } });
@@ -31,10 +31,10 @@ eachTarget((world) => {
     assert.deepEqual(await keysBelow(other, service), []);
 
     assert.equal(await registry.resume(instance!), "done");
-    await until("it is listed", () => resolver.endpoints[0]?.address === "a:1");
+    await waitFor("it is listed", () => resolver.endpoints[0]?.address === "a:1");
     assert.deepEqual(resolver.endpoints[0]?.metadata, { version: 2 });
     assert.equal(await registry.resume(instance!), "done", "asking twice changes nothing");
-    await until("it knows", () => registration.state === "registered");
+    await waitFor("it knows", () => registration.state === "registered");
     assert.deepEqual([states[0], states.at(-1)], ["drained", "registered"]);
   });
 
@@ -48,11 +48,11 @@ eachTarget((world) => {
     const [instance] = await registry.inspect(service);
     await using resolver = await registry.resolve(service);
     assert.equal(await registry.drain(instance!, { wait: 50 }), "unanswered");
-    await until("resolvers have left it", () => resolver.endpoints.length === 0);
+    await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
     const [after] = await registry.inspect(service);
     assert.deepEqual([after?.state, after?.metadata], ["leaving", { v: 1 }]);
     assert.equal(await registry.resume(instance!), "done");
-    await until("resolvers have it again", () => resolver.endpoints[0]?.address === "a:1");
+    await waitFor("resolvers have it again", () => resolver.endpoints[0]?.address === "a:1");
 
     await client.kv.delete(`${service}/x`);
     assert.equal(await registry.resume(instance!, { wait: 50 }), "unanswered");
@@ -67,7 +67,7 @@ eachTarget((world) => {
     const [instance] = await registry.inspect(service);
     await using resolver = await registry.resolve(service);
     assert.equal(await registry.drain(instance!), "removed");
-    await until("resolvers have left it", () => resolver.endpoints.length === 0);
+    await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
     assert.deepEqual([await registry.drain(instance!), await registry.resume(instance!)], ["gone", "gone"]);
   });
 });

@@ -11,7 +11,8 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { ClosedError, CodecError, compare, json, op } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, connectTwoWays, eachTarget, isSettled, keysBelow, passes } from "./support.ts";
 
 eachTarget((world) => {
@@ -75,7 +76,7 @@ eachTarget((world) => {
     const consumers = queues.map((queue) => queue.consume((item) => done.push(item.value), { concurrency: 3 }));
     const expected = Array.from({ length: 120 }, (_, index) => String(index));
     await Promise.all(expected.map((value, index) => queues[index % queues.length]!.add(value)));
-    await until("all are done", () => done.length >= expected.length);
+    await waitFor("all are done", () => done.length >= expected.length);
     await Promise.all(consumers.map((consumer) => consumer.close()));
     assert.deepEqual([...done].sort(), [...expected].sort());
     assert.deepEqual(await queues[0]!.inspect(), { ready: 0, delayed: 0, claimed: 0, poison: 0 });
@@ -91,7 +92,7 @@ eachTarget((world) => {
     await dying.add("a");
     const item = await dying.take();
     const waiting = living.take({ wait: "60s" });
-    await pause(50);
+    await sleep(50);
     assert(!(await isSettled(waiting)));
     await other.lease.revoke(session.id);
     const again = await waiting;
@@ -117,13 +118,13 @@ eachTarget((world) => {
     });
     const failures: unknown[] = [];
     consumer.on("failure", (error) => failures.push(error));
-    await until("it is put aside", async () => (await queue.inspect()).poison === 1);
+    await waitFor("it is put aside", async () => (await queue.inspect()).poison === 1);
     assert.deepEqual(attempts, [1, 2, 3]);
     const [poison] = await queue.poison.list();
     assert.deepEqual([poison?.value, poison?.failures, poison?.reason], ["bad", 3, "Error: no such address"]);
     isMended = true;
     assert.equal(await queue.poison.retry(poison!.id), true);
-    await until("it was tried again", () => attempts.length === 4);
+    await waitFor("it was tried again", () => attempts.length === 4);
     await consumer.close();
     assert.equal(attempts[3], 1);
     assert.equal(await queue.poison.discard(poison!.id), false);
@@ -184,8 +185,8 @@ eachTarget((world) => {
     await queue.add("second", { delay: 1 });
     await (await queue.take()).done();
     proxy.heal();
-    await until("the proxy is in use again", () => passes(proxy));
-    await pause(200);
+    await waitFor("the proxy is in use again", () => passes(proxy));
+    await sleep(200);
     assert.deepEqual(await new Queue(direct, name).inspect(), { ready: 0, delayed: 1, claimed: 0, poison: 0 });
   });
 
@@ -196,7 +197,7 @@ eachTarget((world) => {
     await using queue = new Queue(client, name, { codec, attemptsMax: 1 });
     await client.kv.put(`${name}/00100/0000000000000000`, "not json");
     const taking = queue.take({ wait: "30s" });
-    await until("it is put aside", async () => (await queue.inspect()).poison === 1);
+    await waitFor("it is put aside", async () => (await queue.inspect()).poison === 1);
     await queue.add({ to: "somebody" });
     const item = await taking;
     assert.equal(item.value.to, "somebody");
@@ -267,12 +268,12 @@ eachTarget((world) => {
     await queue.add("a");
     const item = await queue.take({ wait: 0 });
     const waiting = queue.take({ wait: "60s" });
-    await until("it waits", () => client.inspect().watches.length >= 3);
+    await waitFor("it waits", () => client.inspect().watches.length >= 3);
     await client.lease.revoke((await client.kv.list({ prefix: `__${name}//claims/` })).items[0]!.leaseId);
     const again = await waiting;
     assert.deepEqual([again.id, again.attempt], [item.id, 2]);
     await again.done();
-    await until("what nobody waits at is not followed", () => client.inspect().watches.length === 0);
+    await waitFor("what nobody waits at is not followed", () => client.inspect().watches.length === 0);
     await queue.add("b");
     await (await queue.take()).done();
   });
@@ -286,7 +287,7 @@ eachTarget((world) => {
       if (attempt === 1) throw Object.create(null);
     });
     consumer.on("failure", (error) => failures.push(error));
-    await until("it is done", async () => Object.values(await queue.inspect()).every((count) => count === 0));
+    await waitFor("it is done", async () => Object.values(await queue.inspect()).every((count) => count === 0));
     assert.equal(failures.length, 1);
   });
 });

@@ -3,9 +3,9 @@
 // dist/test/recipes/campaign/main.js.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { isLongRun, iterations } from "../support/iterations.ts";
 import { seedFromEnvironment } from "../support/seed.ts";
 import { targets } from "../support/server-under-test.ts";
-import { isLongRun, trials } from "../support/trials.ts";
 import { allFaults, runCampaign } from "./campaign/campaign.ts";
 import { isExpectedToFail, type Mode, modes } from "./campaign/protocol.ts";
 
@@ -26,7 +26,7 @@ describe("campaigns", () => {
           const report = await runCampaign(target, {
             mode,
             seed,
-            sections: isUnsafe ? 0 : trials(30, 300),
+            sections: isUnsafe ? 0 : iterations(30, 300),
             untilLost: isUnsafe ? "something" : undefined,
             // A busy machine takes longer over the same; the limit is for one that is stuck.
             limitMs: 120_000,

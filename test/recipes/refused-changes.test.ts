@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Group, Registry } from "../../recipes/index.ts";
 import { type Client, ClientError, ClosedError } from "../../sdk/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 /** More than a server takes in one request. */
@@ -48,7 +49,7 @@ eachTarget((world) => {
     );
     assert.deepEqual([await told(), registration.weight], [{ version: 2 }, 3]);
     await endLeaseOf(client, registration.key);
-    await until("it is listed again", async () => (await client.kv.get(registration.key)) !== undefined);
+    await waitFor("it is listed again", async () => (await client.kv.get(registration.key)) !== undefined);
     assert.deepEqual(await told(), { version: 2 });
     await registration.close();
   });
@@ -69,7 +70,7 @@ eachTarget((world) => {
     await using cut = await connectThroughProxy(world);
     const registration = await new Registry(cut.client).register({ service: `${world.prefix()}s`, address: "a:1" });
     await cut.proxy.refuse();
-    await until("it is noticed", () => cut.client.status !== "connected");
+    await waitFor("it is noticed", () => cut.client.status !== "connected");
     const waiting = rejection(registration.update({ weight: 2 }));
     const closing = registration.close();
     assert((await waiting) instanceof ClosedError);

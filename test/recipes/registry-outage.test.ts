@@ -12,7 +12,8 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { AuthError } from "../../sdk/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, isSettled } from "./support.ts";
 
 eachTarget((world) => {
@@ -35,7 +36,7 @@ eachTarget((world) => {
     assert.deepEqual([drained!.state, closed!.state], ["drained", "closed"]);
     await cut.proxy.accept();
     await updating;
-    await until("both are gone", async () => (await direct.kv.count({ prefix: service })) === 0);
+    await waitFor("both are gone", async () => (await direct.kv.count({ prefix: service })) === 0);
     assert.equal(session.state, "held");
     assert.deepEqual(await drained!.close(), { removed: true });
   });
@@ -45,7 +46,7 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const registry = new Registry(cut.client);
     await cut.proxy.refuse();
-    await until("it is cut off", () => cut.client.status !== "connected");
+    await waitFor("it is cut off", () => cut.client.status !== "connected");
     const registering = await rejection(registry.register({ service, address: "a:1", wait: "300ms" }));
     assert(registering instanceof WaitTimeoutError, String(registering));
     assert.match(
@@ -70,13 +71,13 @@ eachTarget((world) => {
       await cut.proxy.refuse();
       const registering = registry.register({ service, address: "a:1" });
       const resolving = registry.resolve(service);
-      await until("both say that they wait", () => warnings.length === 2);
+      await waitFor("both say that they wait", () => warnings.length === 2);
       for (const warning of warnings) assert.match(warning, /still waiting after \d+ s: .*127\.0\.0\.1/);
       assert(!(await isSettled(registering)) && !(await isSettled(resolving)));
       await cut.proxy.accept();
       await using resolver = await resolving;
       await using registration = await registering;
-      await until("it is seen", () => resolver.endpoints.length === 1);
+      await waitFor("it is seen", () => resolver.endpoints.length === 1);
       assert.equal(registration.state, "registered");
     } finally {
       process.off("warning", onWarning);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Registration, type RegistrationState, Registry, type Resolver } from "../../recipes/index.ts";
 import type { Client } from "../../sdk/index.ts";
-import { until } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
 const shown = (resolver: Resolver): string =>
@@ -30,7 +30,7 @@ eachTarget((world) => {
       registration.on("state", (state) => states.push(state));
       workers.push(registration);
     }
-    await until("all are counted", () => shown(resolver) === "10.0.0.7:80 x3");
+    await waitFor("all are counted", () => shown(resolver) === "10.0.0.7:80 x3");
     assert.deepEqual(states, [], "nobody had to hear of it");
     assert.equal((await keysBelow(client, `${service}/`)).length, 3);
     const [endpoint] = resolver.endpoints;
@@ -39,17 +39,17 @@ eachTarget((world) => {
     // The newest of them stays: all that changes is the sum.
     await workers[2]!.update({ metadata: "newest" });
     await workers[1]!.drain();
-    await until("it is told", () => seen.at(-1) === "10.0.0.7:80 x2");
+    await waitFor("it is told", () => seen.at(-1) === "10.0.0.7:80 x2");
     await workers[1]!.resume();
-    await until("all are counted again", () => seen.at(-1) === "10.0.0.7:80 x3");
+    await waitFor("all are counted again", () => seen.at(-1) === "10.0.0.7:80 x3");
     await workers[2]!.close();
     await workers[0]!.drain();
-    await until("one is left", () => shown(resolver) === "10.0.0.7:80 x1");
+    await waitFor("one is left", () => shown(resolver) === "10.0.0.7:80 x1");
     assert.equal(workers[1]!.state, "registered");
     assert.equal(resolver.endpoints[0]?.metadata, "two");
     assert(!seen.includes(""));
     await workers[1]!.close();
-    await until("nobody is left", () => shown(resolver) === "");
+    await waitFor("nobody is left", () => shown(resolver) === "");
     await workers[0]!.close();
   });
 
@@ -58,7 +58,7 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const workers = await Promise.all(Array.from({ length: 12 }, () => start(service)));
     const count = async (): Promise<number> => (await keysBelow(client, `${service}/`)).length;
-    await until("all are listed", async () => (await count()) === 12);
+    await waitFor("all are listed", async () => (await count()) === 12);
     await Promise.all(workers.map(({ registration }) => registration.close()));
     assert.equal(await count(), 0);
   });
@@ -69,19 +69,19 @@ eachTarget((world) => {
     const crashing = await start(service, "old");
     const living = await start(service, "old");
     await using resolver = await new Registry(client).resolve(service);
-    await until("both are counted", () => shown(resolver) === "10.0.0.7:80 x2");
+    await waitFor("both are counted", () => shown(resolver) === "10.0.0.7:80 x2");
     // Nothing is given back: the lease runs for a minute.
     await crashing.client.close({ release: false });
     const next = await start(service, "new");
-    await until("the dead one is not counted", async () => {
+    await waitFor("the dead one is not counted", async () => {
       const keys = await keysBelow(client, `${service}/`);
       return keys.length === 2 && !keys.includes(crashing.registration.key);
     });
-    await until("that is shown", () => shown(resolver) === "10.0.0.7:80 x2");
+    await waitFor("that is shown", () => shown(resolver) === "10.0.0.7:80 x2");
     assert.equal(resolver.endpoints[0]?.metadata, "new");
     // So whoever leaves now leaves nobody behind.
     await living.registration.close();
     await next.registration.close();
-    await until("nobody is left", () => shown(resolver) === "");
+    await waitFor("nobody is left", () => shown(resolver) === "");
   });
 });

@@ -10,7 +10,8 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { AbortError, type Client, connect, InvalidArgumentError } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, passes } from "./support.ts";
 
 interface Stored {
@@ -131,7 +132,7 @@ eachTarget((world) => {
     const states = statesOf(registration);
     const first = registration.session!;
     await client.lease.revoke(first.id);
-    await until("it is registered again", async () => {
+    await waitFor("it is registered again", async () => {
       const there = await stored(client, registration.key);
       return there?.Instance.epoch === 2 && registration.state === "registered";
     });
@@ -149,7 +150,7 @@ eachTarget((world) => {
     const { session } = registration;
     for (let epoch = 2; epoch <= 4; epoch++) {
       await client.kv.delete(registration.key);
-      await until("it is back", async () => (await stored(client, registration.key))?.Instance.epoch === epoch);
+      await waitFor("it is back", async () => (await stored(client, registration.key))?.Instance.epoch === epoch);
       assert.equal(registration.session, session);
     }
     await registration.close();
@@ -164,11 +165,11 @@ eachTarget((world) => {
     const registration = await registry.register({ service, address: "a:1" });
     const states = statesOf(registration);
     cut.proxy.blackhole();
-    await until("the server has let go", async () => (await direct.kv.get(registration.key)) === undefined);
+    await waitFor("the server has let go", async () => (await direct.kv.get(registration.key)) === undefined);
     assert.equal(registration.state, "registering");
     cut.proxy.heal();
-    await until("it is back", async () => (await stored(direct, registration.key)) !== undefined);
-    await until("it knows", () => registration.state === "registered");
+    await waitFor("it is back", async () => (await stored(direct, registration.key)) !== undefined);
+    await waitFor("it knows", () => registration.state === "registered");
     // A machine under load may lose its session once more.
     assert((await stored(direct, registration.key))!.Instance.epoch >= 2);
     assert(states.includes("registering") && states.at(-1) === "registered", states.join());
@@ -185,16 +186,16 @@ eachTarget((world) => {
     const lost = registration.session!;
     // Lost here, by the margin, while the server's lease still runs.
     cut.proxy.blackhole();
-    await until("the session is lost", () => registration.state === "registering");
+    await waitFor("the session is lost", () => registration.state === "registering");
     cut.proxy.heal();
-    await until("it is registered again", () => registration.state === "registered");
+    await waitFor("it is registered again", () => registration.state === "registered");
     const events: string[] = [];
     await using watch = direct.watch(registration.key, { startRevision: revision + 1n });
     const { value: batch } = await watch.next();
     for (const event of batch?.events ?? []) events.push(event.type);
     assert.deepEqual(events, ["put"], "the new lease took the key over without a gap");
     assert.equal((await stored(direct, registration.key))?.Instance.epoch, 2);
-    await until("the old lease is ended", async () => (await direct.lease.timeToLive(lost.id)) === undefined);
+    await waitFor("the old lease is ended", async () => (await direct.lease.timeToLive(lost.id)) === undefined);
     assert.equal((await stored(direct, registration.key))?.Instance.epoch, 2, "the old lease does not take it away");
     await registration.close();
   });
@@ -213,11 +214,11 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const first = await new Registry(one).register({ service, address: "a:1", id: "one" });
     const second = await new Registry(other).register({ service, address: "a:1", id: "one" });
-    await until("the first knows", () => first.state === "replaced");
+    await waitFor("the first knows", () => first.state === "replaced");
     assert.equal((await stored(one, first.key))?.Instance.id, second.instanceId);
     assert.equal(((await rejection(first.update({ weight: 2 }))) as RecipeError).code, "REPLACED");
     await first.close();
-    await pause(100);
+    await sleep(100);
     assert.equal((await stored(one, first.key))?.Instance.id, second.instanceId);
     assert.equal(second.state, "registered");
     // The one that comes back after a crash takes its own place, while the old lease still runs.
@@ -260,18 +261,18 @@ eachTarget((world) => {
     const check = { run: () => answer(), interval: 10, timeout: 50, failuresMax: 2 };
     const registering = new Registry(client).register({ service, address: "a:1", check });
     registering.catch(() => undefined);
-    await pause(100);
+    await sleep(100);
     assert.deepEqual(await keysBelow(client, `${service}/`), []);
     answer = () => true;
     const registration = await registering;
     const states = statesOf(registration);
     for (const failing of [() => Promise.reject(new Error("sick")), () => new Promise(() => undefined)]) {
       answer = failing;
-      await until("it is off the list", async () => (await client.kv.get(registration.key)) === undefined);
+      await waitFor("it is off the list", async () => (await client.kv.get(registration.key)) === undefined);
       assert.equal(registration.state, "unhealthy");
       answer = () => undefined;
-      await until("it is back", async () => (await client.kv.get(registration.key)) !== undefined);
-      await until("it knows", () => registration.state === "registered");
+      await waitFor("it is back", async () => (await client.kv.get(registration.key)) !== undefined);
+      await waitFor("it knows", () => registration.state === "registered");
     }
     assert.deepEqual(states, ["unhealthy", "registering", "registered", "unhealthy", "registering", "registered"]);
     await registration.close();
@@ -300,7 +301,7 @@ eachTarget((world) => {
     assert.equal(await direct.kv.get(registration.key), undefined);
     // What was lost on the way and comes now is swept.
     await direct.kv.put(registration.key, "late", { leaseId: session.id });
-    await until("it is swept", async () => (await direct.kv.get(registration.key)) === undefined);
+    await waitFor("it is swept", async () => (await direct.kv.get(registration.key)) === undefined);
   });
 
   test("an update that was held up on the way and comes late does not undo a newer one, nor a deregistration", async () => {
@@ -314,10 +315,10 @@ eachTarget((world) => {
     await registration.update({ metadata: 1 });
     await registration.update({ metadata: 2 });
     proxy.heal();
-    await until("the proxy is in use again", () => passes(proxy));
-    await pause(200);
+    await waitFor("the proxy is in use again", () => passes(proxy));
+    await sleep(200);
     assert.equal((await stored(direct, registration.key))?.Metadata, 2);
-    await until("the client is back on it", async () => {
+    await waitFor("the client is back on it", async () => {
       client.setEndpoints([proxy.endpoint]);
       return (await client.kv.count("x")) === 0;
     });
@@ -327,8 +328,8 @@ eachTarget((world) => {
     await updating;
     await registration.close();
     proxy.heal();
-    await until("the proxy is in use again", () => passes(proxy));
-    await pause(200);
+    await waitFor("the proxy is in use again", () => passes(proxy));
+    await sleep(200);
     assert.equal(await direct.kv.get(registration.key), undefined);
   });
 
@@ -338,7 +339,7 @@ eachTarget((world) => {
     const session = await openSession(client, { ttl: "60s" });
     const registration = await new Registry(client, { session }).register({ service, address: "a:1" });
     await session.close();
-    await until("it has failed", () => registration.state === "failed");
+    await waitFor("it has failed", () => registration.state === "failed");
     assert.equal(await client.kv.get(registration.key), undefined);
     const error = await rejection(new Registry(client, { session }).register({ service, address: "b:1" }));
     assert(error instanceof RecipeError && error.code === "SESSION_LOST");
@@ -353,11 +354,11 @@ eachTarget((world) => {
     cut.proxy.delay(150, "toServer");
     const registering = new Registry(cut.client).register({ service, address: "a:1", signal: giveUp.signal });
     registering.catch(() => undefined);
-    await pause(250);
+    await sleep(250);
     giveUp.abort(new Error("changed my mind"));
     assert((await rejection(registering)) instanceof AbortError);
     cut.proxy.heal();
-    await pause(300);
-    await until("nothing is left", async () => (await keysBelow(direct, `${service}/`)).length === 0);
+    await sleep(300);
+    await waitFor("nothing is left", async () => (await keysBelow(direct, `${service}/`)).length === 0);
   });
 });

@@ -13,7 +13,8 @@ import {
   weighted,
 } from "../../recipes/index.ts";
 import { AbortError, type Client, ClosedError, InvalidArgumentError, op } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget } from "./support.ts";
 
 const addresses = (list: readonly Endpoint[]): string => list.map(({ address }) => address).join(" ");
@@ -49,13 +50,13 @@ eachTarget((world) => {
       changes.push(`+${addresses(added)} -${addresses(removed)} ~${addresses(updated)}`),
     );
     await one!.update({ metadata: "new" });
-    await until("the update", () => changes.length === 1);
+    await waitFor("the update", () => changes.length === 1);
     assert.equal(resolver.endpoints[0]?.metadata, "new");
     assert.equal(resolver.endpoints[0]?.incarnation, first?.incarnation);
     const [four] = await register(client, service, "10.0.0.4:80");
     await client.kv.delete(`${service}/go-two`);
     await one!.close();
-    await until("all changes", () => addresses(resolver.endpoints) === "10.0.0.4:80");
+    await waitFor("all changes", () => addresses(resolver.endpoints) === "10.0.0.4:80");
     assert.deepEqual(changes, ["+ - ~10.0.0.1:80", "+10.0.0.4:80 - ~", "+ -10.0.0.2:80 ~", "+ -10.0.0.1:80 ~"]);
     await four!.close();
   });
@@ -82,7 +83,7 @@ eachTarget((world) => {
       await client.kv.put(`${user}/admin/odd`, goValue("10.0.0.9:80", "unwanted"));
       await client.kv.put(`${user}/`, "");
       const { revision } = await client.kv.put(`${user}/admin/last/`, "");
-      await until("it has seen all", () => resolver.revision >= revision);
+      await waitFor("it has seen all", () => resolver.revision >= revision);
       return addresses(resolver.endpoints);
     };
     assert.equal(await shown(user), "10.0.0.1:80 http://10.0.0.4/x unix:/run/user.sock");
@@ -129,7 +130,7 @@ eachTarget((world) => {
     await client.kv.put(`${service}/good`, goValue("a:1", { zone: 7 }));
     await client.kv.put(`${service}/worse`, JSON.stringify({ Addr: "" }));
     await client.kv.put(`${service}/good2`, goValue("b:1", { zone: "y" }));
-    await until("the last", () => addresses(resolver.endpoints) === "a:1 b:1");
+    await waitFor("the last", () => addresses(resolver.endpoints) === "a:1 b:1");
     assert.deepEqual(invalid, [`${service}/good`, `${service}/worse`]);
     assert.equal(resolver.endpoints[0]?.metadata.zone, "x");
   });
@@ -141,13 +142,13 @@ eachTarget((world) => {
     const [one, two] = await register(direct, service, "a:1", "b:1");
     await using resolver = await new Registry(cut.client).resolve(service, { staleMax: "5s", whenEmpty: "empty" });
     const seen = record(resolver);
-    await until("it is connected", () => resolver.staleForMs() === 0);
+    await waitFor("it is connected", () => resolver.staleForMs() === 0);
     await cut.proxy.refuse();
-    await until("it is old", () => resolver.staleForMs() > 300);
+    await waitFor("it is old", () => resolver.staleForMs() > 300);
     resolver.pick()[Symbol.dispose]();
     assert.equal(addresses(resolver.endpoints), "a:1 b:1");
     await two!.close();
-    await until("it is too old", () => resolver.staleForMs() > 5_100);
+    await waitFor("it is too old", () => resolver.staleForMs() > 5_100);
     assert.throws(
       () => resolver.pick(),
       (error: unknown) =>
@@ -155,7 +156,7 @@ eachTarget((world) => {
     );
     assert.equal(addresses(resolver.endpoints), "a:1 b:1");
     await cut.proxy.accept();
-    await until("it follows again", () => addresses(resolver.endpoints) === "a:1");
+    await waitFor("it follows again", () => addresses(resolver.endpoints) === "a:1");
     assert.equal(resolver.pick().endpoint.address, "a:1");
     assert.deepEqual(seen, ["a:1 b:1", "a:1"], "no false removal was ever shown");
     await one!.close();
@@ -174,12 +175,12 @@ eachTarget((world) => {
     await using strict = await new Registry(client).resolve(service, { whenEmpty: "error" });
     // As its lease ends when a process dies.
     await client.lease.revoke(one.session!.id);
-    await until("the emptiness is known", () => trusting.endpoints.length === 0 && patient.staleForMs() > 0);
+    await waitFor("the emptiness is known", () => trusting.endpoints.length === 0 && patient.staleForMs() > 0);
     assert.equal(addresses(patient.endpoints), "a:1");
     assert.equal(patient.pick().endpoint.address, "a:1");
     const isNobody = (error: unknown): boolean => error instanceof RecipeError && error.code === "NO_ENDPOINTS";
     assert.throws(() => trusting.pick(), isNobody);
-    await until("the strict one knows", () => {
+    await waitFor("the strict one knows", () => {
       try {
         return strict.endpoints.length > 1;
       } catch (error) {
@@ -189,9 +190,9 @@ eachTarget((world) => {
     // Back before it was believed: nothing had happened.
     const seen = record(patient);
     const again = await silently();
-    await until("it is true again", () => patient.staleForMs() === 0);
+    await waitFor("it is true again", () => patient.staleForMs() === 0);
     await client.lease.revoke(again.session!.id);
-    await until("it is believed", () => patient.endpoints.length === 0);
+    await waitFor("it is believed", () => patient.endpoints.length === 0);
     assert.throws(() => patient.pick(), isNobody);
     assert.deepEqual(seen.slice(-1), [""]);
     assert.equal(patient.staleForMs(), 0);
@@ -207,20 +208,22 @@ eachTarget((world) => {
     await using resolver = await new Registry(client).resolve(service);
     await using late = await new Registry(cut.client).resolve(service);
     await cut.proxy.refuse();
-    await until("it is cut off", () => late.staleForMs() > 0);
+    await waitFor("it is cut off", () => late.staleForMs() > 0);
     await drained!.drain();
     await closed!.close();
-    await until("two are gone", () => addresses(resolver.endpoints) === "dying:1");
+    await waitFor("two are gone", () => addresses(resolver.endpoints) === "dying:1");
     await client.lease.revoke(session.id);
-    await until("it is missed", () => resolver.staleForMs() > 0);
+    await waitFor("it is missed", () => resolver.staleForMs() > 0);
     assert.equal(addresses(resolver.endpoints), "dying:1");
     await cut.proxy.accept();
-    await until("the late one knows as much", () => addresses(late.endpoints) === "dying:1");
+    await waitFor("the late one knows as much", () => addresses(late.endpoints) === "dying:1");
     await dying.close();
     await drained!.resume();
-    await until("somebody is there", () => [resolver, late].every((each) => addresses(each.endpoints) === "drained:1"));
+    await waitFor("somebody is there", () =>
+      [resolver, late].every((each) => addresses(each.endpoints) === "drained:1"),
+    );
     await drained!.drain();
-    await until("nobody is there", () => [resolver, late].every((each) => each.endpoints.length === 0));
+    await waitFor("nobody is there", () => [resolver, late].every((each) => each.endpoints.length === 0));
     assert.deepEqual([resolver.staleForMs(), late.staleForMs()], [0, 0]);
     await drained!.close();
   });
@@ -241,7 +244,7 @@ eachTarget((world) => {
     for (let index = 0; index < 10; index++) assert.equal(await resolver.run(call), "b:1");
     assert.equal(called.filter((address) => address === "a:1").length, 1);
     await client.kv.delete(a!.key);
-    await until("it is back", () => {
+    await waitFor("it is back", () => {
       const now = resolver.endpoints.find(({ address }) => address === "a:1");
       return now !== undefined && a!.epoch === 2 && now.incarnation.endsWith("/2");
     });
@@ -264,7 +267,7 @@ eachTarget((world) => {
     const open = Array.from({ length: 4 }, () => least.pick());
     assert.deepEqual(open.map(({ endpoint }) => endpoint.address).sort(), ["heavy:1", "heavy:1", "heavy:1", "light:1"]);
     await heavy.update({ metadata: "changed" });
-    await until("the update is known", () => least.endpoints[0]?.metadata === "changed");
+    await waitFor("the update is known", () => least.endpoints[0]?.metadata === "changed");
     for (const pick of open.filter(({ endpoint }) => endpoint.address === "light:1")) pick.succeed();
     assert.equal(least.pick().endpoint.address, "light:1");
     for (const pick of open) pick[Symbol.dispose]();
@@ -279,7 +282,7 @@ eachTarget((world) => {
     const lists = resolver.changes();
     assert.equal(addresses((await lists.next()).value!), "a:1");
     const [two, three] = await register(client, service, "b:1", "c:1");
-    await until("all are there", () => resolver.endpoints.length === 3);
+    await waitFor("all are there", () => resolver.endpoints.length === 3);
     assert.equal(addresses((await lists.next()).value!), "a:1 b:1 c:1");
     const pending = lists.next();
     await resolver.close();
@@ -298,7 +301,7 @@ eachTarget((world) => {
     const vain = new Registry(cut.client).resolve(service, { signal: giveUp.signal });
     vain.catch(() => undefined);
     const resolving = new Registry(cut.client).resolve(service);
-    await pause(100);
+    await sleep(100);
     giveUp.abort(new Error("enough"));
     const givenUp = await rejection(vain);
     assert(givenUp instanceof AbortError && givenUp.cause === giveUp.signal.reason, String(givenUp));
@@ -333,7 +336,7 @@ eachTarget((world) => {
     const { revision } = await direct.kv.put(`${service}/b`, goValue("b:2"));
     await direct.kv.compact(revision);
     await cut.proxy.accept();
-    await until("it is true again", () => addresses(resolver.endpoints) === "b:2 c:1");
+    await waitFor("it is true again", () => addresses(resolver.endpoints) === "b:2 c:1");
     assert.deepEqual(seen, ["a:1 b:1", "b:2 c:1"]);
   });
 
@@ -348,7 +351,7 @@ eachTarget((world) => {
     const { revision } = await direct.kv.put("other", "");
     await direct.kv.compact(revision);
     await cut.proxy.accept();
-    await until("it is missed", () => resolver.revision >= revision);
+    await waitFor("it is missed", () => resolver.revision >= revision);
     assert.equal(addresses(resolver.endpoints), "a:1");
     assert(resolver.staleForMs() > 0);
   });

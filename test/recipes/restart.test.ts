@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession } from "../../recipes/index.ts";
-import { until } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
 eachTarget(
@@ -14,10 +14,10 @@ eachTarget(
       const session = await openSession(one, { ttl: "20s" });
       const held = await new Mutex(one, name, { session }).acquire();
       const waiting = new Mutex(other, name, { session: { ttl: "20s" } }).acquire();
-      await until("it waits", async () => (await keysBelow(one, `${name}/`)).length === 2);
+      await waitFor("it waits", async () => (await keysBelow(one, `${name}/`)).length === 2);
       await world.server.kill();
       await world.server.start();
-      await until("the session is held", () => session.state === "held");
+      await waitFor("the session is held", () => session.state === "held");
       assert.equal(held.state, "held");
       assert.deepEqual(await held.release(), { released: true });
       const next = await waiting;
@@ -60,9 +60,9 @@ eachTarget(
         lostFirst ??= false;
         return lock;
       });
-      await until("it waits", async () => (await keysBelow(one, `${name}/`)).length === 2);
+      await waitFor("it waits", async () => (await keysBelow(one, `${name}/`)).length === 2);
       await world.server.pause();
-      await until("the holder gives up", () => held.signal.aborted);
+      await waitFor("the holder gives up", () => held.signal.aborted);
       world.server.resume();
       const successor = await next;
       assert.equal(lostFirst, true);

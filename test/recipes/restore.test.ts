@@ -8,9 +8,10 @@ import { describe, type TestContext, test } from "node:test";
 import { cluster, loadConfig, Mutex, openSession, Registry, Topic } from "../../recipes/index.ts";
 import { type Client, type ClientError, type ClientOptions, connect, type StandardSchema } from "../../sdk/index.ts";
 import { Mirror } from "../../server/cli/mirror/mirror.ts";
-import { fastArgs, fastClient, patient, until } from "../sdk/harness.ts";
+import { fastArgs, fastClient, patient } from "../sdk/harness.ts";
 import { goValue, startDiscovery } from "../server/discovery/http-support.ts";
 import { isEtcdOnly, type Target, targets } from "../support/server-under-test.ts";
+import { waitFor } from "../support/wait.ts";
 
 const bump = ["--bump-revision=1000000", "--mark-compacted"];
 const credentials = { name: "root", password: "secret" };
@@ -70,7 +71,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await (await open()).kv.put("config/color", "undone");
         await using config = await configOf(client);
         await restore(bump);
-        await until("the restored value is shown", shows(config, "saved"));
+        await waitFor("the restored value is shown", shows(config, "saved"));
         assert.equal(config.origin.kind, "live");
       });
 
@@ -89,12 +90,12 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         const client = await open({ onStoreReplaced: "refuse", liveness: { probeAfter: 500, deadAfter: 1000 } });
         await using config = await configOf(client);
         await restore();
-        await until("the config is stale", () => config.origin.kind === "stale");
+        await waitFor("the config is stale", () => config.origin.kind === "stale");
         const statuses: string[] = [];
         client.on("status", (status) => statuses.push(status));
         const failures = (): number => client.inspect().endpoints[0]!.failures;
         const before = failures();
-        await until("the member is checked again", () => failures() > before);
+        await waitFor("the member is checked again", () => failures() > before);
         assert.deepEqual([client.status, statuses], ["lost", []]);
         assert.equal(warnings.length, 1);
         assert.match(warnings[0]!, /restart the process, or connect with onStoreReplaced: "follow"/);
@@ -111,7 +112,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await client.kv.get("config/color");
         await save();
         await restore(bump);
-        await until("a read succeeds", () =>
+        await waitFor("a read succeeds", () =>
           client.kv.get("config/color", options()).then(
             (kv) => kv?.value === "saved",
             (error: ClientError) => {
@@ -146,7 +147,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await client.kv.put("config/color", "undone");
       await using config = await configOf(client);
       await restore();
-      await until("the restored value is shown", shows(config, "saved"));
+      await waitFor("the restored value is shown", shows(config, "saved"));
       assert.equal(config.revision, client.revision);
     });
 
@@ -162,7 +163,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await registration.update({ metadata: { state: "current" } });
         await restore(bump);
         const reader = await open();
-        await until("the record is current", async () => /current/.test((await reader.kv.get("web/a"))?.value ?? ""));
+        await waitFor("the record is current", async () => /current/.test((await reader.kv.get("web/a"))?.value ?? ""));
       });
     }
 
@@ -179,7 +180,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await restore(bump);
       const { json } = await discovery.get(`/v1/health/service/web?index=${index}&wait=30s`);
       assert.equal(json[0].Service.Address, "10.0.0.1");
-      await until("the revision rises", () => services.services[0]!.revision > revision);
+      await waitFor("the revision rises", () => services.services[0]!.revision > revision);
     });
 
     test("a lock that was acquired after the snapshot is lost", async (t) => {
@@ -189,7 +190,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await save();
       const lock = await new Mutex(client, "lock", { session }).acquire();
       await restore(bump);
-      await until("the holder is notified", () => lock.lost !== undefined);
+      await waitFor("the holder is notified", () => lock.lost !== undefined);
       assert((await new Mutex(await open(), "lock").acquire()).token > lock.token);
     });
 
@@ -214,7 +215,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       await save();
       await restore(bump);
       const { deadlineMs } = lease;
-      await until("the lease is renewed", () => lease.deadlineMs > deadlineMs);
+      await waitFor("the lease is renewed", () => lease.deadlineMs > deadlineMs);
     });
 
     test("make-mirror copies the restored value", async (t) => {
@@ -238,9 +239,9 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
       });
       const ended = assert.rejects(mirror.run(), { name: "AbortError" });
       const has = (value: string) => async () => (await destination.kv.get("config/color"))?.value === value;
-      await until("the initial copy is complete", has("undone"));
+      await waitFor("the initial copy is complete", has("undone"));
       await restore(bump);
-      await until("the restored value is copied", has("saved"));
+      await waitFor("the restored value is copied", has("saved"));
       stop.abort();
       await ended;
     });

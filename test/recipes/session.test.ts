@@ -5,7 +5,8 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { openSession, SessionLostError, SessionSource, type SessionState, sharedSession } from "../../recipes/index.ts";
 import { InvalidArgumentError, type LeaseDiagnostics, LeaseLostError } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, patient } from "./support.ts";
 
 eachTarget((world) => {
@@ -16,7 +17,7 @@ eachTarget((world) => {
     assert.equal(await sharedSession(client), first);
     assert.equal(first.ttlMs, 15_000);
     await client.lease.revoke(first.id);
-    await until("the loss is known", () => first.lost !== undefined);
+    await waitFor("the loss is known", () => first.lost !== undefined);
     const second = await sharedSession(client);
     assert.notEqual(second.id, first.id);
     assert.equal(first.state, "lost");
@@ -36,7 +37,7 @@ eachTarget((world) => {
       losses.push(cause);
     });
     await client.lease.revoke(session.id);
-    await until("the loss is told", () => losses.length > 0);
+    await waitFor("the loss is told", () => losses.length > 0);
     const [cause] = losses;
     assert(cause instanceof SessionLostError && cause.cause instanceof LeaseLostError);
     assert.equal(cause.reason, "notFound");
@@ -44,7 +45,7 @@ eachTarget((world) => {
     assert.equal(session.lost, cause);
     assert.equal(session.remainingMs(), 0);
     assert.throws(() => session.throwIfLost(), SessionLostError);
-    await pause(1500);
+    await sleep(1500);
     assert.deepEqual([states.filter((state) => state === "lost"), losses.length], [["lost"], 1]);
   });
 
@@ -57,10 +58,10 @@ eachTarget((world) => {
     const states: SessionState[] = [];
     session.on("state", (state) => states.push(state));
     cut.proxy.blackhole();
-    await until("it is suspended", () => session.state === "suspended");
+    await waitFor("it is suspended", () => session.state === "suspended");
     assert(!session.signal.aborted && session.remainingMs() > 0);
     cut.proxy.heal();
-    await until("it is held again", () => session.state === "held");
+    await waitFor("it is held again", () => session.state === "held");
     cut.proxy.blackhole();
     await new Promise((resolve) => session.signal.addEventListener("abort", resolve, { once: true }));
     // The server still has the key: whoever stops at the signal stops before anybody else can take over.
@@ -69,7 +70,7 @@ eachTarget((world) => {
     assert.match(states.join(" "), /^suspended held( suspended held)* (suspended )?lost$/);
     assert.equal(session.lost?.reason, "deadline");
     cut.proxy.heal();
-    await until("the server lets go in the end", async () => (await direct.kv.get(key)) === undefined);
+    await waitFor("the server lets go in the end", async () => (await direct.kv.get(key)) === undefined);
     assert.equal(session.state, "lost");
   });
 
@@ -88,7 +89,7 @@ eachTarget((world) => {
       while (renewals < 2) {
         const remainingMs = session.remainingMs();
         assert(remainingMs <= 3000 - delayMs, `${remainingMs} ms, after ${renewals} renewals`);
-        await pause(1);
+        await sleep(1);
         // On a machine under load answers may come too late altogether.
         if (session.state === "lost") session = await openSession(cut.client, { ttl: "4s" });
       }

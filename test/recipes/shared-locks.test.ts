@@ -16,7 +16,8 @@ import {
   WaitTimeoutError,
 } from "../../recipes/index.ts";
 import { AbortError, type Client, op } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, isSettled, keysBelow } from "./support.ts";
 
 /** Begins to wait, and returns once its key is in the queue. */
@@ -24,7 +25,7 @@ async function begin(client: Client, lock: Lockable, prefix: string): Promise<{ 
   const { length } = await keysBelow(client, prefix);
   const waiting = lock.acquire();
   waiting.catch(() => undefined);
-  await until("it is in the queue", async () => (await keysBelow(client, prefix)).length > length);
+  await waitFor("it is in the queue", async () => (await keysBelow(client, prefix)).length > length);
   return { lock: waiting };
 }
 
@@ -42,7 +43,7 @@ eachTarget((world) => {
     for (let i = 0; i < 5; i++) waiting.push((await begin(client, await by(), holders)).lock);
     const [first, second, ...others] = waiting as [Promise<HeldLock>, Promise<HeldLock>, ...Promise<HeldLock>[]];
     const [a, b] = await Promise.all([first, second]);
-    await pause(50);
+    await sleep(50);
     for (const other of others) assert(!(await isSettled(other)));
     const seen = await semaphore.inspect();
     assert.deepEqual([seen.holders.length, seen.waiters.length], [2, 3]);
@@ -52,7 +53,7 @@ eachTarget((world) => {
     // Whichever of the holders leaves first, the longest waiter comes in.
     await b.release();
     const c = await others[0]!;
-    await pause(50);
+    await sleep(50);
     assert(!(await isSettled(others[1]!)));
     await Promise.all([a.release(), c.release()]);
     const last = await Promise.all(others.slice(1));
@@ -116,7 +117,7 @@ eachTarget((world) => {
     const { lock: waiting } = await begin(other, new Semaphore(other, name, { permits: 1 }), `${name}/holders/`);
     await other.lease.revoke(session.id);
     const next = await waiting;
-    await until("the loss is known", () => permit.signal.aborted);
+    await waitFor("the loss is known", () => permit.signal.aborted);
     assert(permit.lost instanceof LockLostError);
     assert.match(permit.lost.message, /^permit of .*exports \(token \d+\) is lost/);
     await assert.rejects(permit.commit(mine.txn().then(op.put(`${name}-x`, "late"))), LockLostError);
@@ -166,12 +167,12 @@ eachTarget((world) => {
     );
     assert.equal(await lock.read.tryAcquire(), undefined);
     await readers[0].release();
-    await pause(50);
+    await sleep(50);
     assert(!(await isSettled(writing)));
     await readers[1].release();
     const writer = await writing;
     assert.equal((await lock.inspect()).writer?.key, writer.key);
-    await pause(50);
+    await sleep(50);
     assert(!(await isSettled(reading)));
     await writer.commit(client.txn().then(op.put(`${name}-price`, "12")));
     await writer.release();
@@ -190,7 +191,7 @@ eachTarget((world) => {
     const giveUp = new AbortController();
     const writing = lock.write.acquire({ signal: giveUp.signal });
     writing.catch(() => undefined);
-    await until("it waits", async () => (await keysBelow(client, `${name}/`)).length === 2);
+    await waitFor("it waits", async () => (await keysBelow(client, `${name}/`)).length === 2);
     const { lock: second } = await begin(client, lock.read, `${name}/`);
     giveUp.abort();
     await (await second).release();

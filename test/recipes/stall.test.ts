@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LockLostError, Mutex, openSession, SessionLostError, type SessionState } from "../../recipes/index.ts";
 import { op } from "../../sdk/index.ts";
-import { until } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget, stall } from "./support.ts";
 
 eachTarget(
@@ -18,7 +18,7 @@ eachTarget(
         seen = { isAborted: session.signal.aborted, state: session.state };
       }, 1);
       stall(session.remainingMs() + 200);
-      await until("the timer has run", () => seen !== undefined);
+      await waitFor("the timer has run", () => seen !== undefined);
       assert.deepEqual(seen, { isAborted: true, state: "lost" });
       assert.throws(() => session.signal.throwIfAborted(), SessionLostError);
     });
@@ -34,7 +34,7 @@ eachTarget(
         seen = [lock.signal.aborted, lock.state, lock.remainingMs(), lock.lost?.reason];
       }, 1);
       stall(lock.remainingMs() + 200);
-      await until("the timer has run", () => seen.length > 0);
+      await waitFor("the timer has run", () => seen.length > 0);
       assert.deepEqual(seen, [true, "lost", 0, "session"]);
     });
   },

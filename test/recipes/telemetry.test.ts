@@ -10,8 +10,9 @@ import * as prometheus from "prom-client";
 import { z } from "zod";
 import { cluster, collectMetrics, defaults, loadConfig, Mutex, Registry, traceSpans } from "../../recipes/index.ts";
 import { ClientError, connect } from "../../sdk/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
 import { repositoryRoot } from "../support/paths.ts";
+import { waitFor } from "../support/wait.ts";
 import { eachTarget, keysBelow } from "./support.ts";
 
 /** Follows asynchronous work, as the context managers of OpenTelemetry for Node do. */
@@ -111,12 +112,12 @@ eachTarget(
 
       assert.equal(await value('quorate_locks_lost_total{kind="lock"}'), 0);
       for (const key of await keysBelow(client, `${prefix}lost/`)) await client.kv.delete(key);
-      await until("the loss is counted", async () => (await value('quorate_locks_lost_total{kind="lock"}')) === 1);
+      await waitFor("the loss is counted", async () => (await value('quorate_locks_lost_total{kind="lock"}')) === 1);
       assert(lost.signal.aborted);
       await client.kv.put(`${prefix}conf/level`, "debug");
-      await until("it is applied", async () => (await value('quorate_config_events_total{event="applied"}')) === 1);
+      await waitFor("it is applied", async () => (await value('quorate_config_events_total{event="applied"}')) === 1);
       await client.kv.put(`${prefix}conf/level`, "loud");
-      await until("it is rejected", async () => (await value('quorate_config_events_total{event="rejected"}')) === 1);
+      await waitFor("it is rejected", async () => (await value('quorate_config_events_total{event="rejected"}')) === 1);
       await config.close();
       await kept.release();
       await registration.close();
@@ -141,7 +142,7 @@ eachTarget(
       const lease = await client.lease.open({ ttl: "4s" });
       await client.lease.revoke(lease.id);
       const lost = 'quorate_leases_lost_total{reason="notFound"}';
-      await until("the loss is counted", async () => (await reader(registry)(lost)) === 1);
+      await waitFor("the loss is counted", async () => (await reader(registry)(lost)) === 1);
       stop();
     });
 

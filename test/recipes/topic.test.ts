@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { Topic, type TopicReader } from "../../recipes/index.ts";
 import { json } from "../../sdk/index.ts";
-import { rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { waitFor } from "../support/wait.ts";
 import { connectThroughProxy, eachTarget, keysBelow } from "./support.ts";
 
 async function take<T>(reader: TopicReader<T>, count: number): Promise<readonly T[]> {
@@ -42,7 +43,9 @@ eachTarget((world) => {
     await topic.publish("too early");
     const first = topic.read({ as: "index" });
     const begun = first.next();
-    await until("it has begun", () => client.inspect().watches.some(({ keys }) => keys.startsWith(`${topic.name}/m`)));
+    await waitFor("it has begun", () =>
+      client.inspect().watches.some(({ keys }) => keys.startsWith(`${topic.name}/m`)),
+    );
     for (const value of ["a", "b", "c"]) await topic.publish(value);
     assert.equal((await begun).value?.value, "a");
     assert.deepEqual(await take(first, 1), ["b"]);

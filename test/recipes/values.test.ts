@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { Counter, SharedValue } from "../../recipes/index.ts";
 import { CodecError, json } from "../../sdk/index.ts";
-import { pause, rejection, until } from "../sdk/harness.ts";
+import { rejection } from "../sdk/harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 import { connectThroughProxy, connectTwoWays, eachTarget, keysBelow, passes } from "./support.ts";
 
 const schema = z.object({ megabytes: z.number() });
@@ -51,8 +52,8 @@ eachTarget((world) => {
     proxy.blackhole("toServer");
     assert.equal(await counter.add(), 2n);
     proxy.heal();
-    await until("the proxy is in use again", () => passes(proxy));
-    await pause(200);
+    await waitFor("the proxy is in use again", () => passes(proxy));
+    await sleep(200);
     assert.equal(await new Counter(direct, name).get(), 2n);
     assert.equal(await counter.add(), 3n);
   });
@@ -82,7 +83,7 @@ eachTarget((world) => {
     const following = (async () => {
       for await (const { value } of theirs.changes({ signal: ending.signal })) seen.push(value?.megabytes);
     })();
-    await until("the state at the start is told", () => seen.length === 1);
+    await waitFor("the state at the start is told", () => seen.length === 1);
     const first = await limit.set({ megabytes: 10 });
     assert.deepEqual(await theirs.get(), first);
     await theirs.set({ megabytes: 20 });
@@ -96,9 +97,9 @@ eachTarget((world) => {
       ),
     );
     assert.equal((await limit.get()).value?.megabytes, 41);
-    await until("the last state is told", () => seen.at(-1) === 41);
+    await waitFor("the last state is told", () => seen.at(-1) === 41);
     await mine.kv.delete(name);
-    await until("its end is told", () => seen.length > 2 && seen.at(-1) === undefined);
+    await waitFor("its end is told", () => seen.length > 2 && seen.at(-1) === undefined);
     ending.abort();
     await following;
     assert.equal(seen[0], undefined);
@@ -109,7 +110,7 @@ eachTarget((world) => {
     const value = new SharedValue(cut.client, `${world.prefix()}limit`);
     await value.set("a");
     await cut.proxy.refuse();
-    await until("it is noticed", () => cut.client.status !== "connected");
+    await waitFor("it is noticed", () => cut.client.status !== "connected");
     const patient = value.set("b");
     const impatient = [value.get({ wait: 200 }), value.set("c", { wait: 200 })].map(rejection);
     for (const error of await Promise.all(impatient)) assert.equal(error.name, "WaitTimeoutError");

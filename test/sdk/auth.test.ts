@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AuthenticateResponse, PutResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { AuthError, ClientError, connect } from "../../sdk/index.ts";
-import { eachTarget, pause, rejection, until } from "./harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { eachTarget, rejection } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
 
 eachTarget(
@@ -60,7 +61,7 @@ eachTarget(
       await app.kv.put("app/leased", "x", { leaseId: lease.id });
       assert.equal((await watch.next()).value?.events[0]?.key, "app/leased");
       // A token that is not used for so long is forgotten: it must have been replaced for this write.
-      await pause(6000);
+      await sleep(6000);
       await app.kv.put("app/b", "3");
       assert.equal((await watch.next()).value?.events[0]?.key, "app/b");
       await world.server.restart();
@@ -68,7 +69,7 @@ eachTarget(
       assert.equal((await watch.next()).value?.events[0]?.key, "app/c");
       await lease.revoke();
       await admin.auth.disable();
-      await until("no user is needed", async () => (await anonymous.kv.get("app/a"))?.value === "2");
+      await waitFor("no user is needed", async () => (await anonymous.kv.get("app/a"))?.value === "2");
     });
   },
   { args: ["--auth-token-ttl", "4"] },

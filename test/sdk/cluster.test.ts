@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { type Client, ClientError, compare, connect, op } from "../../sdk/index.ts";
 import { type ServerUnderTest, targets } from "../support/server-under-test.ts";
-import { pause, rejection, until } from "./harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { rejection } from "./harness.ts";
 
 const args = ["--heartbeat-interval", "20", "--election-timeout", "200"];
 
-for (const target of targets().filter(({ canCluster }) => canCluster)) {
+for (const target of targets()) {
   describe(`three members of ${target.name}`, () => {
     let servers: readonly ServerUnderTest[] = [];
     const clients: Client[] = [];
@@ -37,7 +38,7 @@ for (const target of targets().filter(({ canCluster }) => canCluster)) {
           return await call();
         } catch (error) {
           if (!(error instanceof ClientError) || performance.now() > endMs) throw error;
-          await pause(50);
+          await sleep(50);
         }
       }
     }
@@ -54,7 +55,7 @@ for (const target of targets().filter(({ canCluster }) => canCluster)) {
             // A member that is down is not the leader.
           }
         }
-        await pause(50);
+        await sleep(50);
       }
     }
 
@@ -84,21 +85,21 @@ for (const target of targets().filter(({ canCluster }) => canCluster)) {
               assert(error instanceof ClientError, String(error));
               outcomes.set(key, error.outcome);
             }
-            await pause(5);
+            await sleep(5);
           }
         }),
       );
       try {
-        await pause(300);
+        await sleep(300);
         const first = await leader();
         await first.kill();
-        await pause(1500);
+        await sleep(1500);
         await first.start();
         const second = await leader();
         await second.pause();
-        await pause(1500);
+        await sleep(1500);
         second.resume();
-        await pause(500);
+        await sleep(500);
       } finally {
         isOver = true;
         await writing;
@@ -115,7 +116,7 @@ for (const target of targets().filter(({ canCluster }) => canCluster)) {
       }
       console.log(`# outcomes ${JSON.stringify(counts)}`);
       const newest = items.reduce((max, item) => (item.modRevision > max ? item.modRevision : max), 0n);
-      await until("the watch has come to the end", () => watch.revision >= newest);
+      await waitFor("the watch has come to the end", () => watch.revision >= newest);
       await watch.close();
       await following;
       assert.deepEqual(
@@ -123,7 +124,7 @@ for (const target of targets().filter(({ canCluster }) => canCluster)) {
         events.filter(([, revision]) => revision <= newest),
         items.map((item) => [item.key, item.modRevision] as [string, bigint]).sort((a, b) => Number(a[1] - b[1])),
       );
-      await until("no keepalive is overdue", () => lease.state === "held" || lease.lost !== undefined);
+      await waitFor("no keepalive is overdue", () => lease.state === "held" || lease.lost !== undefined);
       assert.equal(lease.lost, undefined);
       assert.equal((await persistently(() => watcher.kv.get("held")))?.leaseId, lease.id);
     });

@@ -13,7 +13,8 @@ import {
 } from "../../sdk/index.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { type ServerUnderTest, targets } from "../support/server-under-test.ts";
-import { eachTarget, rejection, until } from "./harness.ts";
+import { waitFor } from "../support/wait.ts";
+import { eachTarget, rejection } from "./harness.ts";
 import { testCertificate, testKey } from "./tls-fixture.ts";
 
 /** Of one that can never connect: it is told at the end of the time. */
@@ -112,7 +113,7 @@ for (const target of targets()) {
       writeFileSync(renewed.keyFile, testKey);
       current = { ca: testCertificate, cert: testCertificate, key: testKey };
       for (const client of [fromFiles, fromFunction]) {
-        await until("it is let in", () =>
+        await waitFor("it is let in", () =>
           client.kv.get("a").then(
             () => true,
             () => false,

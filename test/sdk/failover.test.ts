@@ -18,7 +18,8 @@ import {
 } from "../../sdk/index.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { eachTarget, pause, rejection, until, type World } from "./harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { eachTarget, rejection, type World } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
 import { testCertificate, testKey } from "./tls-fixture.ts";
 
@@ -42,7 +43,7 @@ async function connectToFirst(
 /** In this order: a probe that a slow call has set off may still be answered after that call, and would end the silence. */
 async function dropAndLetFallSilent(proxy: TcpProxy): Promise<void> {
   proxy.blackhole();
-  await pause(150);
+  await sleep(150);
 }
 
 eachTarget(
@@ -150,7 +151,7 @@ eachTarget(
       assert.deepEqual([error.outcome, error.retryable], ["notApplied", true]);
       assert.match(error.message, /ECONNREFUSED/);
       await proxy.accept();
-      await until("it is connected again", () => client.status === "connected");
+      await waitFor("it is connected again", () => client.status === "connected");
       await client.close();
       assert.deepEqual(seen, ["connected", "suspended", "connected", "closed"]);
     });
@@ -159,7 +160,7 @@ eachTarget(
       await using first = await TcpProxy.start(world.server.endpoint);
       await using second = await TcpProxy.start(world.server.endpoint);
       const client = await world.connect({ endpoints: [first.endpoint, second.endpoint], balance: "rotate" });
-      await until("both are connected", async () => {
+      await waitFor("both are connected", async () => {
         await client.kv.get("a");
         return first.connections === 1 && second.connections === 1;
       });
@@ -170,7 +171,7 @@ eachTarget(
         first.cutNext("toClient");
         await client.kv.get("a");
       }
-      await until("it is connected", () => client.inspect().endpoints.some((endpoint) => endpoint.isConnected));
+      await waitFor("it is connected", () => client.inspect().endpoints.some((endpoint) => endpoint.isConnected));
       assert.equal(client.inspect().endpoints.filter((endpoint) => endpoint.isConnected).length, 1);
     });
 
@@ -188,7 +189,7 @@ eachTarget(
       assert.equal((await watch.next()).value?.events.length, 1);
       assert.deepEqual(await client.refreshEndpoints(), [world.server.endpoint]);
       assert.equal((await client.kv.get(key))?.version, 1n);
-      await until("the old connection is gone", () => proxy.connections === 0);
+      await waitFor("the old connection is gone", () => proxy.connections === 0);
       assert.deepEqual(
         client.inspect().endpoints.map((endpoint) => endpoint.url),
         [world.server.endpoint],
@@ -214,7 +215,7 @@ eachTarget(
       assert((await rejection(client.watch("a").next())) instanceof ClosedError);
       assert.equal(client.status, "closed");
       proxy.heal();
-      await until("the connection is gone", () => proxy.connections === 0);
+      await waitFor("the connection is gone", () => proxy.connections === 0);
     });
   },
   { isConcurrent: true },

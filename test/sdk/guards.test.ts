@@ -11,7 +11,8 @@ import {
   TxnResponse,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { type Client, type ConnectionDiagnostics, connect, GuardError } from "../../sdk/index.ts";
-import { eachTarget, rejection, until, type World } from "./harness.ts";
+import { waitFor } from "../support/wait.ts";
+import { eachTarget, rejection, type World } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
 
 async function wipe({ server }: World): Promise<void> {
@@ -37,7 +38,7 @@ eachTarget((world) => {
     subscribe("quorate:connection", onConnection);
     await wipe(world);
     // The member is tried again and again, in case the old store comes back.
-    await until("it was refused three times", () => refusals >= 3);
+    await waitFor("it was refused three times", () => refusals >= 3);
     unsubscribe("quorate:connection", onConnection);
     assert.deepEqual(seen, ["suspended", "lost"]);
     assert(client.lostReason instanceof GuardError);
@@ -64,7 +65,7 @@ eachTarget((world) => {
       assert(lease.signal.aborted, "the lease is lost before anything can go on");
     });
     await wipe(world);
-    await until("it follows", () => reasons.length === 1);
+    await waitFor("it follows", () => reasons.length === 1);
     assert.equal(lease.lost?.reason, "guard");
     assert((await rejection(strict.next())) instanceof GuardError);
     const { value: batch } = await watch.next();
@@ -74,10 +75,10 @@ eachTarget((world) => {
       gone?.events.map((event) => event.key).sort(),
       ["a", "b", "c", "d", "e"].map((name) => prefix + name),
     );
-    await until("the view shows the new store", () => collection.size === 0 && collection.staleForMs() === 0);
+    await waitFor("the view shows the new store", () => collection.size === 0 && collection.staleForMs() === 0);
     const again = await client.lease.open({ ttl: "60s" });
     await client.kv.put(`${prefix}new`, "1", { leaseId: again.id });
-    await until("the view follows it", () => collection.get(`${prefix}new`)?.value === "1");
+    await waitFor("the view follows it", () => collection.get(`${prefix}new`)?.value === "1");
     const event = (await watch.next()).value?.events[0];
     assert.equal(event?.key, `${prefix}new`);
     assert.deepEqual([client.status, again.state, reasons.length], ["connected", "held", 1]);
@@ -159,7 +160,7 @@ test("a member of another cluster is not used, while there is one of ours and wh
     const error = await rejection(client.kv.get("a"));
     assert(error instanceof GuardError);
     assert.deepEqual([error.code, error.outcome, error.retryable], ["CLUSTER_MISMATCH", "notApplied", false]);
-    await until("the client gives up", () => client.status === "lost");
+    await waitFor("the client gives up", () => client.status === "lost");
     assert((await rejection(client.kv.put("a", "1"))) instanceof GuardError);
   }));
 
@@ -194,7 +195,7 @@ test("a member that lags is not taken for a wiped one: nothing fails, and its co
       call.answer(RangeResponse.encode(RangeResponse.fromPartial({ header: behind })).finish()),
     );
     const write = client.kv.put("a", "1");
-    await until("the write is under way", () => lagging.calls.some((path) => path.endsWith("Put")));
+    await waitFor("the write is under way", () => lagging.calls.some((path) => path.endsWith("Put")));
     const { items } = await client.kv.list({ prefix: "a" });
     assert.deepEqual(items, []);
     assert.equal(current.calls.filter((path) => path.endsWith("Range")).length, 1, "the read was asked elsewhere");
@@ -232,7 +233,7 @@ test("a lease is lost for good when a keepalive is answered by another cluster",
       ),
     );
     const lease = await client.lease.open({ ttl: "12s" });
-    await until("it is lost", () => lease.state === "lost");
+    await waitFor("it is lost", () => lease.state === "lost");
     assert.equal(lease.lost?.reason, "guard");
     assert(lease.lost?.cause instanceof GuardError);
     assert(lease.signal.aborted);

@@ -9,8 +9,6 @@ import {
   targets,
 } from "../support/server-under-test.ts";
 
-export { until } from "../support/until.ts";
-
 /** Short elections, so that servers start fast and leases of 1 s are granted. */
 export const fastArgs = ["--heartbeat-interval", "10", "--election-timeout", "100"] as const;
 export const fastClient = { electionTimeout: 100 } as const;
@@ -67,8 +65,6 @@ export function eachTarget(
     });
   }
 }
-
-export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** What `promise` rejects with; an error if it does not. */
 export async function rejection(promise: Promise<unknown>): Promise<Error> {

@@ -17,7 +17,8 @@ import {
   LeaseLostError,
 } from "../../sdk/index.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { eachTarget, fastArgs, fastClient, pause, rejection, until, type World } from "./harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { eachTarget, fastArgs, fastClient, rejection, type World } from "./harness.ts";
 import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
 
 /** Blocks the event loop, as a long synchronous computation would. */
@@ -29,7 +30,7 @@ function stall(ms: number): void {
 /** Waits for a renewal from now on, and until nothing is overdue. */
 async function untilRenewed(lease: LeaseHandle): Promise<void> {
   const before = lease.deadlineMs;
-  await until(
+  await waitFor(
     "it is renewed",
     () => (lease.state === "held" && lease.deadlineMs > before) || lease.lost !== undefined,
     60_000,
@@ -65,7 +66,7 @@ function againstServers(world: World): void {
     const lease = await client.lease.open({ ttl: "9s" });
     const first = lease.deadlineMs;
     await client.kv.put(key, "x", { leaseId: lease.id });
-    await until(
+    await waitFor(
       "it has outlived its TTL twice",
       () => lease.deadlineMs > first + 18_000 || lease.lost !== undefined,
       60_000,
@@ -111,7 +112,7 @@ function againstServers(world: World): void {
       (error) => error === reason,
     );
     await lease.revoke();
-    await pause(500);
+    await sleep(500);
     assert.deepEqual([states.filter((state) => state === "lost"), client.lease.handles], [["lost"], []]);
   });
 
@@ -122,7 +123,7 @@ function againstServers(world: World): void {
     await untilRenewed(lease);
     lease.detach();
     assert.deepEqual([lease.state], ["lost"]);
-    await until("it has run out", async () => (await client.lease.timeToLive(id)) === undefined);
+    await waitFor("it has run out", async () => (await client.lease.timeToLive(id)) === undefined);
     const error = await rejection(client.lease.adopt(id));
     assert(error instanceof ClientError && error.code === "LEASE_NOT_FOUND");
   });
@@ -155,9 +156,9 @@ function againstServers(world: World): void {
     assert.match(states.join(" "), /^(suspended held )*suspended lost$/);
     assert.equal(lease.lost?.reason, "deadline");
     proxy.heal();
-    await pause(100);
+    await sleep(100);
     assert.equal(lease.state, "lost", "and it stays lost");
-    await until("the server lets go", async () => (await observer.kv.get(key)) === undefined);
+    await waitFor("the server lets go", async () => (await observer.kv.get(key)) === undefined);
   });
 
   test("a keepalive that fails is sent again at once through another endpoint", async () => {
@@ -171,7 +172,7 @@ function againstServers(world: World): void {
       const [from, to] = isUsed(first) ? [first, second] : [second, first];
       const before = lease.deadlineMs;
       from.blackhole();
-      await until(
+      await waitFor(
         "it goes on elsewhere",
         () => (lease.state === "held" && lease.deadlineMs > before && isUsed(to)) || lease.lost !== undefined,
         60_000,
@@ -180,7 +181,7 @@ function againstServers(world: World): void {
       from.heal();
       from.cut();
     }
-    await pause(500);
+    await sleep(500);
     assert.equal(lease.state, "held");
   });
 
@@ -266,7 +267,7 @@ function clocks(): void {
       async (world) => {
         const lease = await world.client.lease.open({ ttl: ttlMs });
         const first = lease.deadlineMs;
-        await until(
+        await waitFor(
           "it is long past its first deadline",
           () => lease.deadlineMs > first + ttlMs || lease.lost !== undefined,
           60_000,
@@ -285,12 +286,12 @@ function clocks(): void {
     return scripted(
       12,
       (world, id, call) => {
-        queue = queue.then(() => pause(400)).then(() => call.send(renewal(world, id, 12)));
+        queue = queue.then(() => sleep(400)).then(() => call.send(renewal(world, id, 12)));
         void queue.then(() => answered.add(id));
       },
       async ({ client, keepAlives }) => {
         const leases = await Promise.all(Array.from({ length: count }, () => client.lease.open({ ttl: "12s" })));
-        await until("all were answered", () => answered.size === count);
+        await waitFor("all were answered", () => answered.size === count);
         assert.equal(new Set(keepAlives.map(({ call }) => call)).size, 1, "one stream");
         assert(leases.every((lease) => lease.state === "held"));
       },
@@ -342,7 +343,7 @@ function clocks(): void {
           lease.onStateChange((state) => states.push(state));
           // Each answer moves the deadline as far as the keepalives were sent apart.
           const deadlines = [lease.deadlineMs];
-          await until("some have come", () => {
+          await waitFor("some have come", () => {
             if (lease.deadlineMs !== deadlines.at(-1)) deadlines.push(lease.deadlineMs);
             return states.length > 0 || deadlines.length === 4;
           });
@@ -370,7 +371,7 @@ function clocks(): void {
       async ({ client }) => {
         const gone = await client.lease.open({ ttl: "12s", id: 1n });
         const kept = await client.lease.open({ ttl: "12s", id: 2n });
-        await until("one is lost", () => gone.state === "lost");
+        await waitFor("one is lost", () => gone.state === "lost");
         assert.equal(gone.lost?.reason, "notFound");
         await untilRenewed(kept);
         assert.deepEqual([kept.lost, gone.state], [undefined, "lost"]);
@@ -389,7 +390,7 @@ function clocks(): void {
       async ({ client }) => {
         const lease = await client.lease.open({ ttl: "12s" });
         await untilRenewed(lease);
-        await pause(100);
+        await sleep(100);
         assert.equal(lease.ttlMs, 12_000);
       },
     ));
@@ -423,7 +424,7 @@ test("after a stall of the event loop the loss is seen before anything else runs
       assert.deepEqual(seen, [true, true, true, true], "the abort came first, from reading `aborted`");
       assert.equal(lease.lost?.reason, "deadline");
       // An answer that lay in the socket meanwhile does not bring it back.
-      await pause(300);
+      await sleep(300);
       assert.equal(lease.state, "lost");
     },
   ));
@@ -451,7 +452,7 @@ test("a jump of the wall clock alone costs nothing", () =>
       try {
         Date.now = () => realNow() + 3_600_000;
         assert.equal(lease.state, "suspended", "as after a sleep of the machine: ask before believing");
-        await until("the server has been asked", () => lease.state === "held");
+        await waitFor("the server has been asked", () => lease.state === "held");
         Date.now = () => realNow() - 3_600_000;
         assert.equal(lease.state, "held");
         await untilRenewed(lease);

@@ -20,7 +20,8 @@ import {
 } from "../../sdk/index.ts";
 import { searchSeed } from "../support/seed.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { eachTarget, pause, rejection, until } from "./harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { eachTarget, rejection } from "./harness.ts";
 import { type ScriptedCall, ScriptedServer } from "./scripted-server.ts";
 
 const putPath = "/etcdserverpb.KV/Put";
@@ -68,7 +69,7 @@ eachTarget((world) => {
       await client.kv.get("warm");
       if (name !== "update") withhold();
       const failing = rejection(write());
-      await until(`${name} has been applied`, async () => (await direct.kv.get(prefix + name)) !== undefined);
+      await waitFor(`${name} has been applied`, async () => (await direct.kv.get(prefix + name)) !== undefined);
       proxy.cut();
       const error = await failing;
       proxy.heal();
@@ -106,7 +107,7 @@ eachTarget((world) => {
     assert.equal(late.outcome, "unknown");
     const controller = new AbortController();
     const aborted = rejection(client.kv.put(`${prefix}aborted`, "1", { signal: controller.signal }));
-    await until("it has arrived", async () => (await direct.kv.get(`${prefix}aborted`)) !== undefined);
+    await waitFor("it has arrived", async () => (await direct.kv.get(`${prefix}aborted`)) !== undefined);
     controller.abort("enough");
     const error = await aborted;
     assert(error instanceof AbortError);
@@ -151,10 +152,10 @@ eachTarget((world) => {
         else if (kind < 0.8) proxy.cut(random() < 0.5 ? "reset" : "end");
         else {
           await proxy.refuse();
-          await pause(20);
+          await sleep(20);
           await proxy.accept();
         }
-        await pause(40 + random() * 120);
+        await sleep(40 + random() * 120);
       }
     })();
     const worker = async (name: number): Promise<void> => {
@@ -167,7 +168,7 @@ eachTarget((world) => {
           assert(error instanceof ClientError, String(error));
           outcomes.set(key, error.outcome);
         }
-        await pause(random() * 20);
+        await sleep(random() * 20);
       }
     };
     await Promise.all(Array.from({ length: 8 }, (_, name) => worker(name)));
@@ -223,7 +224,7 @@ test("a write above the last stream of a GOAWAY is sent again, one below is not"
       } else if (seen.length > 2) call.answer(putAnswer(server));
     });
     const first = rejection(client.kv.put("first", "1"));
-    await until("the first one is there", () => seen.length === 1);
+    await waitFor("the first one is there", () => seen.length === 1);
     const second = client.kv.put("second", "1");
     assert((await first) instanceof IndeterminateError);
     await second;

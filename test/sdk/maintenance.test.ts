@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { type TestContext, test } from "node:test";
 import { ClientError } from "../../sdk/index.ts";
+import { sleep } from "../support/wait.ts";
 import { eachTarget } from "./harness.ts";
 
 /** Runs `body`; where the server says UNIMPLEMENTED, that is reported and enough. */
@@ -63,7 +64,7 @@ eachTarget((world) => {
       const chunks: Uint8Array[] = [];
       for await (const { blob, remainingBytes } of client.maintenance.snapshot()) {
         chunks.push(blob);
-        if (chunks.length % 50 === 0) await new Promise((resolve) => setTimeout(resolve, 5));
+        if (chunks.length % 50 === 0) await sleep(5);
         assert(remainingBytes >= 0);
       }
       const all = Buffer.concat(chunks);

@@ -5,7 +5,7 @@ import { type TestContext, test } from "node:test";
 import { parseAddress } from "../../sdk/connection/address.ts";
 import { Connection } from "../../sdk/connection/connection.ts";
 import { stall } from "../recipes/support.ts";
-import { pause } from "./harness.ts";
+import { sleep } from "../support/wait.ts";
 import { ScriptedServer } from "./scripted-server.ts";
 
 const probeAfterMs = 100;
@@ -70,7 +70,7 @@ test("what lay unread during a stall does not end the silence", async (t) => {
   const connection = await droppedDuringStall(t);
   for (let look = 0; look < 20; look++) {
     assert.equal(connection.isSilent, true);
-    await pause(5);
+    await sleep(5);
   }
 });
 

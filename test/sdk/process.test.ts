@@ -13,7 +13,8 @@ import {
   type WatchDiagnostics,
 } from "../../sdk/index.ts";
 import { repositoryRoot } from "../support/paths.ts";
-import { eachTarget, rejection, until } from "./harness.ts";
+import { waitFor } from "../support/wait.ts";
+import { eachTarget, rejection } from "./harness.ts";
 
 const sdkUrl = pathToFileURL(join(repositoryRoot, "dist", "sdk", "index.js")).href;
 
@@ -143,7 +144,7 @@ eachTarget((world) => {
       await using watch = client.watch({ prefix });
       await watch.ready;
       const lease = await client.lease.open({ ttl: "9s" });
-      await until("it has been renewed", () =>
+      await waitFor("it has been renewed", () =>
         (seen["lease"] as LeaseDiagnostics[]).some(({ event }) => event === "renew"),
       );
       const state = client.inspect();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { test } from "node:test";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { pause, until } from "./harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
 
 interface End {
   readonly socket: Socket;
@@ -35,7 +35,7 @@ async function withLink(body: (proxy: TcpProxy, client: End, server: End) => Pro
   await using proxy = await TcpProxy.start((server.address() as AddressInfo).port);
   const client = track(connect(proxy.port, "127.0.0.1"));
   try {
-    await until("the connection is through", () => accepted.length === 1);
+    await waitFor("the connection is through", () => accepted.length === 1);
     await body(proxy, client, accepted[0]!);
   } finally {
     client.socket.destroy();
@@ -47,12 +47,12 @@ async function withLink(body: (proxy: TcpProxy, client: End, server: End) => Pro
 test("passes bytes and ends, in both directions", () =>
   withLink(async (proxy, client, server) => {
     client.socket.write("ping");
-    await until("it has arrived", () => server.text === "ping");
+    await waitFor("it has arrived", () => server.text === "ping");
     server.socket.end("pong");
-    await until("the end has arrived", () => client.end === "end");
+    await waitFor("the end has arrived", () => client.end === "end");
     assert.equal(client.text, "pong");
     client.socket.end();
-    await until("the link is gone", () => proxy.connections === 0);
+    await waitFor("the link is gone", () => proxy.connections === 0);
   }));
 
 test("delay keeps the order; each direction has its own", () =>
@@ -61,9 +61,9 @@ test("delay keeps the order; each direction has its own", () =>
     const startMs = performance.now();
     client.socket.write("a");
     server.socket.write("fast");
-    await until("the undelayed direction is through", () => client.text === "fast");
+    await waitFor("the undelayed direction is through", () => client.text === "fast");
     client.socket.write("b");
-    await until("the delayed one is", () => server.text === "ab");
+    await waitFor("the delayed one is", () => server.text === "ab");
     assert(performance.now() - startMs >= 149);
   }));
 
@@ -72,12 +72,12 @@ test("a blackhole keeps bytes, ends and resets of its direction until it is heal
     proxy.blackhole("toClient");
     server.socket.write("kept");
     client.socket.write("passes");
-    await until("the other direction works", () => server.text === "passes");
+    await waitFor("the other direction works", () => server.text === "passes");
     server.socket.resetAndDestroy();
-    await pause(50);
+    await sleep(50);
     assert.deepEqual([client.text, client.end], ["", "open"]);
     proxy.heal();
-    await until("it is told", () => client.end !== "open");
+    await waitFor("it is told", () => client.end !== "open");
     assert.equal(client.text, "kept");
   }));
 
@@ -88,10 +88,10 @@ test("both directions held is a half-open connection, for new ones too", () =>
     server.socket.write("b");
     const late = track(connect(proxy.port, "127.0.0.1"));
     late.socket.write("c");
-    await pause(50);
+    await sleep(50);
     assert.deepEqual([client.text, client.end, server.text, server.end, late.end], ["", "open", "", "open", "open"]);
     proxy.heal();
-    await until("both have arrived", () => client.text === "b" && server.text === "a");
+    await waitFor("both have arrived", () => client.text === "b" && server.text === "a");
     late.socket.destroy();
   }));
 
@@ -99,10 +99,10 @@ test("cutNext takes the next bytes of one direction and their connection", () =>
   withLink(async (proxy, client, server) => {
     proxy.cutNext("toClient");
     client.socket.write("request");
-    await until("the request is there", () => server.text === "request");
+    await waitFor("the request is there", () => server.text === "request");
     server.socket.write("answer");
-    await until("the client is cut off", () => client.end === "reset");
-    await until("and the server", () => server.end !== "open");
+    await waitFor("the client is cut off", () => client.end === "reset");
+    await waitFor("and the server", () => server.end !== "open");
     assert.equal(client.text, "");
   }));
 
@@ -110,12 +110,12 @@ test("refuse and accept, on the same port", () =>
   withLink(async (proxy, client) => {
     const { port } = proxy;
     await proxy.refuse();
-    await until("the open one is cut", () => client.end === "reset");
+    await waitFor("the open one is cut", () => client.end === "reset");
     const refused = track(connect(port, "127.0.0.1"));
-    await until("a new one is refused", () => refused.end === "reset");
+    await waitFor("a new one is refused", () => refused.end === "reset");
     await proxy.accept();
     const welcome = track(connect(port, "127.0.0.1"));
-    await until("a newer one is not", () => proxy.connections === 1);
+    await waitFor("a newer one is not", () => proxy.connections === 1);
     assert.equal(welcome.end, "open");
     welcome.socket.destroy();
   }));
@@ -125,6 +125,6 @@ test("throttle lets through what it says", () =>
     proxy.throttle(10_000, "toServer");
     const startMs = performance.now();
     for (let index = 0; index < 4; index++) client.socket.write("x".repeat(1000));
-    await until("all of it is there", () => server.text.length === 4000);
+    await waitFor("all of it is there", () => server.text.length === 4000);
     assert(performance.now() - startMs >= 399);
   }));

@@ -5,7 +5,8 @@ import { test } from "node:test";
 import { type Client, compare, op, type Watch, type WatchBatch, type WatchOptions } from "../../sdk/index.ts";
 import { searchSeed } from "../support/seed.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { eachTarget, pause, until } from "./harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { eachTarget } from "./harness.ts";
 
 /** A small generator with a seed, so that a failing run can be repeated. */
 function randomOf(seed: number): () => number {
@@ -120,10 +121,10 @@ class Checker {
 async function follow(watch: Watch, checker: Checker, dawdleMs: () => number): Promise<void> {
   for await (const batch of watch) {
     // An event may be here before the answer to the write that made it.
-    await until("the history knows of it", () => checker.knows(batch.revision));
+    await waitFor("the history knows of it", () => checker.knows(batch.revision));
     checker.check(batch);
     const ms = dawdleMs();
-    if (ms > 0) await pause(ms);
+    if (ms > 0) await sleep(ms);
   }
 }
 
@@ -184,10 +185,10 @@ eachTarget((world) => {
         else if (kind < 0.9) proxy.blackhole(random() < 0.5 ? "both" : "toClient");
         else {
           await proxy.refuse();
-          await pause(random() * 50);
+          await sleep(random() * 50);
           await proxy.accept();
         }
-        await pause(20 + random() * 200);
+        await sleep(20 + random() * 200);
         proxy.heal();
       }
     })();
@@ -201,13 +202,13 @@ eachTarget((world) => {
         await writer.kv.compact(revision);
         compacted = revision;
       }
-      if (random() < 0.3) await pause(random() * 10);
+      if (random() < 0.3) await sleep(random() * 10);
     }
     isOver = true;
     await breaking;
     for (const proxy of proxies) proxy.heal();
     for (const [watch, checker] of watches) {
-      await until(`${checker.name} has come to the end`, () => checker.last === history.last);
+      await waitFor(`${checker.name} has come to the end`, () => checker.last === history.last);
       await watch.close();
       console.log(`# ${checker.name}: ${JSON.stringify(checker.kinds)}`);
     }
@@ -255,7 +256,7 @@ eachTarget((world) => {
       await counting;
     }
     const { value, modRevision } = (await client.kv.get(`${prefix}k`))!;
-    await until("the watch has come to the end", () => last === modRevision);
+    await waitFor("the watch has come to the end", () => last === modRevision);
     assert.equal(view.get(`${prefix}k`), value);
     await watch.close();
     await following;
@@ -270,7 +271,7 @@ eachTarget((world) => {
     await using watch = client.watch({ prefix });
     await watch.ready;
     await proxy.refuse();
-    await until("it is known to be stale", () => watch.staleForMs() > 0);
+    await waitFor("it is known to be stale", () => watch.staleForMs() > 0);
     await writer.kv.delete(`${prefix}a`);
     await writer.kv.put(`${prefix}b`, "1");
     const { revision } = await writer

@@ -14,7 +14,8 @@ import {
   type WatchBatch,
   WatchOverflowError,
 } from "../../sdk/index.ts";
-import { eachTarget, pause, rejection, until } from "./harness.ts";
+import { sleep, waitFor } from "../support/wait.ts";
+import { eachTarget, rejection } from "./harness.ts";
 
 async function take<T>(watch: Watch<T>): Promise<WatchBatch<T>> {
   const result = await watch.next();
@@ -192,9 +193,9 @@ eachTarget((world) => {
     const { header } = await client.kv.put("elsewhere", "x");
     let progress: WatchBatch<string> | undefined;
     void take(watch).then((batch) => (progress = batch));
-    await until("the member says how far it is", async () => {
+    await waitFor("the member says how far it is", async () => {
       watch.requestProgress();
-      await pause(20);
+      await sleep(20);
       return progress !== undefined;
     });
     assert.deepEqual([progress?.kind, progress?.revision], ["progress", header.revision]);
@@ -216,7 +217,7 @@ eachTarget((world) => {
     assert((await rejection(client.watch({ prefix }, { signal: controller.signal }).next())) instanceof AbortError);
     await client.kv.put(`${prefix}a`, "1");
     for await (const _ of client.watch({ prefix }, { snapshot: true })) break;
-    await until("no watch is left", () => client.inspect().watches.length === 0);
+    await waitFor("no watch is left", () => client.inspect().watches.length === 0);
     assert.throws(() => client.watch({ prefix }, { snapshot: true, startRevision: 5n }), InvalidArgumentError);
     assert.throws(() => client.watch({ prefix }, { startRevision: 0n }), InvalidArgumentError);
     assert.throws(() => client.watch({ prefix }, { startRevision: 2n ** 63n }), InvalidArgumentError);
@@ -288,7 +289,7 @@ eachTarget((world) => {
     const watch = client.watch({ prefix }, { bufferMax: 5, overflow: "error" });
     await watch.ready;
     for (let index = 0; index < 10; index++) await client.kv.put(`${prefix}k`, String(index));
-    await until("it has overflowed", () => watch.inspect().state === "ended");
+    await waitFor("it has overflowed", () => watch.inspect().state === "ended");
     const seen: string[] = [];
     const error = await rejection(
       (async () => {
@@ -306,7 +307,7 @@ eachTarget((world) => {
     await using watch = client.watch({ prefix }, { bufferMax: 2 });
     await watch.ready;
     for (const value of ["1", "2", "3", "4"]) await client.kv.put(`${prefix}changed`, value);
-    await until("it is paused", () => watch.inspect().state === "paused");
+    await waitFor("it is paused", () => watch.inspect().state === "paused");
     await client.kv.delete(`${prefix}gone`);
     await client.kv.put(`${prefix}changed`, "5");
     await client.kv.put(`${prefix}short`, "x");
@@ -339,7 +340,7 @@ eachTarget((world) => {
     assert.equal(brief(await take(watch)), "delta -c");
     assert.equal(watch.inspect().keysKnown, 1);
     await client.kv.put(`${prefix}b`, "mine");
-    await until("it is paused", () => watch.inspect().state === "paused");
+    await waitFor("it is paused", () => watch.inspect().state === "paused");
     await client.kv.put(`${prefix}d`, "theirs");
     const { revision } = await client.kv.put(`${prefix}e`, "theirs");
     await client.kv.compact(revision);
@@ -354,7 +355,7 @@ eachTarget((world) => {
     await using watch = client.watch(key, { startRevision: revision + 1n, bufferMax: 1 });
     await watch.ready;
     await client.kv.put(key, "again");
-    await until("it is paused", () => watch.inspect().state === "paused");
+    await waitFor("it is paused", () => watch.inspect().state === "paused");
     await client.kv.delete(key);
     // One further: the tombstone of the compacted revision itself is kept for watchers.
     const later = await client.kv.put(`${key}-other`, "x");
@@ -429,16 +430,16 @@ eachTarget((world) => {
       .txn()
       .then(op.put(`${prefix}b`, 2, { codec: port }), op.delete(`${prefix}a`))
       .commit();
-    await until("both changes are seen", () => changes.length === 2);
+    await waitFor("both changes are seen", () => changes.length === 2);
     assert.deepEqual(changes.sort(), ["delta a: 1 -> undefined", "delta b: undefined -> 2"]);
     await client.kv.put(`${prefix}b`, "not a number");
-    await until("the bad value is noticed", () => view.invalid.size === 1);
+    await waitFor("the bad value is noticed", () => view.invalid.size === 1);
     assert.deepEqual(
       [view.get(`${prefix}b`)?.value, view.has(`${prefix}a`), [...view.keys()]],
       [2, false, [`${prefix}b`]],
     );
     await client.kv.put(`${prefix}b`, 3, { codec: port });
-    await until("the good value is there", () => view.get(`${prefix}b`)?.value === 3);
+    await waitFor("the good value is there", () => view.get(`${prefix}b`)?.value === 3);
     assert.deepEqual([view.invalid.size, view.staleForMs()], [0, 0]);
     const ended = new Promise((resolve) => view.once("end", resolve));
     await view.close();

@@ -1,7 +1,7 @@
 // The story runner itself: what it reads, what it refuses, what it rewrites.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { replayStory, type StoryCommand, storyFlag, storyValue, storyValues } from "./datadriven.ts";
+import { argValue, argValues, hasFlag, replayScript, type TestCommand } from "./datadriven.ts";
 
 const story = `# A comment stays.
 add to=5
@@ -28,15 +28,15 @@ silent
 ----
 `;
 
-function run(command: StoryCommand): string {
+function run(command: TestCommand): string {
   switch (command.name) {
     case "add":
       return String(
-        command.input.split("\n").reduce((sum, line) => sum + Number(line), Number(storyValue(command, "to"))),
+        command.input.split("\n").reduce((sum, line) => sum + Number(line), Number(argValue(command, "to"))),
       );
     case "list": {
-      const words = storyValues(command, "of") ?? [];
-      return words.map((word) => (storyFlag(command, "loud") ? word.toUpperCase() : word)).join("\n");
+      const words = argValues(command, "of") ?? [];
+      return words.map((word) => (hasFlag(command, "loud") ? word.toUpperCase() : word)).join("\n");
     }
     case "gap":
       return "one\n\ntwo\n";
@@ -46,17 +46,17 @@ function run(command: StoryCommand): string {
 }
 
 test("a story whose outputs are right passes and is rewritten to itself", () => {
-  assert.equal(replayStory(story, "story", run, false), story);
-  assert.equal(replayStory(story, "story", run, true), story);
+  assert.equal(replayScript(story, "story", run, false), story);
+  assert.equal(replayScript(story, "story", run, true), story);
 });
 
 test("a wrong output fails with its place, and rewriting puts it right", () => {
   const wrong = story.replace("8", "9").replace("one", "eins");
-  assert.throws(() => replayStory(wrong, "story", run, false), /story:2: add to=5/);
-  assert.equal(replayStory(wrong, "story", run, true), story);
+  assert.throws(() => replayScript(wrong, "story", run, false), /story:2: add to=5/);
+  assert.equal(replayScript(wrong, "story", run, true), story);
 });
 
 test("a command without a separator, or without an argument it needs, is refused", () => {
-  assert.throws(() => replayStory("add to=5\n1\n", "story", run, false), /story:1: no ---- follows/);
-  assert.throws(() => replayStory("add\n1\n----\n1\n", "story", run, false), /story:1/);
+  assert.throws(() => replayScript("add to=5\n1\n", "story", run, false), /story:1: no ---- follows/);
+  assert.throws(() => replayScript("add\n1\n----\n1\n", "story", run, false), /story:1/);
 });

@@ -13,34 +13,34 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 
 /** One command of a story. */
-export type StoryCommand = {
+export type TestCommand = {
   readonly name: string;
   /** Arguments in order; a flag has no values, `key=value` one, `key=(a,b)` or `key=(a b)` several. */
-  readonly args: readonly StoryArg[];
+  readonly args: readonly TestArg[];
   /** The lines between the command and `----`. */
   readonly input: string;
   /** Where it stands, for messages. */
   readonly at: string;
 };
 
-export type StoryArg = { readonly key: string; readonly values: readonly string[] };
+export type TestArg = { readonly key: string; readonly values: readonly string[] };
 
 /**
  * Runs every command of the story in `path` and compares, or rewrites the file with REWRITE=1 in the environment.
  * A story that is not `owned` by this project (default: it is) is only ever compared.
  */
-export function runStory(path: string, run: (command: StoryCommand) => string, owned = true): void {
+export function runDataDriven(path: string, run: (command: TestCommand) => string, owned = true): void {
   const text = readFileSync(path, "utf8");
   const rewrite = owned && process.env["REWRITE"] === "1";
-  const result = replayStory(text, path, run, rewrite);
+  const result = replayScript(text, path, run, rewrite);
   if (rewrite && result !== text) writeFileSync(path, result);
 }
 
 /** The text with the outputs that `run` gave. Unless `rewrite`, throws at the first command that printed otherwise. */
-export function replayStory(
+export function replayScript(
   text: string,
   path: string,
-  run: (command: StoryCommand) => string,
+  run: (command: TestCommand) => string,
   rewrite: boolean,
 ): string {
   const lines = text.split("\n");
@@ -66,7 +66,7 @@ export function replayStory(
   return written.join("\n");
 }
 
-function runOne(run: (command: StoryCommand) => string, command: StoryCommand): string {
+function runOne(run: (command: TestCommand) => string, command: TestCommand): string {
   try {
     return run(command);
   } catch (error) {
@@ -92,7 +92,7 @@ function writeOutput(text: string): readonly string[] {
   return lines.includes("") ? ["----", ...lines, "----", "----"] : lines;
 }
 
-function parseCommand(line: string): { readonly name: string; readonly args: readonly StoryArg[] } {
+function parseCommand(line: string): { readonly name: string; readonly args: readonly TestArg[] } {
   const words = line.match(/[^\s=]+=\([^)]*\)|[^\s]+/g) ?? [];
   const [name, ...rest] = words;
   return {
@@ -107,20 +107,20 @@ function parseCommand(line: string): { readonly name: string; readonly args: rea
 }
 
 /** The values of an argument, or `undefined` when it is not there. */
-export function storyValues(command: StoryCommand, key: string): readonly string[] | undefined {
+export function argValues(command: TestCommand, key: string): readonly string[] | undefined {
   return command.args.find((arg) => arg.key === key)?.values;
 }
 
 /** The one value of an argument, or `fallback`; an argument without a value, or with several, is an error. */
-export function storyValue(command: StoryCommand, key: string, fallback?: string): string {
-  const values = storyValues(command, key);
+export function argValue(command: TestCommand, key: string, fallback?: string): string {
+  const values = argValues(command, key);
   if (values === undefined && fallback !== undefined) return fallback;
   assert(values?.length === 1, `${command.at}: ${command.name} needs ${key}=VALUE`);
   return values[0] as string;
 }
 
 /** Whether a flag was given: the bare word, or `flag=true`. */
-export function storyFlag(command: StoryCommand, key: string): boolean {
-  const values = storyValues(command, key);
+export function hasFlag(command: TestCommand, key: string): boolean {
+  const values = argValues(command, key);
   return values !== undefined && values[0] !== "false";
 }

@@ -1,5 +1,5 @@
 // The seed of random tests: from QUORATE_SEED, so that a failure can be run again, otherwise a fixed one.
-import { isLongRun } from "./trials.ts";
+import { isLongRun } from "./iterations.ts";
 
 /** The number in QUORATE_SEED, or `fallback`. */
 export function seedFromEnvironment(fallback = 1): number {

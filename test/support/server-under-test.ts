@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { promisify } from "node:util";
 import { freePorts } from "./free-ports.ts";
-import { quorateProgram, repositoryRoot } from "./paths.ts";
+import { quorateProgram } from "./paths.ts";
 import { suspend } from "./suspend.ts";
 
 export interface StartOptions {
@@ -17,21 +17,19 @@ export interface StartOptions {
   readonly dataDir?: string;
   readonly name?: string;
   /** How long it may take until it serves. Default: half a minute. */
-  readonly startWithinMs?: number;
+  readonly startTimeoutMs?: number;
 }
 
 /** A program that can be started as a server. */
 export interface Target {
   readonly name: "quorate" | "etcd";
-  /** False while the program can only run alone. */
-  readonly canCluster: boolean;
   start(options?: StartOptions): Promise<ServerUnderTest>;
   /** Starts members of one cluster, named m1, m2 and so on. */
   startCluster(size: number, options?: Omit<StartOptions, "name" | "dataDir">): Promise<readonly ServerUnderTest[]>;
 }
 
 const readyText = "ready to serve client requests";
-const startWithinMsDefault = 30_000;
+const defaultStartTimeoutMs = 30_000;
 const stopTimeoutMs = 10_000;
 const startAttempts = 3;
 const logLinesMax = 400;
@@ -66,11 +64,7 @@ let isAbsenceTold = false;
  * once when a comparison with etcd is left out.
  */
 export function targets(): readonly Target[] {
-  const found: Target[] = [];
-  const servingParts = [join("server", "server.js"), join("server", "cli", "serve", "serve.js")];
-  if (servingParts.every((part) => existsSync(join(repositoryRoot, "dist", part)))) {
-    found.push(createTarget("quorate", process.execPath, [quorateProgram]));
-  }
+  const found = [createTarget("quorate", process.execPath, [quorateProgram])];
   const etcd = findEtcd();
   if (etcd !== undefined) found.push(createTarget("etcd", etcd, []));
   else if (!isAbsenceTold) {
@@ -85,7 +79,6 @@ function createTarget(name: "quorate" | "etcd", program: string, programArgs: re
     new ServerUnderTest(name, program, programArgs, options, member);
   return {
     name,
-    canCluster: name === "etcd" || existsSync(join(repositoryRoot, "dist", "server", "peers", "peer-transport.js")),
     start: async (options = {}) => {
       const [server] = await startAll(async () => [create(options, (await plan([options.name ?? "default"]))[0]!)]);
       return server!;
@@ -143,7 +136,7 @@ export class ServerUnderTest implements AsyncDisposable {
   readonly #args: readonly string[];
   readonly #env: { readonly [name: string]: string };
   readonly #ownsDataDir: boolean;
-  readonly #startWithinMs: number;
+  readonly #startTimeoutMs: number;
   #child: ChildProcess | undefined;
   #exited: Promise<void> = Promise.resolve();
   readonly #lines: string[] = [];
@@ -164,7 +157,7 @@ export class ServerUnderTest implements AsyncDisposable {
     this.dataDir = options.dataDir ?? mkdtempSync(join(tmpdir(), `quorate-test-${target}-`));
     this.#program = program;
     this.#env = options.env ?? {};
-    this.#startWithinMs = options.startWithinMs ?? startWithinMsDefault;
+    this.#startTimeoutMs = options.startTimeoutMs ?? defaultStartTimeoutMs;
     this.#args = [
       ...programArgs,
       ...["--name", name, "--data-dir", this.dataDir],
@@ -213,7 +206,7 @@ export class ServerUnderTest implements AsyncDisposable {
   async #untilReady(child: ChildProcess): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       const fail = (why: string): void => reject(new Error(`${this.target} ${why}\n${this.log}`));
-      const withinMs = this.#startWithinMs;
+      const withinMs = this.#startTimeoutMs;
       const timer = setTimeout(() => fail(`was not ready within ${withinMs} ms`), withinMs);
       child.once("error", (error) => fail(`could not be started: ${error.message}`));
       child.once("exit", (code, signal) => {

@@ -2,7 +2,7 @@
 // the thread that receives it is scheduled. On a busy machine, an etcd member can acknowledge a heartbeat in that window.
 import { type ChildProcess, spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
-import { until } from "./until.ts";
+import { waitFor } from "./wait.ts";
 
 /**
  * Sends SIGSTOP and resolves when every thread of the process has stopped, or the process has exited.
@@ -13,7 +13,7 @@ export async function suspend(child: ChildProcess | undefined): Promise<void> {
   if (child?.pid === undefined || !child.kill("SIGSTOP")) return;
   const { pid } = child;
   // T: stopped. Z and X: exited.
-  await until(`process ${pid} stops after SIGSTOP`, () => threadStates(pid).every((state) => "TZX".includes(state)));
+  await waitFor(`process ${pid} stops after SIGSTOP`, () => threadStates(pid).every((state) => "TZX".includes(state)));
 }
 
 /** The state letter of each thread, as in ps(1). Empty if the process is gone. Outside Linux, the state of the process. */

@@ -74,7 +74,7 @@ export class VirtualClock implements Clock {
   }
 
   /** Lets time pass without anybody noticing: the process stands still, and timers are late afterwards. */
-  standStill(forMs: number): void {
+  stall(forMs: number): void {
     this.#nowMs += forMs;
   }
 }

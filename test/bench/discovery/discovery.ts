@@ -9,10 +9,10 @@ import { parseArgs } from "node:util";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { BackgroundProgram } from "../../compat/interop/background-program.ts";
 import { cacheFolder, firstMissing, run, sources } from "../../compat/interop/prepare.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { targets } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, UsageError } from "../options.ts";
@@ -131,7 +131,7 @@ async function untilAnswered({ name, domain, port }: Server): Promise<void> {
   resolver.setServers([`127.0.0.1:${port}`]);
   const isAnswered = async (): Promise<boolean> =>
     (await resolver.resolve4(`service0.${domain}`).catch(() => [])).length > 0;
-  await until(`${name} answers`, isAnswered, 60_000);
+  await waitFor(`${name} answers`, isAnswered, 60_000);
 }
 
 function measure({ name, domain, port }: Server, folder: string, { services, seconds }: Options): number {

@@ -28,7 +28,7 @@ const putsPerTxn = 100;
 const txnsInFlight = 16;
 const quotaBytes = 64 * 2 ** 30;
 /** A server that reads its whole store first may take minutes. */
-const startWithinMs = 1_200_000;
+const startTimeoutMs = 1_200_000;
 
 export async function runGrowth(args: readonly string[]): Promise<number> {
   const options = parseGrowthOptions(args);
@@ -61,7 +61,7 @@ export async function runGrowth(args: readonly string[]): Promise<number> {
 const mebibytes = (bytes: number): string => `${Math.round(bytes / 2 ** 20).toLocaleString("en")} MiB`;
 
 async function grow(target: Target, keys: number, bytes: number): Promise<Growth> {
-  await using server = await target.start({ args: ["--quota-backend-bytes", String(quotaBytes)], startWithinMs });
+  await using server = await target.start({ args: ["--quota-backend-bytes", String(quotaBytes)], startTimeoutMs });
   const progress = new Progress(`writing to ${target.name}`);
   let startMs = performance.now();
   await using client = await connect({ endpoints: server.endpoint, deadline: "5m" });

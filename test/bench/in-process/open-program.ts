@@ -5,6 +5,7 @@ import { RangeResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { type MemberConfig, silentLogger, startMember } from "../../../server/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { sleep } from "../../support/wait.ts";
 import { H2Client } from "../load/h2-client.ts";
 import { targetOf } from "../load/load-spec.ts";
 import { keyText, paths, rangeMessage } from "../load/messages.ts";
@@ -40,7 +41,7 @@ async function run({ dataDir, key }: OpenSpec): Promise<OpenResult> {
   if (count !== (key === undefined ? 0n : 1n)) throw new Error(`the first read found ${count} keys in ${dataDir}`);
   client.close();
   // Let what the start left behind settle before it is collected.
-  await new Promise((resolve) => setTimeout(resolve, 200));
+  await sleep(200);
   globalThis.gc?.();
   const { heapUsed, external } = process.memoryUsage();
   await member.close();

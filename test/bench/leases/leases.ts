@@ -3,6 +3,7 @@
 import { parseArgs } from "node:util";
 import { connect } from "../../../sdk/index.ts";
 import { targets } from "../../support/server-under-test.ts";
+import { sleep } from "../../support/wait.ts";
 import { cpuTimeOf } from "../lib/process-usage.ts";
 import { numberOf, UsageError } from "../options.ts";
 
@@ -34,11 +35,11 @@ export async function runLeases(args: readonly string[]): Promise<number> {
     await Promise.all(Array.from({ length: open }, () => client.lease.open({ ttl: options.ttlSeconds * 1000 })));
   }
   // Leases that were granted together are renewed together; a first round spreads them as in a program that runs.
-  await pause((options.ttlSeconds * 1000) / 3);
+  await sleep((options.ttlSeconds * 1000) / 3);
   const startMs = performance.now();
   const startCpu = process.cpuUsage();
   const serverStart = cpuTimeOf(server.pid!);
-  await pause(options.seconds * 1000);
+  await sleep(options.seconds * 1000);
   const { user, system } = process.cpuUsage(startCpu);
   const seconds = (performance.now() - startMs) / 1000;
   const serverEnd = cpuTimeOf(server.pid!);
@@ -71,5 +72,3 @@ function parseLeasesOptions(args: readonly string[]) {
     throw new UsageError((cause as Error).message, { cause });
   }
 }
-
-const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));

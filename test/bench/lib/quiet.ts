@@ -1,6 +1,6 @@
 // Waits until nobody else is at work on the machine, for whoever shares one.
 import { availableParallelism } from "node:os";
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../support/wait.ts";
 import { machineCpuSeconds } from "./process-usage.ts";
 
 const sampleMs = 500;

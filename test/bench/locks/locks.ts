@@ -7,8 +7,8 @@ import { parseArgs } from "node:util";
 import { Mutex, openSession, type Session } from "../../../recipes/index.ts";
 import { connect } from "../../../sdk/index.ts";
 import { cacheFolder, firstMissing, run, sources } from "../../compat/interop/prepare.ts";
-import { until } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { median } from "../lib/statistics.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, UsageError } from "../options.ts";
@@ -91,7 +91,7 @@ async function contendHere(endpoint: string, contenders: number): Promise<Figure
     await lock.release();
   });
   // All stand in line and watch before the first one lets go; its own watch is one of them.
-  await until("all wait", () => client.inspect().watches.length === contenders, 300_000);
+  await waitFor("all wait", () => client.inspect().watches.length === contenders, 300_000);
   let calls = 0;
   const onCall = (): void => {
     calls += 1;

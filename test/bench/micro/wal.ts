@@ -21,7 +21,7 @@ import type { LogError } from "../../../server/wal/log-error.ts";
 import { LogStore, type LogStoreOptions } from "../../../server/wal/log-store.ts";
 import { microtasks, VirtualClock } from "../../support/virtual-clock.ts";
 
-export const logFolder = "/data/log";
+export const walDir = "/data/log";
 
 export interface OpenLog {
   readonly log: LogStore;
@@ -32,7 +32,7 @@ export interface OpenLog {
 }
 
 /** A disk that has the folder above the log's for certain. */
-export function diskWithFolder(random: Random): MemoryDisk {
+export function diskWithWalDir(random: Random): MemoryDisk {
   const disk = new MemoryDisk({ random });
   disk.makeFolder("/data");
   return disk.copy();
@@ -55,7 +55,7 @@ export class SlowDisk {
       faultOf: (operation) => this.fault?.(operation),
       ...(capacityBytes === undefined ? {} : { capacityBytes }),
     };
-    this.disk = (from ?? diskWithFolder(random)).copy(options);
+    this.disk = (from ?? diskWithWalDir(random)).copy(options);
   }
 
   async completeSome(count: number): Promise<void> {
@@ -79,7 +79,7 @@ export async function openLog(
   const clock = new VirtualClock();
   const log = await LogStore.open({
     disk,
-    folder: logFolder,
+    folder: walDir,
     clock,
     logger: silentLogger,
     metrics: noMetrics,

@@ -1,5 +1,4 @@
 // The rows: what one client asks for while the others go on, and what must be there before.
-import { setTimeout as sleep } from "node:timers/promises";
 import {
   CompactionRequest,
   CompactionResponse,
@@ -20,6 +19,7 @@ import {
   TxnRequest,
   TxnResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { sleep } from "../../support/wait.ts";
 import { formatCount } from "../lib/text-table.ts";
 import { keyPrefix, keyPrefixEnd, keyText, valueBytes } from "../load/messages.ts";
 import { fill } from "../measure.ts";

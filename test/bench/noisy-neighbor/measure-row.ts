@@ -1,7 +1,7 @@
 // One row on one server: new processes and data, the keys, the steady load, and in the middle of it the large request.
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { StatusRequest, StatusResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { sleep } from "../../support/wait.ts";
 import { ForkedProgram } from "../lib/forked-program.ts";
 import { Histogram } from "../lib/histogram.ts";
 import { untilQuiet } from "../lib/quiet.ts";

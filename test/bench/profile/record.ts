@@ -1,8 +1,8 @@
 // Records V8's profile of a member's main thread over the measured time of whatever measures it.
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { sleep } from "../../support/wait.ts";
 import { type ThreadUsage, threadUsageOf } from "../lib/process-usage.ts";
 import type { MeasureHooks } from "../measure.ts";
 import { type Contender, quorateContender } from "../target.ts";

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { Etcd3, EtcdLeaseInvalidError, EtcdLockFailedError, Range } from "etcd3";
+import { sleep } from "../../support/wait.ts";
 import { findEtcd, findMember, type Program, startServer } from "./server-process.ts";
 
 type Check = (client: Etcd3, endpoint: string) => Promise<void>;
@@ -162,14 +163,14 @@ const checks: { readonly [name: string]: Check } = {
               await owner.lock("resource").do(async () => {
                 inside += 1;
                 assert.equal(inside, 1, "two holders at once");
-                await new Promise((resolve) => setTimeout(resolve, 20));
+                await sleep(20);
                 turns.push(turn);
                 inside -= 1;
               });
               turn += 1;
             } catch (error) {
               if (!(error instanceof EtcdLockFailedError)) throw error;
-              await new Promise((resolve) => setTimeout(resolve, 5));
+              await sleep(5);
             }
           }
         }),

@@ -10,6 +10,7 @@ import type {
   StatusResponse,
   WatchResponse,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { sleep } from "../../support/wait.ts";
 import type { Case, Step } from "./case.ts";
 import { askHttp } from "./http-client.ts";
 import {
@@ -236,7 +237,7 @@ class CaseRun {
         return undefined;
       }
       case "sleep":
-        await new Promise((resolve) => setTimeout(resolve, step.forMs));
+        await sleep(step.forMs);
         return undefined;
       case "until-error": {
         for (let times = 0; times < step.timesMax; times += 1) {

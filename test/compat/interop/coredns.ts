@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, connect, IndeterminateError } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { BackgroundProgram } from "./background-program.ts";
 import { whileEachIsAway } from "./dying-members.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
@@ -29,7 +29,7 @@ export async function tryCoreDns(program: string, members: readonly ServerUnderT
     const resolver = new Resolver({ timeout: 5_000, tries: 3 });
     resolver.setServers([`127.0.0.1:${port}`]);
     await client.kv.put("/skydns/local/skydns/ready/1", JSON.stringify({ host: "127.0.0.1" }));
-    await until(
+    await waitFor(
       `CoreDNS answers\n${server.log}`,
       async () => {
         if (!server.isRunning) throw new Error(`CoreDNS ended: ${server.log}`);
@@ -81,7 +81,7 @@ async function membersDie(client: Client, resolver: Resolver, members: readonly 
   let written = 0;
   await whileEachIsAway(members, async () => {
     const host = `10.0.1.${++written}`;
-    await until(
+    await waitFor(
       "what is written while a member is away is found",
       async () => {
         // The same again does no harm.

@@ -6,10 +6,10 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { goValue, startDiscovery } from "../../server/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { BackgroundProgram } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 import { cacheFolder, firstMissing, run, sources } from "./prepare.ts";
@@ -177,7 +177,7 @@ async function tryReader(reader: Reader, path: string, client: Client): Promise<
     const { program, found } = await reader.start(path, new URL(discovery.url).host, folder);
     await using _ = program;
     const finds = (what: string, ...expected: readonly string[]): Promise<void> =>
-      until(
+      waitFor(
         `${what}\n${program.log}`,
         async () => {
           if (!program.isRunning) throw new Error(`it ended: ${program.log}`);

@@ -1,10 +1,10 @@
 // Drives members with clients, libraries and programs of others, and prints what came of it: `npm run interop [NAME...]`.
 // See README.md beside the sources.
-import { until } from "../../sdk/harness.ts";
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { http1 } from "../../server/transport/support/clients.ts";
 import { startCluster, type TestOwner } from "../../server/transport/support/member.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { kubernetes } from "./kubernetes.ts";
 import { type Language, languages } from "./languages.ts";
 import { type Launch, type Outcome, outcomeOf, type Run, runCases, tableOf } from "./outcomes.ts";
@@ -113,7 +113,7 @@ async function whatTheyNoticed(member: ServerUnderTest, stuck: ServerUnderTest, 
       .filter(([, labels]) => labels!.includes(`"${method}"`))
       .reduce((sum, [, , count]) => sum + Number(count), 0);
   const noticed = async (what: string, condition: () => Promise<boolean>): Promise<void> =>
-    until(what, condition, 10_000);
+    waitFor(what, condition, 10_000);
   return outcomeOf("the members noticed", async () => {
     await noticed("no watcher is left", async () =>
       (await metricsOf(member)).includes("\netcd_debugging_mvcc_watcher_total 0\n"),

@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
 import Consul from "consul";
-import { pause, until } from "../../sdk/harness.ts";
 import { ask } from "../../server/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { BackgroundProgram } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
@@ -31,9 +31,9 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
 
   const count = counterAt(dnsPort, httpPort);
   const untilAllFind = (service: string, instances: number): Promise<void> =>
-    until(`all find ${instances} of ${service}`, async () => (await count(service)) === `${instances}`);
+    waitFor(`all find ${instances} of ${service}`, async () => (await count(service)) === `${instances}`);
   const expectNoChange = async (when: string, forMs: number): Promise<void> => {
-    for (const endMs = performance.now() + forMs; performance.now() < endMs; await pause(20)) {
+    for (const endMs = performance.now() + forMs; performance.now() < endMs; await sleep(20)) {
       assert.deepEqual([when, await count("web"), await count("db")], [when, "2", "1"]);
     }
   };

@@ -12,8 +12,8 @@ import {
   ReadWriteLock,
 } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type Launch, type Outcome, outcomeOf } from "./outcomes.ts";
 
 /** Somebody's program that uses its recipes as it is told. */
@@ -79,7 +79,7 @@ async function takeTurns(client: Client, prefix: string, holder: Side, waiter: S
     return done;
   });
   waiting.catch(() => undefined);
-  await until("it waits", async () => (await client.kv.keys({ prefix })).length === 2, 60_000);
+  await waitFor("it waits", async () => (await client.kv.keys({ prefix })).length === 2, 60_000);
   assert.equal(isIn, false, "both are in");
   await release();
   const releaseWaiter = await waiting;
@@ -153,7 +153,7 @@ async function waitAtTheirs(client: Client, peer: Peer): Promise<void> {
   const passing = barrier.wait().then(() => {
     hasPassed = true;
   });
-  await until("it waits", () => client.inspect().watches.some(({ keys }) => keys === barrier.name));
+  await waitFor("it waits", () => client.inspect().watches.some(({ keys }) => keys === barrier.name));
   assert.equal(hasPassed, false);
   await peer.ask("release", barrier.name, "hold");
   await passing;
@@ -163,7 +163,7 @@ async function meet(client: Client, peer: Peer): Promise<void> {
   const barrier = new DoubleBarrier(client, "pairs/go/round", { count: 2 });
   for (const comesFirst of ["we", "they"]) {
     const prefix = `${barrier.name}/waiters/`;
-    const there = () => until("one has come", async () => (await client.kv.keys({ prefix })).length === 1);
+    const there = () => waitFor("one has come", async () => (await client.kv.keys({ prefix })).length === 1);
     let entering: ReturnType<DoubleBarrier["enter"]>;
     let theirEntering: Promise<string>;
     if (comesFirst === "we") {

@@ -6,9 +6,9 @@ import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { pause, until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { BackgroundProgram } from "./background-program.ts";
 import { whileEachIsAway } from "./dying-members.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
@@ -157,11 +157,11 @@ async function untilSo(what: string, nodes: readonly Node[], condition: () => Pr
   const check = async (): Promise<boolean> => {
     const ended = nodes.find(({ patroni }) => !patroni.isRunning);
     if (ended !== undefined) throw new Error(`Patroni ended: ${ended.patroni.log}`);
-    await pause(100);
+    await sleep(100);
     return condition();
   };
   try {
-    await until(what, check, patienceMs);
+    await waitFor(what, check, patienceMs);
   } catch (error) {
     throw new Error([(error as Error).message, ...nodes.map(({ patroni }) => patroni.log.slice(-1_000))].join("\n"));
   }
@@ -183,7 +183,7 @@ async function membersDie(nodes: readonly Node[], members: readonly ServerUnderT
         nodes[0]!.patroni.log.slice(-1_000),
       );
       await query(nodes[0]!, `INSERT INTO events VALUES ('${writes++}')`);
-      await pause(200);
+      await sleep(200);
     }
   });
   assert.equal((await statusOf(nodes[0]!))?.timeline, before?.timeline, "nobody else led meanwhile");

@@ -7,11 +7,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { goValue } from "../../server/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { BackgroundProgram } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
@@ -47,7 +47,7 @@ export async function tryResolvers(
     resolver.setServers([`${host}:${port}`]);
     const isThere = async (name: string): Promise<boolean> =>
       (await resolver.resolve4(`${name}.service.quorate`).catch(() => [])).length > 0;
-    await until(`the services are found\n${server.log}`, () => isThere("one"));
+    await waitFor(`the services are found\n${server.log}`, () => isThere("one"));
 
     /** By the shell's own file system, in which the configuration is another. */
     const lookup = (program: string, name: string): number => {
@@ -112,7 +112,7 @@ async function tryUnbound(folder: string): Promise<void> {
     `,
   );
   await using unbound = new BackgroundProgram({ program: "unbound", args: ["-dd", "-c", configFile] });
-  await until("it serves", () => {
+  await waitFor("it serves", () => {
     assert(unbound.isRunning, unbound.log);
     return unbound.log.includes("start of service");
   });

@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { lineOf } from "../../../server/cli/client/progress-bar.ts";
 import { Latencies } from "../../../server/cli/load/latencies.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { runInProcess } from "./run-program.ts";
 
 test("check writes, judges, and leaves nothing behind", async (t) => {
-  const member = await startHere(scratchFolder(t));
+  const member = await startLocalMember(tempDir(t));
   t.after(() => member.close());
   const run = (...args: string[]) => runInProcess(["--endpoints", member.clientUrls[0]!, ...args]);
 

@@ -4,9 +4,9 @@ import { Resolver } from "node:dns/promises";
 import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import type { SessionState } from "../../../server/console/shared/session.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { targets } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 
 test("what was asked for runs beside the member, and is gone when that was killed", async () => {
   const [consolePort, dnsPort, httpPort] = (await freePorts(3)) as [number, number, number];
@@ -39,12 +39,12 @@ test("what was asked for runs beside the member, and is gone when that was kille
   const isCatalogueThere = async (): Promise<boolean> =>
     (await fetch(`http://127.0.0.1:${httpPort}/v1/catalog/services`).catch(() => undefined))?.status === 200;
   try {
-    await until("the console is there", isConsoleThere);
-    await until("DNS is answered", isDnsThere);
-    await until("Consul's clients are answered", isCatalogueThere);
+    await waitFor("the console is there", isConsoleThere);
+    await waitFor("DNS is answered", isDnsThere);
+    await waitFor("Consul's clients are answered", isCatalogueThere);
     await server.kill("SIGKILL");
     for (const isThere of [isConsoleThere, isDnsThere, isCatalogueThere]) {
-      await until("it is gone", async () => !(await isThere()));
+      await waitFor("it is gone", async () => !(await isThere()));
     }
   } finally {
     await server.dispose();

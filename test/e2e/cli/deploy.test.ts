@@ -9,8 +9,8 @@ import type { Environment } from "../../../server/cli/serve/environment.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { formatProblems } from "../../../server/cli/serve/setting.ts";
 import type { MemberConfig } from "../../../server/config.ts";
-import { scratchFolder } from "../../robustness/crash/local-member.ts";
 import { repositoryRoot } from "../../support/paths.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const folder = join(repositoryRoot, "server", "deploy");
 const textOf = (name: string): string => readFileSync(join(folder, name), "utf8");
@@ -56,7 +56,7 @@ test("a config file and ETCD_ variables override the image's defaults", async (t
   const url = "https://10.0.0.1:2379";
   const tls = { "cert-file": "c.pem", "key-file": "k.pem", "trusted-ca-file": "ca.pem", "client-cert-auth": "true" };
   const others = { "data-dir": "/data", "listen-client-urls": url, "advertise-client-urls": url };
-  const file = join(scratchFolder(t), "etcd.yml");
+  const file = join(tempDir(t), "etcd.yml");
   writeFileSync(file, JSON.stringify({ ...others, "client-transport-security": tls }));
   const variables = Object.entries({ ...others, ...tls }).map(([name, value]) => [
     `ETCD_${name.toUpperCase().replaceAll("-", "_")}`,

@@ -8,9 +8,10 @@ import { clusterFromRecords, type NameService } from "../../../server/cli/discov
 import { resolveConfig, type ServeConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { startMember } from "../../../server/server.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startLocalMember } from "../../support/local-member.ts";
 import { targets } from "../../support/server-under-test.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const domain = "example.com";
 
@@ -80,7 +81,7 @@ test("SRV records name the members, under etcd's names", async () => {
 
 /** Three members that know nothing but a token find each other at the registry, and a fourth is too late. */
 async function meetAt(t: TestContext, endpoint: string, token: string): Promise<void> {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const ports = await freePorts(4);
   const configs = await Promise.all(
     ports.map(async (port, index): Promise<ServeConfig> => {
@@ -128,7 +129,7 @@ async function meetAt(t: TestContext, endpoint: string, token: string): Promise<
 }
 
 test("members meet in the keys of a cluster that runs, Quorate's or etcd's", async (t) => {
-  await using own = await startHere(scratchFolder(t));
+  await using own = await startLocalMember(tempDir(t));
   await meetAt(t, own.clientUrls[0]!, "token-1");
   const etcd = targets().find(({ name }) => name === "etcd");
   if (etcd === undefined) return;

@@ -4,17 +4,17 @@ import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import type { LogFields } from "../../../server/lib/logger.ts";
 import { startMember } from "../../../server/server.ts";
-import { scratchFolder } from "../../robustness/crash/local-member.ts";
-import { openWire } from "../../robustness/crash/wire.ts";
-import { until } from "../../sdk/harness.ts";
 import { createMemoryLogger } from "../../server/transport/support/door.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+import { openWire } from "../../support/wire.ts";
 
 test("listeners, slow requests, slow commands and compactions are logged in etcd's words", async (t) => {
   const logger = createMemoryLogger();
   const url = "http://127.0.0.1:0";
   const resolved = await resolveConfig(
     [
-      ...["--data-dir", scratchFolder(t), "--listen-client-urls", url, "--advertise-client-urls", url],
+      ...["--data-dir", tempDir(t), "--listen-client-urls", url, "--advertise-client-urls", url],
       ...["--listen-peer-urls", url, "--warning-unary-request-duration=1us", "--warning-apply-duration=1us"],
       "--experimental-bootstrap-defrag-threshold-megabytes=1000",
     ],
@@ -34,7 +34,7 @@ test("listeners, slow requests, slow commands and compactions are logged in etcd
   const traffic = await fieldsOf("serving client traffic insecurely; this is strongly discouraged!");
   assert.deepEqual(traffic, { traffic: "grpc+http", address: member.clientUrls[0] });
   assert.match(String((await fieldsOf("serving peer traffic"))["address"]), /^http:\/\/127\.0\.0\.1:\d+$/);
-  await until("each call is told", () =>
+  await waitFor("each call is told", () =>
     logger.lines.some(
       ({ message, fields }) => message === "request stats" && fields["response type"] === "/etcdserverpb.KV/Put",
     ),

@@ -4,11 +4,11 @@ import { closeSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, write
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { openLogOutputs } from "../../../server/cli/serve/log-output.ts";
-import { scratchFolder } from "../../robustness/crash/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 /** A log whose next line exceeds the size limit. */
 function openFullLog(t: TestContext) {
-  const scratch = scratchFolder(t);
+  const scratch = tempDir(t);
   const dir = join(scratch, "logs");
   const path = join(dir, "q.log");
   mkdirSync(dir);

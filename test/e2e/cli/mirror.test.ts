@@ -4,8 +4,10 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { Mirror, type MirrorOptions } from "../../../server/cli/mirror/mirror.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
 
 const quick = { liveness: { probeAfter: 200, deadAfter: 1_000 }, deadline: 2_000, connectTimeout: 500 } as const;
 
@@ -18,7 +20,7 @@ interface Side {
 }
 
 async function startSide(t: TestContext): Promise<Side> {
-  const member = await startHere(scratchFolder(t));
+  const member = await startLocalMember(tempDir(t));
   const proxy = await TcpProxy.start(member.clientUrls[0]!);
   const client = await connect(member.clientUrls[0]!);
   const mirrorClient = await connect({ endpoints: proxy.endpoint, ...quick });
@@ -35,10 +37,6 @@ const text = (value: string): Buffer => Buffer.from(value);
 async function contentOf(client: Client, prefix = ""): Promise<string> {
   const { items } = await client.kv.list({ prefix });
   return items.map(({ key, value }) => `${key.slice(prefix.length)}=${value}`).join(" ");
-}
-
-async function until(what: () => Promise<boolean>): Promise<void> {
-  while (!(await what())) await new Promise((resolve) => setTimeout(resolve, 20));
 }
 
 test("a mirror copies, follows, and survives lost connections and compactions on either side", async (t) => {
@@ -63,22 +61,33 @@ test("a mirror copies, follows, and survives lost connections and compactions on
   };
   const mirror = new Mirror(options);
   const running = mirror.run();
-  await until(async () => (await contentOf(destination.client, "m/")) === "1=first 2=first 3=first other=foreign");
+  await waitFor(
+    "the condition holds",
+    async () => (await contentOf(destination.client, "m/")) === "1=first 2=first 3=first other=foreign",
+  );
   assert.equal(mirror.written, 2, "what is there already is not written again");
 
   await t.test("transactions, deletes and keys that change often arrive", async () => {
     await source.client.kv.delete("a1");
     for (let version = 0; version < 50; version++) await source.client.kv.put("a2", String(version));
-    await until(async () => (await contentOf(destination.client, "m/")) === "2=49 3=first other=foreign");
+    await waitFor(
+      "the condition holds",
+      async () => (await contentOf(destination.client, "m/")) === "2=49 3=first other=foreign",
+    );
   });
 
   await t.test("a destination that goes away is waited for", async () => {
     await destination.proxy.refuse();
     await source.client.kv.put("a4", "while away");
-    await until(async () => said.some((line) => line.startsWith("the destination does not answer")));
+    await waitFor("the condition holds", async () =>
+      said.some((line) => line.startsWith("the destination does not answer")),
+    );
     await source.client.kv.delete("a3");
     await destination.proxy.accept();
-    await until(async () => (await contentOf(destination.client, "m/")) === "2=49 4=while away other=foreign");
+    await waitFor(
+      "the condition holds",
+      async () => (await contentOf(destination.client, "m/")) === "2=49 4=while away other=foreign",
+    );
   });
 
   await t.test("what was compacted while the source was away is made up for, deletes too", async () => {
@@ -87,7 +96,10 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     const { revision } = await source.client.kv.put("a5", "new");
     await source.client.kv.compact(revision);
     await source.proxy.accept();
-    await until(async () => (await contentOf(destination.client, "m/")) === "2=49 5=new other=foreign");
+    await waitFor(
+      "the condition holds",
+      async () => (await contentOf(destination.client, "m/")) === "2=49 5=new other=foreign",
+    );
   });
   stop.abort();
   await assert.rejects(running);
@@ -98,7 +110,10 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     const again = new AbortController();
     const next = new Mirror({ ...options, startRevision: mirror.revision! + 1n, signal: again.signal });
     const following = next.run();
-    await until(async () => (await contentOf(destination.client, "m/")) === "2=49 other=foreign");
+    await waitFor(
+      "the condition holds",
+      async () => (await contentOf(destination.client, "m/")) === "2=49 other=foreign",
+    );
     again.abort();
     await assert.rejects(following);
   });
@@ -106,7 +121,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
   await t.test("with --delete, what only the destination has goes", async () => {
     const again = new AbortController();
     const cleaning = new Mirror({ ...options, deletesOthers: true, signal: again.signal }).run();
-    await until(async () => (await contentOf(destination.client, "")) === "m/2=49 zz=foreign");
+    await waitFor("the condition holds", async () => (await contentOf(destination.client, "")) === "m/2=49 zz=foreign");
     again.abort();
     await assert.rejects(cleaning);
   });

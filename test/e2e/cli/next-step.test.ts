@@ -5,8 +5,8 @@ import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { asCalled } from "../../../server/cli/program-name.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { waitFor } from "../../support/wait.ts";
 import { runInProcess, runQuorate } from "./run-program.ts";
 
 const fromNpx = { npm_command: "exec" };
@@ -46,7 +46,7 @@ test("who held a lock when the accounts were turned on hears one reason, and no 
   await using server = await startTestServer();
   const run = (...args: readonly string[]) => runInProcess([`--endpoints=${server.endpoint}`, ...args]);
   const held = run("lock", "deploy", "--ttl=4");
-  await until("the lock is held", async () => (await run("get", "deploy/", "--prefix")).stdout.length > 0);
+  await waitFor("the lock is held", async () => (await run("get", "deploy/", "--prefix")).stdout.length > 0);
   await run("user", "add", "root:secret");
   await run("auth", "enable");
   const { status, stderr } = await held;

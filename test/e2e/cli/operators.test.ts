@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { runInProcess } from "./run-program.ts";
 
 async function run(...args: readonly string[]): Promise<string> {
@@ -14,9 +15,9 @@ async function run(...args: readonly string[]): Promise<string> {
 }
 
 test("a snapshot has its member's hash, and what is restored may begin at a later revision", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const [file, dataDir] = [join(folder, "a.db"), join(folder, "b")];
-  await using member = await startHere(join(folder, "a"));
+  await using member = await startLocalMember(join(folder, "a"));
   const endpoint = `--endpoints=${member.clientUrls[0]}`;
   for (const value of ["1", "2"]) await run("put", "k", value, endpoint);
   await run("snapshot", "save", file, endpoint);
@@ -26,7 +27,7 @@ test("a snapshot has its member's hash, and what is restored may begin at a late
   assert.equal((JSON.parse(await run("hashkv", file, "-w", "json")) as { readonly hash: number }).hash, HashKV.hash);
 
   await run("snapshot", "restore", file, "--data-dir", dataDir, "--bump-revision=1000", "--mark-compacted");
-  await using restored = await startHere(dataDir);
+  await using restored = await startLocalMember(dataDir);
   await using client = await connect(restored.clientUrls[0] as string);
   assert.equal((await client.kv.get("k"))?.value, "2");
   assert((await client.kv.put("k", "3")).revision > 1000n);
@@ -34,7 +35,7 @@ test("a snapshot has its member's hash, and what is restored may begin at a late
 });
 
 test("a downgrade is asked about, begun and called off by command", async (t) => {
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   const downgrade = (...args: readonly string[]): Promise<string> =>
     run("downgrade", ...args, `--endpoints=${member.clientUrls[0]}`);
   assert.equal(await downgrade("validate", "3.5.0"), "Downgrade validate success, cluster version 3.6.0\n");

@@ -5,11 +5,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { formatProblems } from "../../../server/cli/serve/setting.ts";
-import { scratchFolder } from "../../robustness/crash/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { everyKeyFile, sampleFile } from "./sample-file.ts";
 
 test("a file with every key of etcd's own sample starts a member", async (t) => {
-  const path = join(scratchFolder(t), "etcd.conf.yml");
+  const path = join(tempDir(t), "etcd.conf.yml");
   for (const content of [sampleFile, everyKeyFile()]) {
     writeFileSync(path, content);
     const resolved = await resolveConfig(["--config-file", path], {});

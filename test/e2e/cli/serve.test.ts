@@ -30,6 +30,7 @@ import { createSystemLogger } from "../../../server/lib/system-logger.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { suspend } from "../../support/suspend.ts";
+import { sleep } from "../../support/wait.ts";
 import { cleanEnvironment, type Ended, runQuorate } from "./run-program.ts";
 
 const readyText = "ready to serve client requests";
@@ -369,7 +370,7 @@ test("rotation puts full files aside and keeps as many as asked for", async (t) 
   compressing("the newest\n");
   const compressed = (): string | undefined => readdirSync(folder).find((name) => name.endsWith(".log.gz"));
   while (compressed() === undefined || readdirSync(folder).length > 2) {
-    await new Promise((resolve) => setTimeout(resolve, 5));
+    await sleep(5);
   }
   assert.match(gunzipSync(readFileSync(join(folder, compressed()!))).toString(), /y{99}|line 39/);
 });
@@ -427,7 +428,7 @@ test("systemd is told when the member serves", async (t) => {
   const env = { NOTIFY_SOCKET: join(folder, "socket"), PATH: `${folder}${delimiter}${process.env["PATH"]}` };
   const member = await startMember(t, join(folder, "d"), [], env);
   while (!existsSync(join(folder, "told")) || readFileSync(join(folder, "told"), "utf8") === "") {
-    await new Promise((resolve) => setTimeout(resolve, 10));
+    await sleep(10);
   }
   assert.equal(readFileSync(join(folder, "told"), "utf8"), `--ready --pid=${member.child.pid} ${env.NOTIFY_SOCKET}\n`);
 });

@@ -8,10 +8,10 @@ import { after, before, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { Registry, type Resolver } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, patience, runInProcess } from "./run-program.ts";
 
 const scratch = mkdtempSync(join(tmpdir(), "quorate-service-"));
@@ -171,7 +171,7 @@ function commandsOn(target: Target): void {
   on("register keeps an instance listed until it is interrupted", async () => {
     await using resolver = await resolve("registered");
     const running = start("register", "registered", "--address=10.0.0.1:80", "--zone=eu-1", '--metadata={"version":2}');
-    await until("it is listed", () => isListed(resolver));
+    await waitFor("it is listed", () => isListed(resolver));
     assert.deepEqual(resolver.list[0]!.metadata, { version: 2, zone: "eu-1" });
     running.child.kill("SIGINT");
     assert.deepEqual(await running.ended, [0, null], running.errors());
@@ -181,22 +181,22 @@ function commandsOn(target: Target): void {
   on("a program is listed while its check passes, and leaves the list before it hears of a signal", async () => {
     await using resolver = await resolve("web");
     const running = await startProgram("web", "--drain=1h");
-    await until("it is listed", () => isListed(resolver));
+    await waitFor("it is listed", () => isListed(resolver));
     assert.equal(resolver.list[0]!.address, running.address);
     running.setHealth(503);
-    await until("it is off the list", () => !isListed(resolver));
-    await until("it is told", () =>
+    await waitFor("it is off the list", () => !isListed(resolver));
+    await waitFor("it is told", () =>
       /web at .* is off the list: its check fails: .* answers with 503/.test(running.errors()),
     );
     running.setHealth(302);
-    await until("it is back", () => isListed(resolver));
+    await waitFor("it is back", () => isListed(resolver));
     running.child.kill("SIGHUP");
-    await until("the program hears of what is for it", () => running.lines().includes("SIGHUP"));
+    await waitFor("the program hears of what is for it", () => running.lines().includes("SIGHUP"));
     running.child.kill("SIGTERM");
-    await until("it leaves the list", () => !isListed(resolver));
+    await waitFor("it leaves the list", () => !isListed(resolver));
     assert.equal(running.lines().includes("SIGTERM"), false, "clients have time to notice");
     running.child.kill("SIGTERM");
-    await until("a second signal hurries it up", () => running.lines().includes("SIGTERM"));
+    await waitFor("a second signal hurries it up", () => running.lines().includes("SIGTERM"));
     // It takes its time, and is waited for.
     assert(isAlive(running.pid()));
     running.child.kill("SIGINT");
@@ -207,10 +207,10 @@ function commandsOn(target: Target): void {
   on("a program that ends by itself is off the list at once; its status is passed on", async () => {
     await using resolver = await resolve("short");
     const running = await startProgram("short", "--ttl=600");
-    await until("it is listed", () => isListed(resolver));
+    await waitFor("it is listed", () => isListed(resolver));
     process.kill(running.pid(), "SIGKILL");
     assert.deepEqual(await running.ended, [137, null], running.errors());
-    await until("it is off the list", () => !isListed(resolver));
+    await waitFor("it is off the list", () => !isListed(resolver));
     const { status } = await run("run", "s", "--address=a:1", "--", "sh", "-c", "exit 3");
     assert.equal(status, 3);
   });
@@ -220,8 +220,8 @@ function commandsOn(target: Target): void {
     const log = join(mkdtempSync(join(scratch, "o-")), "log");
     const script = `sleep 1000 & echo "$$ $!" > ${log}; wait`;
     const running = start("run", "orphan", "--address=a:1", "--", "sh", "-c", script);
-    await until("it is listed", () => isListed(resolver));
-    await until("the program runs", () => {
+    await waitFor("it is listed", () => isListed(resolver));
+    await waitFor("the program runs", () => {
       try {
         return readFileSync(log, "utf8").endsWith("\n");
       } catch {
@@ -232,7 +232,7 @@ function commandsOn(target: Target): void {
     assert.deepEqual(pids.map(isAlive), [true, true]);
     running.child.kill("SIGKILL");
     await running.ended;
-    await until("both are gone", () => !pids.some(isAlive));
+    await waitFor("both are gone", () => !pids.some(isAlive));
   });
 
   on("who may not is told what to type, and a program that nobody could find is ended", async () => {
@@ -294,9 +294,9 @@ function commandsOn(target: Target): void {
         cases.map(async ([flag, reason], index) => {
           await using resolver = await resolve(`checked-${index}`);
           const running = start("register", `checked-${index}`, "--address=a:1", "--check-timeout=20s", flag);
-          if (reason === undefined) await until(flag, () => isListed(resolver));
+          if (reason === undefined) await waitFor(flag, () => isListed(resolver));
           // A warning tells of whoever waits in vain.
-          else await until(flag, () => reason.test(running.errors()));
+          else await waitFor(flag, () => reason.test(running.errors()));
           assert.equal(isListed(resolver), reason === undefined);
           running.child.kill("SIGTERM");
           assert.deepEqual(await running.ended, [0, null], running.errors());
@@ -305,10 +305,10 @@ function commandsOn(target: Target): void {
       await using resolver = await resolve("serving");
       const flags = ["--check-interval=50ms", "--check-timeout=20s", `--check-grpc=127.0.0.1:${port}/known`];
       const running = start("register", "serving", "--address=a:1", ...flags);
-      await until("it serves", () => isListed(resolver));
+      await waitFor("it serves", () => isListed(resolver));
       answer = 2;
-      await until("it does not", () => !isListed(resolver));
-      await until("it is told", () => running.errors().includes("its check fails: it says NOT_SERVING"));
+      await waitFor("it does not", () => !isListed(resolver));
+      await waitFor("it is told", () => running.errors().includes("its check fails: it says NOT_SERVING"));
       running.child.kill("SIGTERM");
       await running.ended;
     } finally {

@@ -13,6 +13,7 @@ import {
   registerGrpcResolver,
 } from "../../../recipes/index.ts";
 import { type Client, op } from "../../../sdk/index.ts";
+import { sleep } from "../../support/wait.ts";
 import type { Actor, Cast } from "./cast.ts";
 import { greet } from "./greeting.ts";
 import { electionName, lockName, serviceName } from "./messages.ts";
@@ -24,7 +25,6 @@ export interface Scene {
   readonly cast: Cast;
 }
 
-const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 const limitMs = 60_000;
 
 /** Waits until something holds; false if that takes too long. */
@@ -32,7 +32,7 @@ async function comesTrue(condition: () => boolean | Promise<boolean>): Promise<b
   const endMs = performance.now() + limitMs;
   while (!(await condition())) {
     if (performance.now() > endMs) return false;
-    await pause(10);
+    await sleep(10);
   }
   return true;
 }
@@ -123,14 +123,14 @@ async function oneDies(
   const headStartMs = ttlMs * 0.28;
   await victim.hears("renewed", victim.count("renewed"));
   await victim.freeze();
-  await pause(headStartMs);
+  await sleep(headStartMs);
   await victim.kill();
   const killedMs = performance.now();
   stage.line(victim.name, `is gone (SIGKILL), ${seconds(headStartMs)} after its last sign of life`);
   const answers: string[] = [];
   const isGone = await comesTrue(async () => {
     answers.push(await greetings.call("client"));
-    await pause(100);
+    await sleep(100);
     return list.endpoints.every((endpoint) => nameOf(endpoint) !== victim.name);
   });
   const vanishedMs = performance.now() - killedMs;

@@ -1,5 +1,6 @@
 // The act of the cluster: three members, one of which leads and is killed in the middle of everything.
 import { type Client, ClientError, connect } from "../../../sdk/index.ts";
+import { sleep } from "../../support/wait.ts";
 import type { Scene } from "./acts.ts";
 import { Cast } from "./cast.ts";
 import { Member } from "./member.ts";
@@ -8,7 +9,6 @@ import { type Stage, seconds } from "./stage.ts";
 
 const prefix = "demo/journal/";
 const entryOf = (number: number): string => `${prefix}${String(number).padStart(6, "0")}`;
-const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Writes numbered entries one after the other, and remembers which of them it was told are safe. */
 class Journal {
@@ -32,16 +32,16 @@ class Journal {
         this.lastMs = performance.now();
       } catch {
         // Nobody said yes: this one may be there or not, and it is not counted. The next one has a number of its own.
-        await pause(10);
+        await sleep(10);
       }
-      await pause(2);
+      await sleep(2);
     }
   }
 
   /** Waits until so many more are acknowledged. */
   async grows(by: number): Promise<void> {
     const count = this.acknowledged.length + by;
-    while (this.acknowledged.length < count) await pause(5);
+    while (this.acknowledged.length < count) await sleep(5);
   }
 
   async end(): Promise<void> {
@@ -113,7 +113,7 @@ async function leaderOf(members: readonly Member[], client: Client, before?: Mem
       // Between two leaders nobody can say.
       if (!(error instanceof ClientError)) throw error;
     }
-    await pause(50);
+    await sleep(50);
   }
 }
 

@@ -4,6 +4,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
+import { sleep } from "../../support/wait.ts";
 
 class Run {
   output = "";
@@ -24,7 +25,7 @@ class Run {
   async until(text: string): Promise<void> {
     while (!this.output.includes(text)) {
       assert(this.child.exitCode === null, this.output);
-      await new Promise((resolve) => setTimeout(resolve, 20));
+      await sleep(20);
     }
   }
 

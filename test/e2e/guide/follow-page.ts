@@ -4,9 +4,9 @@
 // end by itself. A `text` block is what is seen next of one of the programs above it.
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, delimiter, join } from "node:path";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type Block, type Page, sourceName } from "./pages.ts";
 import { Terminal } from "./terminal.ts";
 
@@ -84,12 +84,12 @@ export async function followPage(page: Page, place: Place): Promise<readonly str
       const where = `${page.path}:${block.line}`;
       if (block.language === "text") {
         const text = local(block.code);
-        await until(`${where} is seen`, () => started.some(({ terminal }) => terminal.shows(text)));
+        await waitFor(`${where} is seen`, () => started.some(({ terminal }) => terminal.shows(text)));
       } else {
         const isShown = page.blocks[index + 1]?.language === "text";
         const terminal = start(block);
         started.unshift({ where, terminal });
-        if (!isShown) await until(`${where} ends`, () => !terminal.isRunning);
+        if (!isShown) await waitFor(`${where} ends`, () => !terminal.isRunning);
       }
     }
   } catch (error) {

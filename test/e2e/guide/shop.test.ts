@@ -5,8 +5,8 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { repositoryRoot } from "../../support/paths.ts";
+import { waitFor } from "../../support/wait.ts";
 
 const program = join(repositoryRoot, "dist", "recipes", "examples", "main.js");
 
@@ -29,7 +29,7 @@ test("the shop sells, survives the death of processes, follows its configuration
       pid: Number(pid),
     }));
   try {
-    await until("all services serve", () => instances().length === 4);
+    await waitFor("all services serve", () => instances().length === 4);
     const shops = instances().filter(({ service }) => service === "shop");
     const order = async ({ url }: Instance): Promise<{ number: number; price: number }> => {
       const response = await fetch(`${url}/orders/apple`, { method: "POST" });
@@ -47,8 +47,8 @@ test("the shop sells, survives the death of processes, follows its configuration
 
     await using client = await connect(/the store is at (\S+)/.exec(output)![1]!);
     await client.kv.put("config/shop/discountPercent", "50");
-    await until("the discount is given", async () => (await order(shops[1]!)).price < 100);
-    await until("everything sold is shipped and counted", async () => {
+    await waitFor("the discount is given", async () => (await order(shops[1]!)).price < 100);
+    await waitFor("everything sold is shipped and counted", async () => {
       const { shipped } = JSON.parse((await client.kv.get("shop/report"))?.value ?? "{}") as { shipped?: number };
       return shipped === Number((await client.kv.get("shop/numbers"))?.value);
     });

@@ -4,9 +4,9 @@ import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
-import { pause, until } from "../../sdk/harness.ts";
 import type { ServerUnderTest, Target } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { OutsideStore } from "./outside-store.ts";
 import {
   breakable,
@@ -271,7 +271,7 @@ class Weather {
 
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      await pause(this.#pauseMs / 3 + this.#random.below((this.#pauseMs * 4) / 3));
+      await sleep(this.#pauseMs / 3 + this.#random.below((this.#pauseMs * 4) / 3));
       if (signal.aborted) break;
       await this.#strike();
     }
@@ -330,7 +330,7 @@ class Weather {
         return worker.send({ kind: "jump", ms: (this.#random.below(2) === 0 ? 1 : -1) * 3_600_000 });
       case "server-stop":
         await this.#server.pause();
-        await pause(this.#random.below(ttlMs * 1.5));
+        await sleep(this.#random.below(ttlMs * 1.5));
         return this.#server.resume();
       case "server-kill":
         await this.#server.kill();
@@ -341,7 +341,7 @@ class Weather {
   }
 
   #later(ms: number, heal: () => void): void {
-    const healing = pause(ms).then(heal);
+    const healing = sleep(ms).then(heal);
     this.#healing.add(healing);
     void healing.finally(() => this.#healing.delete(healing));
   }
@@ -351,7 +351,7 @@ class Weather {
 export async function runCampaign(target: Target, options: CampaignOptions): Promise<CampaignReport> {
   const { mode, seed, workers: workersMax = 4, loops = 4, names: namesMax = 6 } = options;
   const startMs = performance.now();
-  await using server = await target.start({ args: serverArgs, startWithinMs: 120_000 });
+  await using server = await target.start({ args: serverArgs, startTimeoutMs: 120_000 });
   const random = createRandom(seed);
   const referee = new Referee(mode);
   const names = Array.from({ length: namesMax }, (_, index) => `campaign/${index}`);
@@ -378,13 +378,13 @@ export async function runCampaign(target: Target, options: CampaignOptions): Pro
       (referee.outcomes.done >= options.sections &&
         referee.hasSeenAll &&
         (options.untilLost === undefined || referee.hasSeenLosses(options.untilLost)));
-    await until("the campaign ends", isDone, options.limitMs + 60_000);
+    await waitFor("the campaign ends", isDone, options.limitMs + 60_000);
     ending.abort();
     await striking;
     await Promise.all(workers.map((worker) => worker.end()));
     // What was written inside is judged to the end.
     await client.kv.put(targetKey(endName), "end");
-    await until("the referee has seen everything", () => referee.isAtEnd);
+    await waitFor("the referee has seen everything", () => referee.isAtEnd);
     if (isShelf(mode)) await referee.shelf.finish(client);
   } finally {
     ending.abort();

@@ -2,7 +2,7 @@
 // promises is counted here from its keys and from marks that its users write while they hold something.
 import { Queue } from "../../../recipes/index.ts";
 import { type Client, op, type WatchEvent } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
+import { waitFor } from "../../support/wait.ts";
 import {
   type AdditionStep,
   type Confirmed,
@@ -157,7 +157,7 @@ export class ShelfJudge {
     const consumer = queue.consume(async (item) => {
       await item.done(client.txn().then(op.put(shelfKey("queue", item.value), "1")));
     });
-    await until("the queue is empty", async () => {
+    await waitFor("the queue is empty", async () => {
       const { ready, delayed, claimed } = await queue.inspect();
       return ready + delayed + claimed === 0;
     });

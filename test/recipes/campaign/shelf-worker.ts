@@ -1,7 +1,6 @@
 // What one loop of a shelf campaign does: picks a recipe, uses it once, and leaves marks for the judge. `isGuarded: false` is the
 // program that believes what it was told some time ago.
 import { randomUUID } from "node:crypto";
-import { setTimeout as pause } from "node:timers/promises";
 import {
   acquireAll,
   Counter,
@@ -20,6 +19,7 @@ import {
 } from "../../../recipes/index.ts";
 import { type Client, op } from "../../../sdk/index.ts";
 import type { Random } from "../../../server/lib/random.ts";
+import { sleep } from "../../support/wait.ts";
 import { type AdditionStep, type Confirmed, permits, shelfKey, shelfName } from "./protocol.ts";
 
 export interface ShelfUser {
@@ -41,7 +41,7 @@ const patience = ({ signal }: ShelfUser) => ({ signal, wait: "5s" }) as const;
 /** Time between looking and writing, so that stops meet it there. */
 const dwell = ({ isGuarded, onInside }: ShelfUser, random: Random): Promise<void> => {
   onInside();
-  return pause(isGuarded ? random.below(4) : 60);
+  return sleep(isGuarded ? random.below(4) : 60);
 };
 
 /** Says that we are inside; what is guarded is refused if we are not. */
@@ -87,7 +87,7 @@ const uses: readonly Use[] = [
     try {
       const next = user.isGuarded ? await counter.add() : (await counter.get()) + 1n;
       if (!user.isGuarded) {
-        await pause(5);
+        await sleep(5);
         await user.client.kv.put(counter.name, String(next));
       }
       user.say({ recipe: "counter", value: String(next) });
@@ -152,7 +152,7 @@ export function startJobs(user: ShelfUser): () => Promise<void> {
         // An answer that is lost leaves it open how far the log has come: then somebody else goes on.
         if (isGuarded) await leadership.commit(txn);
         else await txn.commit();
-        await pause(isGuarded ? 10 : 20);
+        await sleep(isGuarded ? 10 : 20);
       }
     },
     { session, restartDelay: 10 },

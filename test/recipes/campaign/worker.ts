@@ -1,7 +1,6 @@
 // One worker of a campaign, a process of its own: several loops that acquire, work, release, over and over. It never
 // looks at the lock's signal before it writes, as a program that trusts its lock does not: what protects is what the
 // stores do.
-import { setTimeout as pause } from "node:timers/promises";
 import {
   Election,
   type HeldLock,
@@ -12,6 +11,7 @@ import {
 } from "../../../recipes/index.ts";
 import { type Client, ClientError, connect, op } from "../../../sdk/index.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
+import { sleep } from "../../support/wait.ts";
 import { stall } from "../support.ts";
 import {
   type FromWorker,
@@ -49,8 +49,8 @@ function ask(request: Access): Promise<{ accepted: boolean; version: number }> {
 
 /** Where updates are to be lost, a section dwells between reading and writing, so that stops meet it there. */
 async function dwell(random: Random): Promise<void> {
-  if (isExpectedToFail(order.mode)) await pause(20);
-  else if (random.below(4) === 0) await pause(random.below(4));
+  if (isExpectedToFail(order.mode)) await sleep(20);
+  else if (random.below(4) === 0) await sleep(random.below(4));
 }
 
 async function workOutside(lock: HeldLock, random: Random): Promise<SectionOutcome> {
@@ -77,7 +77,7 @@ async function rule(client: Client, leadership: Leadership, random: Random): Pro
   for (let number = 1; number <= entries; number++) {
     const entry = `${leadership.epoch}:${number}`;
     await leadership.commit(client.txn().then(op.put(targetKey(leadership.name), entry)));
-    if (random.below(4) === 0) await pause(random.below(3));
+    if (random.below(4) === 0) await sleep(random.below(3));
   }
   return "done";
 }
@@ -117,7 +117,7 @@ async function shelfLoop(user: ShelfUser, random: Random): Promise<void> {
   while (!ending.signal.aborted) {
     const outcome = await outcomeOf(useShelf(user, random).then(() => "done" as const));
     say({ kind: "section", name: "shelf", outcome });
-    if (outcome !== "done" && !ending.signal.aborted) await pause(5);
+    if (outcome !== "done" && !ending.signal.aborted) await sleep(5);
   }
 }
 
@@ -128,7 +128,7 @@ async function loop(client: Client, sessions: SessionSource, random: Random): Pr
       say({ kind: "section", name, outcome: await section(client, sessions, name, random) });
     } catch {
       // It was not acquired: out of time, session lost, cluster away. That is weather here.
-      if (!ending.signal.aborted) await pause(5);
+      if (!ending.signal.aborted) await sleep(5);
     }
   }
 }

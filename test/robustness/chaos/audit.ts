@@ -1,10 +1,11 @@
 // The end of a run, when all faults are over: do all members hold the same, and is it what happened?
 import type { MemberListResponse, RangeResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { WatchCreateRequest, type WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { sleep } from "../../support/wait.ts";
 import { drawKeyValue } from "../linearizability/draw.ts";
 import type { KeyValue } from "../linearizability/operation.ts";
 import { isSameKeyValue } from "../linearizability/same-result.ts";
-import { type Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
+import type { Cluster, ClusterMember } from "./cluster/cluster.ts";
 import { takeSome } from "./workload/take-some.ts";
 import type { Truth } from "./workload/truth.ts";
 import { toKeyValue, toWatchedChange } from "./workload/wire.ts";
@@ -57,7 +58,7 @@ async function untilLevel(cluster: Cluster): Promise<void> {
     const applied = new Set(statuses.map((status) => status?.appliedIndex));
     if (applied.size === 1 && !applied.has(undefined)) return;
     if (performance.now() > endMs) throw new Error(`members do not come level: ${[...applied].join(", ")}`);
-    await pause(100);
+    await sleep(100);
   }
 }
 

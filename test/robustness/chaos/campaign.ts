@@ -1,7 +1,8 @@
 // One run: a cluster, clients, faults, and at the end the question whether all of it was right.
 import { createRandom, type Random } from "../../../server/lib/random.ts";
+import { sleep } from "../../support/wait.ts";
 import { audit } from "./audit.ts";
-import { Cluster, pause, troubledMember } from "./cluster/cluster.ts";
+import { Cluster, troubledMember } from "./cluster/cluster.ts";
 import type { Fault, FaultScene, Lane } from "./faults/fault.ts";
 import { membershipFaults } from "./faults/membership-faults.ts";
 import { networkFaults } from "./faults/network-faults.ts";
@@ -127,7 +128,7 @@ class Run {
     await this.#cluster.heal();
     const healedAt = this.#recorder.now;
     // Clients go on for a while in peace, so that it is seen that service has returned.
-    await pause(2000);
+    await sleep(2000);
     this.#stopClients.abort();
     await Promise.all(asking);
     await this.#untilLeasesEnd();
@@ -209,7 +210,7 @@ class Run {
         return;
       }
       this.#current.set(lane, "");
-      await pause(random.below(this.#options.restMs ?? 1500));
+      await sleep(random.below(this.#options.restMs ?? 1500));
     }
   }
 
@@ -221,7 +222,7 @@ class Run {
       const answer = await this.#cluster.callAny("Lease/LeaseLeases", {});
       const left = (answer as { readonly leases: readonly unknown[] } | undefined)?.leases.length;
       if (this.#holders.alive === 0 && left === 0) return;
-      await pause(200);
+      await sleep(200);
     }
   }
 
@@ -233,7 +234,7 @@ class Run {
       const header = (answer as { readonly header: { readonly revision: bigint } } | undefined)?.header;
       const revision = header === undefined ? Number.POSITIVE_INFINITY : Number(header.revision);
       if (this.#followers.every(({ nextRevision }) => nextRevision > revision)) return;
-      await pause(100);
+      await sleep(100);
     }
   }
 

@@ -3,7 +3,7 @@
 // members are equal at the end. `--only kill,partition` has only faults with such a word in their name; `--mutants
 // raft/read-without-quorum` has members with these planted bugs, to see that they are found.
 import { parseArgs } from "node:util";
-import { plantBugs } from "../mutation/mutate.ts";
+import { mutate } from "../mutation/mutate.ts";
 import type { Progress, Report } from "./campaign.ts";
 
 const { values } = parseArgs({
@@ -17,7 +17,7 @@ const { values } = parseArgs({
   },
 });
 
-const build = plantBugs(values.mutants.split(",").filter((name) => name !== ""));
+const build = mutate(values.mutants.split(",").filter((name) => name !== ""));
 const campaign: typeof import("./campaign.ts") = await import(new URL("test/robustness/chaos/campaign.js", build).href);
 
 const seed = values.seed === undefined ? Math.floor(Math.random() * 2 ** 31) : Number(values.seed);

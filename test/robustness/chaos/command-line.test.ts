@@ -8,7 +8,8 @@ import { runProgram } from "../../e2e/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { etcdSeries, findEtcd } from "../../support/server-under-test.ts";
-import { Cluster, pause } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster } from "./cluster/cluster.ts";
 import { MemberProcess, type UnexpectedEnd } from "./cluster/member-process.ts";
 
 /** Runs a command and returns what it printed. */
@@ -38,7 +39,7 @@ async function patiently<T>(what: () => Promise<T>): Promise<T> {
       return await what();
     } catch (error) {
       if (tries === 60) throw error;
-      await pause(250);
+      await sleep(250);
     }
   }
 }

@@ -7,9 +7,9 @@ import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { openState, restoreInto } from "../../server/backup/restored.ts";
 import { fill } from "../../support/fill.ts";
+import { isLongRun } from "../../support/iterations.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import { isLongRun } from "../../support/trials.ts";
-import { until } from "../../support/until.ts";
+import { waitFor } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 import { DataVolume } from "./cluster/data-volume.ts";
 
@@ -21,7 +21,7 @@ const value = "v".repeat(256 * 1024);
 /** Enables auth and makes m1 the leader. */
 async function prepare(cluster: Cluster): Promise<ClusterMember> {
   const member = cluster.member("m1");
-  await until("m1 leads", async () => {
+  await waitFor("m1 leads", async () => {
     const leader = await cluster.untilLeader();
     if (leader !== member) await leader.wire.call("Maintenance/MoveLeader", { targetID: member.id });
     return leader === member;
@@ -51,7 +51,7 @@ async function get({ endpoint }: ClusterMember, path: string): Promise<string> {
 }
 
 const untilStatus = (member: ClusterMember, path: string, status: number): Promise<void> =>
-  until(`${path} responds with ${status}`, async () => (await get(member, path)).startsWith(String(status)), 90_000);
+  waitFor(`${path} responds with ${status}`, async () => (await get(member, path)).startsWith(String(status)), 90_000);
 
 async function putUntilRejected(client: Client, prefix: string): Promise<number> {
   for (let count = 0; ; count++) {
@@ -64,7 +64,10 @@ async function putUntilRejected(client: Client, prefix: string): Promise<number>
 
 /** Waits until another member leads, by the account of `observer`. */
 const untilReplaced = (member: ClusterMember, observer: Client): Promise<void> =>
-  until("another member leads", async () => ![0n, member.id].includes((await observer.maintenance.status()).leaderId));
+  waitFor(
+    "another member leads",
+    async () => ![0n, member.id].includes((await observer.maintenance.status()).leaderId),
+  );
 
 test("a leader whose WAL hangs reports it and transfers leadership, and clients move on", async () => {
   const program = () => ["--import", new URL("./cluster/hanging-wal.js", import.meta.url).href, quorateProgram];
@@ -89,7 +92,7 @@ test("a leader whose WAL hangs reports it and transfers leadership, and clients 
   const reading = (async () => {
     for await (const { events } of watch) hasEvent ||= events.length > 0;
   })();
-  await until("the watch has moved to a member that applies entries", () => hasEvent);
+  await waitFor("the watch has moved to a member that applies entries", () => hasEvent);
   await watch.close();
   await reading;
 
@@ -111,7 +114,7 @@ if (DataVolume.canMount()) {
     await untilReplaced(member, other);
     const { id } = await other.lease.grant({ ttl: "2s" });
     await other.kv.put("leased", "v", { leaseId: id });
-    await until("the lease expires", async () => (await other.kv.get("leased")) === undefined);
+    await waitFor("the lease expires", async () => (await other.kv.get("leased")) === undefined);
     assert.match(await get(member, "/health"), /^503 .*ALARM NOSPACE/);
     await untilStatus(cluster.member("m2"), "/health", 200);
 
@@ -125,7 +128,7 @@ if (DataVolume.canMount()) {
     const member = await prepare(cluster);
     await using both = await connectTo(member, cluster.member("m2"));
     await using only = await connectTo(member);
-    await until("the member sends clients elsewhere", async () => {
+    await waitFor("the member sends clients elsewhere", async () => {
       member.volume.fill(0);
       const [result] = await Promise.allSettled([only.kv.put("k", "v")]);
       return result.status === "rejected" && result.reason.message.includes("its disk is full; use another endpoint");
@@ -144,7 +147,7 @@ if (DataVolume.canMount()) {
       written += await putUntilRejected(client, `big/${written}/`);
       return written * value.length >= 44 * mebibyte;
     };
-    await until("the store fills the disk", fillStore, 120_000);
+    await waitFor("the store fills the disk", fillStore, 120_000);
     // Puts the volume clearly beyond that point.
     const { bavail, bsize } = statfsSync(member.volume.folder);
     member.volume.fill(bavail * bsize - 6 * mebibyte);
@@ -180,11 +183,11 @@ if (DataVolume.canMount()) {
       await client.kv.compact(2n, { physical: true });
       member.volume.fill(0);
       await untilStatus(member, "/health", 503);
-      await until("the reserve is released", () => !existsSync(join(member.volume.folder, "member", "reserve")));
+      await waitFor("the reserve is released", () => !existsSync(join(member.volume.folder, "member", "reserve")));
       member.volume.fill(8 * mebibyte);
 
       await client.kv.delete({ prefix: "small/" }, { deadline: "2m" });
-      await until("a flush fails", () => cluster.logs().join().includes("writes are refused until there is room"));
+      await waitFor("a flush fails", () => cluster.logs().join().includes("writes are refused until there is room"));
       // A compaction keeps the tombstones of its own revision.
       await client.kv.compact((await client.kv.delete("last")).header.revision);
       await client.maintenance.defragment({ deadline: "2m" });
@@ -202,7 +205,7 @@ if (DataVolume.canMount()) {
     await client.kv.compact(header.revision, { physical: true });
     for (let count = 0; count < 8; count++) await client.kv.put(`buffered/${count}`, value);
     // Another process takes the reserve as soon as it is released.
-    await until("the reserve is used up", async () => {
+    await waitFor("the reserve is used up", async () => {
       member.volume.fill(0);
       return !existsSync(join(member.volume.folder, "member", "reserve"));
     });

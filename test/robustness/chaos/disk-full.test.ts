@@ -2,7 +2,8 @@
 // acknowledged, and goes on when there is room.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 import { DataVolume } from "./cluster/data-volume.ts";
 
 const sizeBytes = 192 * 1024 * 1024;
@@ -39,7 +40,7 @@ if (DataVolume.canMount()) {
     const { acknowledged, why } = await writeUntilRefused(member, 1);
     assert.match(why, /database space exceeded/);
     // A flush that finds no room must not be the end either.
-    await pause(1000);
+    await sleep(1000);
     assert.deepEqual(cluster.unexpectedEnds, []);
     assert.equal(await countOf(member), acknowledged);
 
@@ -52,7 +53,7 @@ if (DataVolume.canMount()) {
     for (let tries = 0; (await put(member, acknowledged)) !== undefined; tries++) {
       assert(tries < 100, await put(member, acknowledged));
       await member.wire.call("Maintenance/Alarm", { action: 2, memberID: member.id, alarm: 1 });
-      await pause(100);
+      await sleep(100);
     }
     assert.equal(await countOf(member), acknowledged + 1);
     assert.deepEqual(cluster.unexpectedEnds, []);

@@ -2,7 +2,8 @@
 // they must not vote, and must say what to do.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 
 const timeoutMs = 60_000;
 
@@ -25,7 +26,7 @@ async function endsWithAdvice({ id, name, process }: ClusterMember): Promise<voi
   // Its last words are on their way still when it is gone.
   for (const endMs = performance.now() + timeoutMs; process.state !== "down" || !process.logTail.includes(advice); ) {
     assert(performance.now() < endMs, `${name} is ${process.state}\n${process.logTail}`);
-    await pause(50);
+    await sleep(50);
   }
   assert(process.logTail.includes(`member add ${name} --peer-urls=`), process.logTail);
 }
@@ -58,7 +59,7 @@ for (const [when, flags] of starts) {
     };
     if (when === "first") {
       startEmptied();
-      await pause(1000);
+      await sleep(1000);
     }
     a.process.start();
     if (when !== "first") startEmptied();
@@ -79,7 +80,7 @@ for (const [when, flags] of starts) {
     // A cluster that was just mended takes nobody in for some seconds.
     for (let left = 30; left > 0 && replaced === undefined; left--) {
       replaced = await cluster.add(a, false);
-      if (replaced === undefined) await pause(1000);
+      if (replaced === undefined) await sleep(1000);
     }
     assert(replaced !== undefined && (await replaced.process.untilReady(timeoutMs)), replaced?.process.logTail);
     assert.equal(await get(replaced, "money"), "100");
@@ -97,7 +98,7 @@ test("two of three that were emptied found no second history", async () => {
   // They say for whom they wait after some seconds, which is longer than an election takes.
   for (const endMs = performance.now() + timeoutMs; !a.process.logTail.includes("m3 at http"); ) {
     assert(performance.now() < endMs, a.process.logTail);
-    await pause(100);
+    await sleep(100);
   }
   assert(!a.process.isReady && !b.process.isReady, "those who forgot began anew");
   c.process.start();

@@ -1,7 +1,8 @@
 // How long a cluster of three is without service when its leader dies: from the SIGKILL to the next write that is
 // acknowledged, at default timeouts. `node dist/test/robustness/chaos/failover.js [--kills 20]` prints a table.
 import { type Client, connect } from "../../../sdk/index.ts";
-import { Cluster, pause } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster } from "./cluster/cluster.ts";
 
 export interface Failover {
   readonly killed: string;
@@ -34,7 +35,7 @@ export async function measureFailovers(
     const leader = await cluster.untilLeader();
     await Promise.all([many, one].map((client) => client.kv.put("failover/before", String(at))));
     // Not in step with heartbeats.
-    await pause(settleMs + Math.random() * 200);
+    await sleep(settleMs + Math.random() * 200);
     await leader.process.kill();
     const killedMs = performance.now();
     const [ms, oneByOneMs] = await Promise.all([firstWriteOfMany(many), firstWriteOneByOne(one)]).then((times) =>
@@ -60,7 +61,7 @@ async function firstWriteOfMany(client: Client): Promise<number> {
       },
       () => undefined,
     );
-    await pause(everyMs);
+    await sleep(everyMs);
   }
   return answeredMs;
 }
@@ -72,7 +73,7 @@ async function firstWriteOneByOne(client: Client): Promise<number> {
       return performance.now();
     } catch {
       // What is measured.
-      await pause(everyMs);
+      await sleep(everyMs);
     }
   }
 }

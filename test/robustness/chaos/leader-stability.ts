@@ -3,7 +3,8 @@
 // told whether leadership moved, whether leases were lost, and how long writes took.
 // `node dist/test/robustness/chaos/leader-stability.js [--mebibytes 200]` prints a table.
 import { type Client, connect, type LeaseHandle } from "../../../sdk/index.ts";
-import { Cluster, pause, troubledMember } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster, troubledMember } from "./cluster/cluster.ts";
 import { quantile } from "./failover.ts";
 
 export interface Steadiness {
@@ -52,7 +53,7 @@ export async function watchSteadiness(
   try {
     await trouble();
     // What follows from it may take a moment to show.
-    await pause(leaseTtlMs);
+    await sleep(leaseTtlMs);
   } finally {
     stop.abort();
   }
@@ -92,7 +93,7 @@ async function writeOn(client: Client, signal: AbortSignal): Promise<{ taken: nu
     );
     underWay.add(write);
     void write.then(() => underWay.delete(write));
-    await pause(everyMs);
+    await sleep(everyMs);
   }
   await Promise.all(underWay);
   return result;
@@ -105,10 +106,10 @@ export async function followerStalls(cluster: Cluster, how: "process" | "event l
   return watchSteadiness(cluster, `follower's ${how} stands still for 2 s`, async () => {
     if (how === "event loop") {
       process.kill(follower.pid, "SIGUSR2");
-      await pause(2500);
+      await sleep(2500);
     } else {
       await follower.freeze();
-      await pause(2000);
+      await sleep(2000);
       follower.thaw();
     }
   });
@@ -119,7 +120,7 @@ export async function leaderStalls(cluster: Cluster): Promise<Steadiness> {
   const leader = await cluster.untilLeader();
   return watchSteadiness(cluster, "leader's event loop stands still for 2 s", async () => {
     process.kill(leader.process.pid, "SIGUSR2");
-    await pause(3000);
+    await sleep(3000);
   });
 }
 
@@ -128,9 +129,9 @@ export async function leaderDiskIsSlow(cluster: Cluster, lastsMs: number): Promi
   const leader = await cluster.untilLeader();
   return watchSteadiness(cluster, "leader's disk takes 500 ms", async () => {
     process.kill(leader.process.pid, "SIGWINCH");
-    await pause(lastsMs);
+    await sleep(lastsMs);
     process.kill(leader.process.pid, "SIGWINCH");
-    await pause(1000);
+    await sleep(1000);
   });
 }
 

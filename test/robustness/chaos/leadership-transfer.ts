@@ -1,7 +1,8 @@
 // What clients notice when leadership is handed over while many writes are under way: on request (MoveLeader), when the
 // leader stops (SIGTERM), and when it is removed from the cluster. `node dist/test/robustness/chaos/leadership-transfer.js [--rounds 5] [--writes 1000]` prints a table.
 import { connectedForMs } from "../../../server/replica/membership/checks.ts";
-import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 
 export interface HandOver {
   /** How many writes were answered, by what they heard; "" for a yes. */
@@ -31,7 +32,7 @@ let rounds = 0;
 export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandOverOptions): Promise<HandOver> {
   const prefix = `hand-over/${++rounds}/`;
   // MemberRemove fails with "unhealthy cluster" until the remaining members have been connected this long.
-  if (how === "remove") await pause(connectedForMs);
+  if (how === "remove") await sleep(connectedForMs);
   const leader = await cluster.untilLeader();
   const others = cluster.members.filter((member) => member !== leader);
   const answers = new Map<string, number>();
@@ -51,13 +52,13 @@ export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandO
       const said = "response" in result ? "" : `${result.status.code} ${result.status.message}`;
       answers.set(said, (answers.get(said) ?? 0) + 1);
       // Where nobody listens a call fails at once: a thousand of them would leave no room for anything else.
-      if (said !== "") await pause(5);
+      if (said !== "") await sleep(5);
     }
   };
   const working = Promise.all(Array.from({ length: writes }, write));
   let underWayThen: number;
   try {
-    await pause(beforeMs);
+    await sleep(beforeMs);
     underWayThen = underWay;
     // Clients with a choice do not go to a member that is about to stop; what it has taken, it answers.
     if (how !== "move") targets = others;
@@ -71,7 +72,7 @@ export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandO
       const done = await leader.wire.call(method, request, { deadlineMs });
       if (!("response" in done)) throw new Error(`${method}: ${done.status.message}`);
     }
-    await pause(afterMs);
+    await sleep(afterMs);
   } finally {
     isOver = true;
     await working;

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { fill } from "../../support/fill.ts";
-import { isLongRun } from "../../support/trials.ts";
-import { until } from "../../support/until.ts";
+import { isLongRun } from "../../support/iterations.ts";
+import { waitFor } from "../../support/wait.ts";
 import { Cluster } from "./cluster/cluster.ts";
 
 // Only at full size does the deletion outlast a TTL. test/server/replica/lease-renewal.test.ts covers the mechanism.
@@ -24,11 +24,15 @@ test("renewed leases survive a put that waits behind a large deletion", async ()
   let isDone = false;
   const renewals = Promise.allSettled(
     ids.map((id) =>
-      until("the deletion ends", () => client.lease.keepAliveOnce(id, { deadline: "1m" }).then(() => isDone), 120_000),
+      waitFor(
+        "the deletion ends",
+        () => client.lease.keepAliveOnce(id, { deadline: "1m" }).then(() => isDone),
+        120_000,
+      ),
     ),
   );
   const deletion = client.kv.delete({ prefix: "many/" }, { deadline: "2m" });
-  await until("the deletion is visible", async () => (await client.kv.get("many/3/0")) === undefined);
+  await waitFor("the deletion is visible", async () => (await client.kv.get("many/3/0")) === undefined);
   // The put may time out on the server; it blocks apply all the same.
   await Promise.allSettled([client.kv.put("many/3/99", "x")]);
   await deletion;

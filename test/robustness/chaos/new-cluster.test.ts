@@ -1,7 +1,8 @@
 // A majority is gone for good, and one member's data become a new cluster: --force-new-cluster.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 import { expectExit } from "./cluster/expect-exit.ts";
 
 const timeoutMs = 60_000;
@@ -29,7 +30,7 @@ async function serves(member: ClusterMember): Promise<void> {
 
 /** Adds a member, which a cluster may refuse for some seconds after a change. */
 async function addTo(cluster: Cluster, through: ClusterMember): Promise<ClusterMember> {
-  for (const endMs = performance.now() + timeoutMs; performance.now() < endMs; await pause(1000)) {
+  for (const endMs = performance.now() + timeoutMs; performance.now() < endMs; await sleep(1000)) {
     const added = await cluster.add(through, false);
     if (added !== undefined) return added;
   }
@@ -37,7 +38,7 @@ async function addTo(cluster: Cluster, through: ClusterMember): Promise<ClusterM
 }
 
 async function logged({ process }: ClusterMember, text: string): Promise<void> {
-  for (const endMs = performance.now() + timeoutMs; !process.logTail.includes(text); await pause(50)) {
+  for (const endMs = performance.now() + timeoutMs; !process.logTail.includes(text); await sleep(50)) {
     assert(performance.now() < endMs, process.logTail);
   }
 }

@@ -2,7 +2,8 @@
 // answer alone it answers, it does not fill its memory with what cannot be done, and when the others are back all goes on.
 // `node dist/test/robustness/chaos/quorum-lost.js [--seconds 60]` prints what it found.
 import { readFileSync } from "node:fs";
-import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 
 export interface QuorumLost {
   readonly survivor: "leader" | "follower";
@@ -62,7 +63,7 @@ export async function loseQuorum(
           counts,
           `${answer.status.code} ${answer.status.message.replace(/^Deadline exceeded.*/, "deadline exceeded")}`,
         );
-      await pause(restMs);
+      await sleep(restMs);
     }
   };
   const value = Buffer.alloc(valueBytes, 1);
@@ -77,7 +78,7 @@ export async function loseQuorum(
     const answer = await left.wire.call("KV/Range", { key, serializable: true }, { deadlineMs: options.deadlineMs });
     if ("response" in answer) alone.yes += 1;
     else alone.no += 1;
-    await pause(50);
+    await sleep(50);
   }
   clearInterval(watching);
   stop.abort();
@@ -88,7 +89,7 @@ export async function loseQuorum(
   let read = await left.wire.call("KV/Range", { key });
   // Those who come back may elect once more.
   for (const endMs = performance.now() + backMsMax; !("response" in read) && performance.now() < endMs; ) {
-    await pause(100);
+    await sleep(100);
     read = await left.wire.call("KV/Range", { key });
   }
   return {
@@ -112,7 +113,7 @@ async function untilWritten(member: ClusterMember): Promise<number> {
     const request = { key: Buffer.from("quorum/back"), value: Buffer.from("back") };
     const answer = await member.wire.call("KV/Put", request, { deadlineMs: 5000 });
     if ("response" in answer) return performance.now() - startedMs;
-    await pause(50);
+    await sleep(50);
   }
   throw new Error(`no write was acknowledged within ${backMsMax} ms of the others' return`);
 }

@@ -2,7 +2,8 @@
 // that go on: one snapshot must do. `node dist/test/robustness/chaos/slow-follower.js [--mebibytes 1024] [--link 20] [--writes 5]`
 // does it with a store of that size; link and writes are in MB a second.
 import { type Client, connect } from "../../../sdk/index.ts";
-import { Cluster, type ClusterMember, pause } from "./cluster/cluster.ts";
+import { sleep } from "../../support/wait.ts";
+import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 
 export interface SlowFollowerOptions {
   readonly storeMebibytes: number;
@@ -70,7 +71,7 @@ async function fill(client: Client, mebibytes: number): Promise<void> {
 /** The store is written to disk at most this long after it was changed, and the log given up with it. */
 async function untilFlushed(leader: ClusterMember): Promise<void> {
   const flushMs = 6000;
-  await pause(flushMs);
+  await sleep(flushMs);
   if (leader.process.state !== "running") throw new Error(`the leader ended\n${leader.process.logTail}`);
 }
 
@@ -99,7 +100,7 @@ async function writeOn(
       underWay.add(write);
       void write.then(() => underWay.delete(write));
     }
-    await pause(10);
+    await sleep(10);
   }
   await Promise.all(underWay);
   return { written, failures };
@@ -110,7 +111,7 @@ async function untilItKeepsUp(cluster: Cluster, follower: ClusterMember, endMs: 
   while (performance.now() < endMs) {
     const leader = await cluster.leader();
     const before = leader === undefined ? undefined : await cluster.statusOf(leader, 5000);
-    await pause(1000);
+    await sleep(1000);
     const after = await cluster.statusOf(follower, 5000);
     if (before !== undefined && after !== undefined && after.appliedIndex >= before.appliedIndex) return true;
   }

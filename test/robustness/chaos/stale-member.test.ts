@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { test } from "node:test";
-import { until } from "../../support/until.ts";
+import { waitFor } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 import { expectExit } from "./cluster/expect-exit.ts";
 
 async function put({ wire }: ClusterMember, key: string): Promise<void> {
   const request = { key: Buffer.from(key), value: Buffer.from("v") };
-  await until(`put ${key}`, async () => "response" in (await wire.call("KV/Put", request)));
+  await waitFor(`put ${key}`, async () => "response" in (await wire.call("KV/Put", request)));
 }
 
 test("a member restored from an older copy stops, and refuses to start until it is replaced or forced", async () => {

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { connect } from "node:tls";
 import { freePorts } from "../../support/free-ports.ts";
-import { until } from "../../support/until.ts";
+import { waitFor } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 
 const statusOf = (url: string, init?: RequestInit): Promise<number | undefined> =>
@@ -34,7 +34,7 @@ test("a member restarted without a quorum is live but not ready, and serves once
   a.process.start([`--listen-metrics-urls=${metricsUrl}`, `--listen-client-urls=${clientUrls}`, "--auto-tls"]);
 
   for (const url of [a.endpoint, metricsUrl]) {
-    await until(`${url}/livez`, async () => (await statusOf(`${url}/livez`)) === 200);
+    await waitFor(`${url}/livez`, async () => (await statusOf(`${url}/livez`)) === 200);
     assert.equal(await statusOf(`${url}/readyz`), 503);
     assert.equal(await statusOf(`${url}/health`), 503);
     assert.match(await (await fetch(`${url}/metrics`)).text(), /^etcd_server_has_leader 0$/m);
@@ -49,9 +49,9 @@ test("a member restarted without a quorum is live but not ready, and serves once
   assert(!a.process.isReady);
 
   b.process.start();
-  await until("ready", async () => (await statusOf(`${a.endpoint}/readyz`)) === 200, 60_000);
+  await waitFor("ready", async () => (await statusOf(`${a.endpoint}/readyz`)) === 200, 60_000);
   assert.equal(await statusOf(`${a.endpoint}/v3/kv/range`, read), 200);
-  await until("gRPC is served", async () => "response" in (await range()));
+  await waitFor("gRPC is served", async () => "response" in (await range()));
   assert.equal(await negotiatedProtocol(tlsPort), "h2");
   assert.deepEqual(cluster.unexpectedEnds, []);
 });

@@ -15,11 +15,12 @@ import { type TableName, tableNames } from "../../../server/storage/tables.ts";
 import { frameAt } from "../../../server/wal/frame-codec.ts";
 import { LogError } from "../../../server/wal/log-error.ts";
 import { decodeSegmentHeader, segmentDataStart } from "../../../server/wal/segment.ts";
-import { until } from "../../sdk/harness.ts";
+import { iterations } from "../../support/iterations.ts";
+import { contentOf, copyOf, startLocalMember } from "../../support/local-member.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { trials } from "../../support/trials.ts";
-import { contentOf, copyOf, scratchFolder, startHere } from "./local-member.ts";
-import { allKeys, onlyRequest, openWire, type Wire } from "./wire.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+import { allKeys, onlyRequest, openWire, type Wire } from "../../support/wire.ts";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const longKey = "long".repeat(300);
@@ -83,14 +84,14 @@ test("one flipped bit in a stored row is reported, by the start or by whoever re
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const pristine = join(folder, "pristine");
-  let member = await startHere(pristine);
+  let member = await startLocalMember(pristine);
   let wire = openWire(member.clientUrls[0] as string);
   await fill(wire);
   wire.close();
   await member.close();
-  member = await startHere(pristine);
+  member = await startLocalMember(pristine);
   wire = openWire(member.clientUrls[0] as string);
   const expected = await readEverything(wire);
   assert.deepEqual(expected.errors, []);
@@ -101,7 +102,7 @@ test("one flipped bit in a stored row is reported, by the start or by whoever re
   const store = new LmdbStore({ folder: join(pristine, "member", "store"), clock: systemClock, metrics: noMetrics });
   for (const table of tableNames) {
     const found = [...store.scan(table, "", undefined)].map(({ value }) => ({ table, value: Buffer.from(value) }));
-    for (let i = 0; i < trials(1, 3) && found.length > 0; i++)
+    for (let i = 0; i < iterations(1, 3) && found.length > 0; i++)
       rows.push(...found.splice(random.below(found.length), 1));
   }
   await store.close();
@@ -125,9 +126,9 @@ test("one flipped bit in a stored row is reported, by the start or by whoever re
 /** What a member on damaged files says of the damage, once it is sure that it does not serve it. */
 async function reportOf(dataDir: string, expected: readonly string[], what: string): Promise<string> {
   const before = contentOf(dataDir);
-  let member: Awaited<ReturnType<typeof startHere>>;
+  let member: Awaited<ReturnType<typeof startLocalMember>>;
   try {
-    member = await startHere(dataDir, () => undefined);
+    member = await startLocalMember(dataDir, () => undefined);
   } catch (error) {
     assert(error instanceof CorruptRecordError, `${what}: ${error}`);
     assert.equal(contentOf(dataDir), before, `${what}: a start that failed has changed something`);
@@ -138,7 +139,7 @@ async function reportOf(dataDir: string, expected: readonly string[], what: stri
   wire.close();
   // Whoever runs it hears of it at once, not with the next round through the store.
   const health = `${member.clientUrls[0]}/health`;
-  await until(`${what}: an alarm`, async () => (await fetch(health)).status === 503);
+  await waitFor(`${what}: an alarm`, async () => (await fetch(health)).status === 503);
   await member.close();
   for (const [index, answer] of answers.entries()) if (answer !== "") assert.equal(answer, expected[index], what);
   assert(errors.length > 0, `${what}: nobody noticed`);
@@ -157,8 +158,8 @@ function flipBitOf(file: Buffer, value: Buffer, bit: number): Buffer {
 }
 
 test("a flipped bit in the file that says who the member is is reported, and the file is left alone", async (t) => {
-  const dataDir = join(scratchFolder(t), "d");
-  const member = await startHere(dataDir);
+  const dataDir = join(tempDir(t), "d");
+  const member = await startLocalMember(dataDir);
   await member.close();
   const folder = join(dataDir, "member");
   const path = join(folder, "identity.json");
@@ -166,7 +167,7 @@ test("a flipped bit in the file that says who the member is is reported, and the
   const load = () => loadIdentity(systemDisk, folder, { dataDir } as never, async () => undefined);
   assert.equal((await load()).memberId, member.memberId);
   // A step that comes past every bit of a byte.
-  for (let bit = 0; bit < whole.length * 8; bit += trials(5, 1)) {
+  for (let bit = 0; bit < whole.length * 8; bit += iterations(5, 1)) {
     const flipped = Buffer.from(whole);
     flipped[bit >>> 3] = (flipped[bit >>> 3] as number) ^ (1 << (bit & 7));
     writeFileSync(path, flipped);
@@ -177,7 +178,7 @@ test("a flipped bit in the file that says who the member is is reported, and the
     writeFileSync(path, whole.subarray(0, size));
     await assert.rejects(load(), StartError, `${size} bytes`);
   }
-  await assert.rejects(startHere(dataDir), { name: "StartError", message: /identity\.json is damaged/ });
+  await assert.rejects(startLocalMember(dataDir), { name: "StartError", message: /identity\.json is damaged/ });
 });
 
 /** The file of the log that is written to, and where its frames begin and end. */
@@ -204,9 +205,9 @@ function newestLog(dataDir: string): {
 }
 
 test("a log that is cut at any byte of its last three records starts with exactly what stands before the cut", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const pristine = join(folder, "pristine");
-  const running = await startHere(pristine);
+  const running = await startLocalMember(pristine);
   const wire = openWire(running.clientUrls[0] as string);
   for (let i = 1; i <= 6; i++) await wire.kv.put({ key: bytes(`k${i}`), value: bytes(`value ${i}`) });
   // As a crash would leave it: nothing of it is in the store, all of it in the log.
@@ -219,12 +220,12 @@ test("a log that is cut at any byte of its last three records starts with exactl
   const from = ends.at(-4) as number;
   const random = createRandom(seedFromEnvironment());
   const cuts = new Set([from, ...ends.slice(-3), ...ends.slice(-3).map((end) => end - 1)]);
-  while (cuts.size < trials(8, 40)) cuts.add(from + random.below(lastEnd - from));
+  while (cuts.size < iterations(8, 40)) cuts.add(from + random.below(lastEnd - from));
   for (const cut of cuts) {
     writeFileSync(path, file.subarray(0, cut));
     const whole = ends.filter((end) => end <= cut).length - 1;
     const dataDir = copyOf(crashed, join(folder, `cut-${cut}`));
-    const member = await startHere(dataDir);
+    const member = await startLocalMember(dataDir);
     const again = openWire(member.clientUrls[0] as string);
     const { kvs, header } = await again.kv.range({ ...allKeys });
     const written = 6 - (ends.length - 1 - whole);
@@ -243,9 +244,9 @@ test("a log that is cut at any byte of its last three records starts with exactl
 });
 
 test("one flipped bit anywhere in the middle of the log keeps a member from starting, and changes nothing", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const pristine = join(folder, "pristine");
-  const running = await startHere(pristine);
+  const running = await startLocalMember(pristine);
   const wire = openWire(running.clientUrls[0] as string);
   for (let i = 1; i <= 20; i++) await wire.kv.put({ key: bytes(`k${i}`), value: bytes(`value ${i}`) });
   const crashed = copyOf(pristine, join(folder, "crashed"));
@@ -254,7 +255,7 @@ test("one flipped bit anywhere in the middle of the log keeps a member from star
   const { path, file, ends } = newestLog(crashed);
   const random = createRandom(seedFromEnvironment());
   const lastEnd = ends.at(-1) as number;
-  for (let round = 0; round < trials(4, 20); round++) {
+  for (let round = 0; round < iterations(4, 20); round++) {
     const bit = segmentDataStart * 8 + random.below((lastEnd - segmentDataStart) * 8);
     const at = bit >>> 3;
     // What fills a frame up to eight bytes says nothing.
@@ -264,7 +265,7 @@ test("one flipped bit anywhere in the middle of the log keeps a member from star
     writeFileSync(path, flipped);
     const before = contentOf(crashed);
     await assert.rejects(
-      startHere(crashed),
+      startLocalMember(crashed),
       (error: unknown) => error instanceof LogError && error.code === "corrupt" && error.message.includes(path),
       `bit ${bit & 7} of byte ${at}`,
     );

@@ -11,11 +11,12 @@ import { systemClock } from "../../../server/lib/system-clock.ts";
 import { encodeChanges } from "../../../server/storage/batch-codec.ts";
 import { removeObsoleteGenerations } from "../../../server/storage/generations.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
-import { until } from "../../sdk/harness.ts";
 import { createMemoryLogger } from "../../server/transport/support/door.ts";
-import { scratchFolder, startHere } from "./local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+import { allKeys, openWire } from "../../support/wire.ts";
 import { startProcess } from "./process-member.ts";
-import { allKeys, openWire } from "./wire.ts";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
@@ -25,8 +26,8 @@ function sizeOf(folder: string): number {
 }
 
 test("a member's store shrinks while it is written to, read and watched, and starts again", async (t) => {
-  const dataDir = join(scratchFolder(t), "d");
-  const member = await startHere(dataDir);
+  const dataDir = join(tempDir(t), "d");
+  const member = await startLocalMember(dataDir);
   t.after(() => member.close());
   const url = member.clientUrls[0] as string;
   const wire = openWire(url);
@@ -66,7 +67,7 @@ test("a member's store shrinks while it is written to, read and watched, and sta
   wire.close();
   channel.close();
   await member.close();
-  const again = await startHere(dataDir);
+  const again = await startLocalMember(dataDir);
   const wireAgain = openWire(again.clientUrls[0] as string);
   assert.deepEqual((await wireAgain.kv.range(allKeys)).kvs, kvs);
   wireAgain.close();
@@ -74,7 +75,7 @@ test("a member's store shrinks while it is written to, read and watched, and sta
 });
 
 test("a member that is killed in the middle of it has lost nothing, and can do it before it serves", async (t) => {
-  const dataDir = join(scratchFolder(t), "d");
+  const dataDir = join(tempDir(t), "d");
   const store = join(dataDir, "member", "store");
   const value = Buffer.alloc(10_000, 7);
   /** Leaves some MiB of the store's files free. */
@@ -93,12 +94,12 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
   const channel = createChannel(killed.url);
   const answer = createClient(MaintenanceDefinition, channel).defragment({});
   answer.catch(() => undefined);
-  await until("new files are there, whole or not", () => readdirSync(store).some((name) => name.startsWith("gen-2")));
+  await waitFor("new files are there, whole or not", () => readdirSync(store).some((name) => name.startsWith("gen-2")));
   killed.child.kill("SIGKILL");
   await killed.ended;
   channel.close();
 
-  const again = await startHere(dataDir);
+  const again = await startLocalMember(dataDir);
   const wire = openWire(again.clientUrls[0] as string);
   const { kvs } = await wire.kv.range(allKeys);
   wire.close();
@@ -112,7 +113,7 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
 
   const before = sizeOf(store);
   const logger = createMemoryLogger();
-  const last = await startHere(dataDir, undefined, ["--bootstrap-defrag-threshold-megabytes=1"], logger);
+  const last = await startLocalMember(dataDir, undefined, ["--bootstrap-defrag-threshold-megabytes=1"], logger);
   const messages = logger.lines.map(({ message }) => message);
   const doneAt = messages.indexOf("finished defragmenting directory");
   const servingAt = messages.findIndex((message) => message.startsWith("serving client traffic"));
@@ -122,7 +123,7 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
 });
 
 test("whatever a crash leaves of it, one whole store is found and the rest goes", async (t) => {
-  const scratch = scratchFolder(t);
+  const scratch = tempDir(t);
   const open = (folder: string) => new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
   const put = (store: LmdbStore, text: string) =>
     store.write(encodeChanges([{ table: "current", key: "k", value: Buffer.from(text) }]), () => undefined);

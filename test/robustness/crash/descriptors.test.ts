@@ -4,9 +4,9 @@ import { connect, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { StartError } from "../../../server/datadir/identity.ts";
 import { shareConnections } from "../../../server/member/connection-limits.ts";
-import { scratchFolder } from "./local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { openWire } from "../../support/wire.ts";
 import { startProcess } from "./process-member.ts";
-import { openWire } from "./wire.ts";
 
 /** Opens connections and says nothing on them. Resolves once each is accepted, or closed already. */
 async function openIdle(t: TestContext, url: string, count: number): Promise<readonly Socket[]> {
@@ -22,7 +22,7 @@ async function openIdle(t: TestContext, url: string, count: number): Promise<rea
 }
 
 test("idle connections, more than the process may have files open, cost the member nothing", async (t) => {
-  const member = await startProcess(t, scratchFolder(t), 160);
+  const member = await startProcess(t, tempDir(t), 160);
   const wire = openWire(member.url);
   const value = Buffer.alloc(1_000_000, "v");
   await wire.kv.put({ key: Buffer.from("before"), value });

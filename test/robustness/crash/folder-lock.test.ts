@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { FolderLockedError, lockFolder, type Surroundings } from "../../../server/datadir/dir-lock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
-import { scratchFolder } from "./local-member.ts";
 
 const program = `
   import { lockFolder } from ${JSON.stringify(new URL("../../../server/datadir/dir-lock.js", import.meta.url).href)};
@@ -44,7 +44,7 @@ async function kill({ child }: Contender): Promise<void> {
 }
 
 test("a folder is one process's until that one is dead, and then at once the next one's", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   for (let round = 0; round < 3; round++) {
     const first = await contend(t, folder);
     assert.equal(first.word, "has it");
@@ -63,7 +63,7 @@ test("a folder is one process's until that one is dead, and then at once the nex
 });
 
 test("of many that come at the same moment one gets the folder", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   for (let round = 0; round < 3; round++) {
     const all = await Promise.all(Array.from({ length: 8 }, () => contend(t, folder)));
     assert.equal(all.filter(({ word }) => word === "has it").length, 1, all.map(({ word }) => word).join("\n"));
@@ -79,7 +79,7 @@ test("containers whose processes have the same ids keep one another out", async 
     t.diagnostic("left out: no process of its own numbering can be started here");
     return;
   }
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const first = await contend(t, folder, container);
   assert.equal(first.word, "has it");
   for (let i = 0; i < 3; i++) {
@@ -94,7 +94,7 @@ test("containers whose processes have the same ids keep one another out", async 
 });
 
 test("the lock is made of files, which every file system has", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const lock = await lockFolder(folder, { clock: systemClock, onLost: assert.fail });
   for (const name of readdirSync(folder, { recursive: true }) as string[]) {
     const kind = lstatSync(join(folder, name));
@@ -111,7 +111,7 @@ const machineCalled = (machine: string): Surroundings => ({
 });
 
 test("from another machine a folder is taken only when its holder has fallen silent", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const clock = new VirtualClock();
   const lost: string[] = [];
   const lockOn = (machine: string) =>
@@ -138,7 +138,7 @@ test("from another machine a folder is taken only when its holder has fallen sil
 
   // "b" stands still: its clock is not the one that goes on.
   const still = new VirtualClock();
-  const frozenFolder = scratchFolder(t);
+  const frozenFolder = tempDir(t);
   await lockFolder(frozenFolder, {
     clock: still,
     surroundings: machineCalled("b"),
@@ -154,7 +154,7 @@ test("from another machine a folder is taken only when its holder has fallen sil
 });
 
 test("a process with nothing else pending waits out a holder that died while taking the lock", (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   writeFileSync(join(folder, "door"), "");
   const idleProgram = program.replace(/setInterval.*/, "");
   const { stdout } = spawnSync(process.execPath, ["--input-type=module", "-e", idleProgram, folder], {

@@ -5,16 +5,16 @@ import { spawnSync } from "node:child_process";
 import { closeSync, openSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { ClientError, Status } from "nice-grpc";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import type { TableChange } from "../../../server/storage/backend.ts";
 import { encodeChanges } from "../../../server/storage/batch-codec.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
-import { scratchFolder } from "./local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { sleep } from "../../support/wait.ts";
+import { allKeys, openWire, type Wire } from "../../support/wire.ts";
 import { linesOf, startProcess } from "./process-member.ts";
-import { allKeys, openWire, type Wire } from "./wire.ts";
 
 const mebibyte = 1024 * 1024;
 const valueBytes = 128 * 1024;
@@ -26,7 +26,7 @@ function mountSmallDisk(t: TestContext, sizeBytes: number): string | undefined {
   // What is registered first is done first: the mount goes before the folder that it is on.
   const place = { folder: "" };
   t.after(() => spawnSync("umount", ["-l", place.folder], { stdio: "ignore" }));
-  place.folder = scratchFolder(t);
+  place.folder = tempDir(t);
   const options = ["-t", "tmpfs", "-o", `size=${sizeBytes}`, "tmpfs", place.folder];
   if (spawnSync("mount", options).status === 0) return place.folder;
   console.log("# no file system may be mounted here: full disks are tested with disks in memory only");

@@ -1,15 +1,15 @@
 // A member as a process that is killed again and again while clients write, read, watch, compact and keep leases, and
 // that has to come back by itself each time with everything it ever acknowledged.
 import assert from "node:assert/strict";
-import { setTimeout as sleep } from "node:timers/promises";
 import { ClientError, Status } from "nice-grpc";
 import { Compare_CompareResult, Compare_CompareTarget } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType } from "../../../proto/gen/mvccpb/kv.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { sleep } from "../../support/wait.ts";
+import { allKeys, onlyRequest, openWire, type Wire } from "../../support/wire.ts";
 import { isLeaseKey, LeaseBook, leaseKeyOf } from "./lease-book.ts";
 import { type Attempt, type Change, Ledger } from "./ledger.ts";
-import { allKeys, onlyRequest, openWire, type Wire } from "./wire.ts";
 
 export interface StormOptions {
   readonly kills: number;

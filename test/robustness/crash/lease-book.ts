@@ -1,5 +1,6 @@
 // Leases over many lives of a member: some are kept alive, the others left to end.
-import { setTimeout as sleep } from "node:timers/promises";
+
+import { sleep } from "../../support/wait.ts";
 import { checkLease, type LeaseRecord } from "../linearizability/lease-check.ts";
 
 interface Book {

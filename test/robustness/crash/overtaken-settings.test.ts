@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
-import { scratchFolder, startHere } from "./local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 test("a member that is started with the settings of another cluster says that its data counts", async (t) => {
-  const dataDir = join(scratchFolder(t), "data");
+  const dataDir = join(tempDir(t), "data");
   const start = async (...flags: readonly string[]): Promise<string> => {
     const warnings: string[] = [];
     const logger: Logger = {
@@ -15,7 +16,7 @@ test("a member that is started with the settings of another cluster says that it
         if (level === "warn") warnings.push(message);
       },
     };
-    const member = await startHere(dataDir, undefined, flags, logger);
+    const member = await startLocalMember(dataDir, undefined, flags, logger);
     await member.close();
     return warnings.join("\n");
   };

@@ -3,15 +3,16 @@ import assert from "node:assert/strict";
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { ClientError, Status } from "nice-grpc";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
+import { contentOf, startLocalMember } from "../../support/local-member.ts";
 import { suspend } from "../../support/suspend.ts";
-import { contentOf, scratchFolder, startHere } from "./local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { sleep } from "../../support/wait.ts";
+import { openWire } from "../../support/wire.ts";
 import { type Ended, linesOf, type ProcessMember, startProcess } from "./process-member.ts";
-import { openWire } from "./wire.ts";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const tooLongMs = 60_000;
@@ -25,8 +26,8 @@ async function endOf(member: ProcessMember): Promise<Ended> {
 
 /** A folder with keys "a" and "b" in the store, the row of "a" being damaged. */
 async function damagedFolder(t: TestContext): Promise<string> {
-  const dataDir = join(scratchFolder(t), "d");
-  const member = await startHere(dataDir);
+  const dataDir = join(tempDir(t), "d");
+  const member = await startLocalMember(dataDir);
   const wire = openWire(member.clientUrls[0] as string);
   for (const key of ["a", "b"]) await wire.kv.put({ key: bytes(key), value: bytes("x") });
   wire.close();
@@ -86,7 +87,7 @@ test("a start that meets damage leaves the store as it is", async (t) => {
 });
 
 test("a data directory that is in use is refused with status 1, and its holder does not notice", async (t) => {
-  const dataDir = join(scratchFolder(t), "d");
+  const dataDir = join(tempDir(t), "d");
   const holder = await startProcess(t, dataDir);
   // It must not change anything by itself meanwhile; its lock holds while it stands still.
   await suspend(holder.child);
@@ -102,7 +103,7 @@ test("a data directory that is in use is refused with status 1, and its holder d
 });
 
 test("a data directory that cannot be used is refused with status 1, and nothing is changed", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const file = join(folder, "file");
   writeFileSync(file, "not a folder");
   const etcds = join(folder, "etcd");

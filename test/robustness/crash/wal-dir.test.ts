@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { copyOf, scratchFolder, startHere } from "./local-member.ts";
-import { openWire } from "./wire.ts";
+import { copyOf, startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { openWire } from "../../support/wire.ts";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
@@ -14,7 +15,7 @@ async function run(
   walDir: string | undefined,
   body: (wire: ReturnType<typeof openWire>) => Promise<void> = async () => undefined,
 ): Promise<void> {
-  const member = await startHere(dataDir, undefined, walDir === undefined ? [] : ["--wal-dir", walDir]);
+  const member = await startLocalMember(dataDir, undefined, walDir === undefined ? [] : ["--wal-dir", walDir]);
   const wire = openWire(member.clientUrls[0] as string);
   try {
     await body(wire);
@@ -32,7 +33,7 @@ const has = (key: string) => async (wire: ReturnType<typeof openWire>) => {
 };
 
 test("a log in a folder of its own survives a crash, and is known from any other", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const at = (name: string): string => join(folder, name);
   const isRefused = (dataDir: string, walDir: string | undefined, message: RegExp): Promise<void> =>
     assert.rejects(run(dataDir, walDir), message);
@@ -59,7 +60,7 @@ test("a log in a folder of its own survives a crash, and is known from any other
 });
 
 test("a log can be moved to a disk of its own, and back", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const [dataDir, walDir] = [join(folder, "d"), join(folder, "log")];
   const usual = join(dataDir, "member", "log");
   await run(dataDir, undefined, put("k"));

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
+import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { trials } from "../../support/trials.ts";
 import { isLegalByForce } from "./brute-force.ts";
 import { checkHistory, type HistoryOptions } from "./check-history.ts";
 import { drawCounterexample } from "./counterexample.ts";
@@ -38,7 +38,7 @@ function expectLegal(history: readonly Operation[], options: HistoryOptions, nam
 }
 
 test(`legal histories pass, with and without what watchers saw (seed ${seed})`, () => {
-  for (let round = 0; round < trials(60, 200); round++) {
+  for (let round = 0; round < iterations(60, 200); round++) {
     const random = createRandom(seed).fork(`legal ${round}`);
     const mix = { ...smallMix, keys: ["a", "b", "c"], operations: 10 + random.below(60), clients: 1 + random.below(5) };
     const { operations, changes } = drawHistory(random, mix);
@@ -51,7 +51,7 @@ test(`legal histories pass, with and without what watchers saw (seed ${seed})`, 
 
 test(`small histories, damaged or not, are judged as brute force judges them (seed ${seed})`, () => {
   const verdicts = { legal: 0, illegal: 0 };
-  for (let round = 0; round < trials(1000, 3000); round++) {
+  for (let round = 0; round < iterations(1000, 3000); round++) {
     const random = createRandom(seed).fork(`small ${round}`);
     const mix = { ...smallMix, operations: 3 + random.below(5) };
     let history = drawHistory(random, mix).operations;
@@ -66,7 +66,7 @@ test(`small histories, damaged or not, are judged as brute force judges them (se
 
 test(`without revisions, cut into parts, the verdict is that of brute force as well (seed ${seed})`, () => {
   const verdicts = { legal: 0, illegal: 0 };
-  for (let round = 0; round < trials(400, 1600); round++) {
+  for (let round = 0; round < iterations(400, 1600); round++) {
     const random = createRandom(seed).fork(`unversioned ${round}`);
     let history: readonly Operation[] = drawHistory(random, {
       ...smallMix,

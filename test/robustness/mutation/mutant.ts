@@ -8,14 +8,14 @@ export interface Edit {
   readonly broken: string;
 }
 
-export interface PlantedBug extends Edit {
+export interface Mutant extends Edit {
   /** The room and the rule that it breaks: `raft/votes-twice-in-term`. */
   readonly name: string;
   /** What goes wrong. */
-  readonly sentence: string;
+  readonly description: string;
   /** More places, for a bug that needs them. */
   readonly and?: readonly Edit[];
 }
 
 /** All places that a bug changes. */
-export const editsOf = (bug: PlantedBug): readonly Edit[] => [bug, ...(bug.and ?? [])];
+export const editsOf = (bug: Mutant): readonly Edit[] => [bug, ...(bug.and ?? [])];

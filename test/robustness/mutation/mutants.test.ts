@@ -4,13 +4,13 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
-import { plantedBugs } from "./all.ts";
+import { allMutants } from "./all.ts";
 import { editsOf } from "./mutant.ts";
-import { plantBugs } from "./mutate.ts";
+import { mutate } from "./mutate.ts";
 
 test("each line that a planted bug replaces is in its file exactly once", () => {
   const wrong: string[] = [];
-  for (const bug of plantedBugs) {
+  for (const bug of allMutants) {
     for (const { file, line, broken } of editsOf(bug)) {
       const count = readFileSync(join(repositoryRoot, file), "utf8").split(line).length - 1;
       if (count !== 1) wrong.push(`${bug.name}: ${count} times in ${file}: ${line}`);
@@ -21,14 +21,14 @@ test("each line that a planted bug replaces is in its file exactly once", () => 
 });
 
 test("each planted bug has a name of its own, a room and a sentence", () => {
-  const names = plantedBugs.map(({ name }) => name);
+  const names = allMutants.map(({ name }) => name);
   assert.deepEqual(
     names.filter((name, at) => names.indexOf(name) !== at),
     [],
   );
-  for (const { name, sentence } of plantedBugs) {
+  for (const { name, description } of allMutants) {
     assert.match(name, /^[a-z]+\/[a-z]+(-[a-z]+)*$/);
-    assert.match(sentence, /^[A-Z].*\.$/);
+    assert.match(description, /^[A-Z].*\.$/);
   }
 });
 
@@ -40,7 +40,7 @@ test("a bug is in the build that it was planted in, and in no other", async () =
     inflights.add(1, 1);
     return inflights.full;
   };
-  assert.equal(await isFull(plantBugs(["raft/inflight-limit-ignored"])), false);
-  assert.equal(await isFull(plantBugs([])), true);
-  assert.throws(() => plantBugs(["raft/no-such-bug"]), /no planted bug raft\/no-such-bug/);
+  assert.equal(await isFull(mutate(["raft/inflight-limit-ignored"])), false);
+  assert.equal(await isFull(mutate([])), true);
+  assert.throws(() => mutate(["raft/no-such-bug"]), /no planted bug raft\/no-such-bug/);
 });

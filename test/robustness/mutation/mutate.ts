@@ -16,24 +16,24 @@ import {
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { repositoryRoot } from "../../support/paths.ts";
-import { plantedBug } from "./all.ts";
+import { findMutant } from "./all.ts";
 import { type Edit, editsOf } from "./mutant.ts";
 
 const ownBuild = new URL("../../../", import.meta.url);
 const ownFolder = fileURLToPath(ownBuild);
 
 /**
- * Plants these bugs together and returns the top of that build: `new URL("server/cli/main.js", plantBugs(names))`.
+ * Plants these bugs together and returns the top of that build: `new URL("server/cli/main.js", mutate(names))`.
  * Without a name it is the build as it is.
  * @throws Error for a name that is not known, or a line that is not in its file exactly once.
  */
-export function plantBugs(names: readonly string[]): URL {
-  return names.length === 0 ? ownBuild : (buildWithEdits([names.map(plantedBug).flatMap(editsOf)])[0] as URL);
+export function mutate(names: readonly string[]): URL {
+  return names.length === 0 ? ownBuild : (buildWithEdits([names.map(findMutant).flatMap(editsOf)])[0] as URL);
 }
 
 /** Plants each of these bugs in a build of its own, which is much quicker than one call for each. */
-export function plantEach(names: readonly string[]): ReadonlyMap<string, URL> {
-  const builds = buildWithEdits(names.map((name) => editsOf(plantedBug(name))));
+export function mutateEach(names: readonly string[]): ReadonlyMap<string, URL> {
+  const builds = buildWithEdits(names.map((name) => editsOf(findMutant(name))));
   return new Map(names.map((name, at) => [name, builds[at] as URL]));
 }
 

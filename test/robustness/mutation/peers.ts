@@ -1,38 +1,38 @@
 // Bugs to plant in what members ask of each other before they count on one another.
-import type { PlantedBug } from "./mutant.ts";
+import type { Mutant } from "./mutant.ts";
 
-export const peersBugs: readonly PlantedBug[] = [
+export const peersMutants: readonly Mutant[] = [
   {
     name: "peers/forgetful-voter-counted",
-    sentence: "A member whose disk was emptied is let in by those who remember it.",
+    description: "A member whose disk was emptied is let in by those who remember it.",
     file: "server/peers/peer-verifier.ts",
     line: 'return known === directoryId ? "welcome" : "emptied";',
     broken: 'return "welcome";',
   },
   {
     name: "peers/introduced-too-early",
-    sentence: "A new member takes part when fewer than a majority of the others know it.",
+    description: "A new member takes part when fewer than a majority of the others know it.",
     file: "server/peers/peer-verifier.ts",
     line: "majoritySize(otherVoters.length);",
     broken: "majoritySize(otherVoters.length) - 1;",
   },
   {
     name: "peers/directory-not-written-down",
-    sentence: "Whom a member has dealt with is forgotten when it ends.",
+    description: "Whom a member has dealt with is forgotten when it ends.",
     file: "server/peers/known-directories.ts",
     line: "await write(this.#disk, this.#folder, next);",
     broken: "",
   },
   {
     name: "peers/second-history-joins",
-    sentence: "Members whose states went different ways deal with each other.",
+    description: "Members whose states went different ways deal with each other.",
     file: "server/peers/peer-verifier.ts",
     line: "if (historyId !== own && historyId !== 0n && own !== 0n) return this.#refusalFor(memberId, directoryId);",
     broken: "",
   },
   {
     name: "peers/removed-member-stops-new-cluster",
-    sentence: "A member of the old history can stop the cluster that removed it.",
+    description: "A member of the old history can stop the cluster that removed it.",
     file: "server/peers/peer-verifier.ts",
     line: "if (this.#options.wasRemoved(memberId)) return;",
     broken: "",

@@ -5,27 +5,27 @@ import { copyFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { describe, test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
+import { isLongRun, iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { isLongRun, trials } from "../../support/trials.ts";
-import { plantEach } from "./mutate.ts";
-import { recipeBugs } from "./recipes.ts";
+import { mutateEach } from "./mutate.ts";
+import { recipeMutants } from "./recipes.ts";
 
 const seed = seedFromEnvironment(Math.floor(Math.random() * 2 ** 31));
 const random = createRandom(seed);
-const draws = recipeBugs
+const draws = recipeMutants
   .filter(({ isSlow = false }) => isLongRun || !isSlow)
   .map((bug) => ({ bug, draw: random.below(2 ** 30) }))
   .sort((a, b) => a.draw - b.draw);
-const hunted = draws.slice(0, trials(3, recipeBugs.length)).map(({ bug }) => bug);
-const builds = plantEach(hunted.map(({ name }) => name));
+const hunted = draws.slice(0, iterations(3, recipeMutants.length)).map(({ bug }) => bug);
+const builds = mutateEach(hunted.map(({ name }) => name));
 // The child is a run of its own, and no part of this one. Without etcd on its path it uses our own member alone.
 const { NODE_TEST_CONTEXT: _, QUORATE_ETCD_DIR: __, QUORATE_ETCD_ONLY: ___, ...environment } = process.env;
 const env = { ...environment, PATH: dirname(process.execPath) };
 
 describe(`planted bugs in recipes, seed ${seed}`, { concurrency: 2 }, () => {
-  for (const { name: bug, hunt } of hunted) {
+  for (const { name: bug, killedBy } of hunted) {
     test(`${bug} is found`, async () => {
-      const [file, name] = hunt;
+      const [file, name] = killedBy;
       const path = `test/recipes/${file}.test.js`;
       const planted = new URL(path, builds.get(bug));
       copyFileSync(new URL(`../../../${path}`, import.meta.url), planted);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { copyFileSync } from "node:fs";
 import { test } from "node:test";
-import { plantEach } from "./mutate.ts";
+import { mutateEach } from "./mutate.ts";
 
 const hunts: readonly (readonly [bug: string, file: string, test: string])[] = [
   ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd gave for it"],
@@ -20,7 +20,7 @@ const hunts: readonly (readonly [bug: string, file: string, test: string])[] = [
   ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
 ];
 
-const builds = plantEach(hunts.map(([bug]) => bug));
+const builds = mutateEach(hunts.map(([bug]) => bug));
 // The child is a run of its own, and no part of this one.
 const { NODE_TEST_CONTEXT: _, ...environment } = process.env;
 

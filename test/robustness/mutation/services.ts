@@ -1,10 +1,10 @@
 // Bugs to plant in the services, each named after the rule that it breaks.
-import type { PlantedBug } from "./mutant.ts";
+import type { Mutant } from "./mutant.ts";
 
-export const servicesBugs: readonly PlantedBug[] = [
+export const servicesMutants: readonly Mutant[] = [
   {
     name: "services/reads-without-room",
-    sentence: "Large answers are made however many of them wait for their client already.",
+    description: "Large answers are made however many of them wait for their client already.",
     file: "server/services/grpc/fair-queue.ts",
     line: "if (isShort ? client.room?.isFlooded : client.room?.isCrowded) {",
     broken: "if (client === undefined) {",

@@ -1,10 +1,10 @@
 // Bugs to plant in storage, each named after the rule that it breaks.
-import type { PlantedBug } from "./mutant.ts";
+import type { Mutant } from "./mutant.ts";
 
-export const storageBugs: readonly PlantedBug[] = [
+export const storageMutants: readonly Mutant[] = [
   {
     name: "storage/layer-dropped-early",
-    sentence: "Rows on their way to disk cannot be read until they are there.",
+    description: "Rows on their way to disk cannot be read until they are there.",
     file: "server/storage/buffered-backend.ts",
     line: "await this.#store.write(this.#sealed.batch(), () => {",
     broken:
@@ -12,7 +12,7 @@ export const storageBugs: readonly PlantedBug[] = [
   },
   {
     name: "storage/failed-flush-forgotten",
-    sentence: "Rows that found no room on disk are not tried again.",
+    description: "Rows that found no room on disk are not tried again.",
     file: "server/storage/buffered-backend.ts",
     line: "this.#emptyStretches[table].clear();\n    });",
     broken:
@@ -20,28 +20,29 @@ export const storageBugs: readonly PlantedBug[] = [
   },
   {
     name: "storage/load-keeps-buffer",
-    sentence: "Rows written before a snapshot was loaded stay on top of it.",
+    description: "Rows written before a snapshot was loaded stay on top of it.",
     file: "server/storage/buffered-backend.ts",
     line: "      this.#active = new Layer();\n      this.#sealed = undefined;",
     broken: "      this.#sealed = undefined;",
   },
   {
     name: "storage/oldest-files-count",
-    sentence: "After a crash in the middle of defragmenting, the files of before are opened again.",
+    description: "After a crash in the middle of defragmenting, the files of before are opened again.",
     file: "server/storage/generations.ts",
     line: "Math.max(1, highest(storeDir, generationName))",
     broken: "1",
   },
   {
     name: "storage/commit-failure-ignored",
-    sentence: "After a failed directory fsync, the member keeps writing to the store that defragmentation superseded.",
+    description:
+      "After a failed directory fsync, the member keeps writing to the store that defragmentation superseded.",
     file: "server/storage/generations.ts",
     line: 'throw new StorageError("io", `failed to commit',
     broken: 'throw new StorageError("rolled-back", `failed to commit',
   },
   {
     name: "storage/copy-truncates-values",
-    sentence: "Defragmentation drops the end of large values.",
+    description: "Defragmentation drops the end of large values.",
     file: "server/storage/lmdb-copy-worker.ts",
     line: "table.putSync(key, value, append);",
     broken: "table.putSync(key, value.subarray(0, 65536), append);",

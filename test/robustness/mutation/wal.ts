@@ -1,24 +1,24 @@
 // Bugs to plant in the durable log, each named after the rule that it breaks.
-import type { PlantedBug } from "./mutant.ts";
+import type { Mutant } from "./mutant.ts";
 
-export const logBugs: readonly PlantedBug[] = [
+export const walMutants: readonly Mutant[] = [
   {
     name: "log/acknowledged-before-sync",
-    sentence: "A save is reported as durable when it is only written.",
+    description: "A save is reported as durable when it is only written.",
     file: "server/wal/log-store.ts",
     line: "segment.file.writeDurably(bytes, offset)",
     broken: "segment.file.write(bytes, offset)",
   },
   {
     name: "log/failed-sync-forgotten",
-    sentence: "A save that the disk failed to make durable is reported as durable.",
+    description: "A save that the disk failed to make durable is reported as durable.",
     file: "server/wal/log-store.ts",
     line: "segment.file.writeDurably(bytes, offset)",
     broken: "segment.file.writeDurably(bytes, offset).catch(() => undefined)",
   },
   {
     name: "log/vote-not-saved",
-    sentence: "A hard state without entries keeps its term and forgets whom it voted for.",
+    description: "A hard state without entries keeps its term and forgets whom it voted for.",
     file: "server/wal/log-store.ts",
     line: "this.#unwritten.addHardState(save.hardState);",
     broken:
@@ -26,28 +26,28 @@ export const logBugs: readonly PlantedBug[] = [
   },
   {
     name: "log/damage-taken-for-torn",
-    sentence: "Entries that were durable and are damaged are cut off as if they had never been.",
+    description: "Entries that were durable and are damaged are cut off as if they had never been.",
     file: "server/wal/recover.ts",
     line: 'if (frame.kind === "damaged" || !isLast || isFollowed) {',
     broken: 'if (isLast) return bytes.length - offset;\n  if (frame.kind === "damaged" || !isLast || isFollowed) {',
   },
   {
     name: "log/torn-tail-refused",
-    sentence: "A write that a crash cut short is taken for damage.",
+    description: "A write that a crash cut short is taken for damage.",
     file: "server/wal/recover.ts",
     line: 'if (frame.kind === "damaged" || !isLast || isFollowed) {',
     broken: "if (true) {",
   },
   {
     name: "log/releases-overtake",
-    sentence: "A release of files goes on while an earlier one has not ended.",
+    description: "A release of files goes on while an earlier one has not ended.",
     file: "server/wal/log-store.ts",
     line: "this.#removing = this.#removing.then(() => this.#remove(gone));",
     broken: "this.#removing = this.#remove(gone);",
   },
   {
     name: "log/snapshot-digest-ignored",
-    sentence: "A snapshot that was damaged on its way is installed.",
+    description: "A snapshot that was damaged on its way is installed.",
     file: "server/wal/snapshot-store.ts",
     line: 'if (!isWhole || !digest.equals(hash.digest())) throw damaged("the digest does not match");',
     broken: "",

@@ -1,6 +1,6 @@
 // Many runs, spread over threads. Who hands out the work decides what comes next when a run is over.
 import { Worker } from "node:worker_threads";
-import { plantBugs, plantEach } from "../mutation/mutate.ts";
+import { mutate, mutateEach } from "../mutation/mutate.ts";
 import type { Report, Task } from "./sim-worker.ts";
 import type { RunCounts } from "./simulation.ts";
 
@@ -32,7 +32,7 @@ const noCounts: RunCounts = {
 
 /** Resolves when all work is done. */
 export async function runCampaign(options: CampaignOptions): Promise<void> {
-  const builds = plantEach(options.mutations ?? []);
+  const builds = mutateEach(options.mutations ?? []);
   await Promise.all(Array.from({ length: options.workers }, () => runThread(options, builds)));
 }
 
@@ -46,7 +46,7 @@ async function runThread(options: CampaignOptions, builds: ReadonlyMap<string, U
         worker = undefined;
         mutation = task.mutation;
       }
-      const build = mutation === undefined ? plantBugs([]) : (builds.get(mutation) as URL);
+      const build = mutation === undefined ? mutate([]) : (builds.get(mutation) as URL);
       worker ??= new Worker(new URL("test/robustness/sim/sim-worker.js", build));
       const { report, isWorkerLost } = await runTask(worker, task);
       options.onReport(report);

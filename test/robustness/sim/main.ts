@@ -1,7 +1,7 @@
 // npm run sim -- --seeds N [--seed S] [--workers W]: runs seeds S to S + N - 1 and says what it has seen.
 // With --verbose one seed is run here and tells its story; --mutation plants a bug,
 // --favourite makes one kind of fault frequent.
-import { plantBugs } from "../mutation/mutate.ts";
+import { mutate } from "../mutation/mutate.ts";
 import { parseSimArguments, type SimArguments } from "./arguments.ts";
 import { CampaignCounts, runCampaign } from "./campaign.ts";
 import { ProbeCounts, probes } from "./probes.ts";
@@ -19,7 +19,7 @@ function replayLine(seed: number, { mutation, favourite }: SimArguments): string
 }
 
 async function tell({ seed, mutation, favourite }: SimArguments): Promise<boolean> {
-  const build = plantBugs(mutation === undefined ? [] : [mutation]);
+  const build = mutate(mutation === undefined ? [] : [mutation]);
   const { runSeed }: typeof import("./simulation.ts") = await import(
     new URL("test/robustness/sim/simulation.js", build).href
   );

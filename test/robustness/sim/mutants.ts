@@ -2,18 +2,18 @@
 // A bug that no seed finds fails the program: then either the bug is none, or the simulation misses a whole kind.
 import { parseSimArguments } from "./arguments.ts";
 import { runCampaign } from "./campaign.ts";
-import { huntedMutants, type Mutant } from "./hunted-mutants.ts";
 import { ProgressBar } from "./progress-bar.ts";
+import { type SimMutant, simMutants } from "./sim-mutants.ts";
 
 interface Hunt {
-  readonly mutant: Mutant;
+  readonly mutant: SimMutant;
   seed: number;
   found: string | undefined;
   isRunning: boolean;
 }
 
 const { seeds, seed: first, workers, only } = parseSimArguments(process.argv.slice(2), 500);
-const hunts: Hunt[] = huntedMutants
+const hunts: Hunt[] = simMutants
   .filter(({ name }) => only.split(",").some((part) => name.includes(part)))
   .map((mutant) => ({ mutant, seed: first - 1, found: undefined, isRunning: false }));
 const bar = new ProgressBar(hunts.length);

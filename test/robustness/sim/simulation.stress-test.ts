@@ -1,11 +1,11 @@
 // A few fixed seeds, for every build. Campaigns with many more are `npm run sim`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { trials } from "../../support/trials.ts";
+import { iterations } from "../../support/iterations.ts";
 import { CampaignCounts } from "./campaign.ts";
 import { runSeed } from "./simulation.ts";
 
-const seeds = trials(8, 100);
+const seeds = iterations(8, 100);
 /** Probes that even so few seeds must hit, or the simulation has lost its teeth. */
 const expected = [
   "leader changed",

@@ -1,13 +1,13 @@
 // One client of the soak test. It owns a key prefix and sends one request at a time, so its model is exact.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import { ClientError, Status } from "nice-grpc";
 import { Compare_CompareTarget, type DeepPartial, type RequestOp } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { crc32 } from "../../../server/lib/crc32.ts";
 import type { Random } from "../../../server/lib/random.ts";
-import { onlyRequest, type Wire } from "../crash/wire.ts";
+import { sleep } from "../../support/wait.ts";
+import { onlyRequest, type Wire } from "../../support/wire.ts";
 
 /** The default request limit, less the overhead of a transaction of 127 operations. */
 const maxRequestBytes = 1.5 * 2 ** 20 - 8192;

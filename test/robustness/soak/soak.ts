@@ -6,12 +6,12 @@ import { createHash } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { ClientError, Status } from "nice-grpc";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { createMember, planMembers } from "../../support/members.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
-import { openWire, type Wire } from "../crash/wire.ts";
+import { sleep } from "../../support/wait.ts";
+import { openWire, type Wire } from "../../support/wire.ts";
 import { retry, retryOnce, SoakClient } from "./client.ts";
 
 export interface SoakOptions {
@@ -142,7 +142,7 @@ async function runRounds(cluster: Cluster, clients: readonly SoakClient[], optio
 export async function soak(options: SoakOptions): Promise<void> {
   const dir = mkdtempSync(join(tmpdir(), "quorate-soak-"));
   const args = ["--snapshot-catchup-entries=200", `--quota-backend-bytes=${8 * 2 ** 30}`];
-  const members = (await planMembers(dir, 3)).map((spec) => createMember(spec, { args, startWithinMs: 300_000 }));
+  const members = (await planMembers(dir, 3)).map((spec) => createMember(spec, { args, startTimeoutMs: 300_000 }));
   const wires = members.map(({ endpoint }) => openWire(endpoint));
   const random = createRandom(options.seed);
   const clients = [1, 2, 3, 4].map((id) => new SoakClient(id, wires, random.fork(`client ${id}`)));

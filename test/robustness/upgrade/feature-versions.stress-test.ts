@@ -11,10 +11,11 @@ import { systemDisk } from "../../../server/lib/system-disk.ts";
 import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { productVersion } from "../../../server/version.ts";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
-import { until } from "../../sdk/harness.ts";
+import { contentOf } from "../../support/local-member.ts";
 import { createMember, type MemberSpec, planMembers } from "../../support/members.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
 import { AcknowledgedWrites, shortWalRetention, withWire } from "../crash/fs-faults/writes.ts";
-import { contentOf, scratchFolder } from "../crash/local-member.ts";
 import type { Edit } from "../mutation/mutant.ts";
 import { buildWithEdits } from "../mutation/mutate.ts";
 import { buildCommit, lastFormat1Commit } from "./old-build.ts";
@@ -91,12 +92,12 @@ test("rolling upgrade, rollback within the window, and a final upgrade, under wr
 
 /** The newer member of two leads, and is asked for the new feature. The older member must keep running. */
 async function checkMixedCluster(t: TestContext, build: Build): Promise<void> {
-  const [newerSpec, olderSpec] = (await planMembers(scratchFolder(t), 2)) as [MemberSpec, MemberSpec];
+  const [newerSpec, olderSpec] = (await planMembers(tempDir(t), 2)) as [MemberSpec, MemberSpec];
   await using newer = createMember(newerSpec, build);
   // With this election timeout the older member never becomes the leader.
   await using older = createMember(olderSpec, { args: ["--election-timeout=50000"] });
   await Promise.all([newer.start(), older.start()]);
-  await until("the version has risen", async () => (await featureVersionAt(newerSpec))! >= current);
+  await waitFor("the version has risen", async () => (await featureVersionAt(newerSpec))! >= current);
   await assert.rejects(writeNewEntryKind(newerSpec), unavailable);
   await new AcknowledgedWrites().write(older.endpoint, 1);
 }
@@ -108,7 +109,7 @@ test("the check of a mixed cluster kills a mutant without the gate", (t) =>
 
 /** Starts a cluster of one member and adds a learner, which is not started. */
 async function planLearner(t: TestContext, build: Build, writes = new AcknowledgedWrites(), walMebibytes = 1) {
-  const [first, learner] = (await planMembers(scratchFolder(t), 2)) as [MemberSpec, MemberSpec];
+  const [first, learner] = (await planMembers(tempDir(t), 2)) as [MemberSpec, MemberSpec];
   const leader = createMember({ ...first, initialCluster: `${first.name}=${first.peerUrl}` }, build);
   t.after(() => leader.kill());
   await leader.start();
@@ -148,7 +149,7 @@ test("a build that predates feature versions is rejected with the reason, and re
   const { learner } = await planLearner(t, {});
   await using old = createMember(learner, { program: buildCommit(lastFormat1Commit), args: joining });
   const starting = assert.rejects(old.start());
-  await until("the old build logs the reason", () => old.log.includes(`feature version ${current} is required`));
+  await waitFor("the old build logs the reason", () => old.log.includes(`feature version ${current} is required`));
   await old.kill();
   await starting;
   assert.doesNotMatch(old.log, /unknown kind|raft state changed.*"leader":"[0-9a-f]/);
@@ -176,7 +177,7 @@ test("a learner that is down holds the version, and stops with the reason if it 
 
 test("an older build stops with the reason if a crash kept the version from being recorded", async (t) => {
   for (const end of ["kill", "stop"] as const) {
-    const [spec] = await planMembers(scratchFolder(t), 1);
+    const [spec] = await planMembers(tempDir(t), 1);
     await using newer = createMember(spec, nextBuild);
     await newer.start();
     await writeNewEntryKind(spec);

@@ -1,15 +1,14 @@
 // A cluster whose members are replaced one at a time while a client writes through all of them.
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { ClientError, Status } from "nice-grpc";
 import { readMemberMetrics } from "../../../server/diagnostics/member-metrics.ts";
-import { until } from "../../sdk/harness.ts";
 import { createMember, type MemberSpec, planMembers } from "../../support/members.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
+import { allKeys, openWire } from "../../support/wire.ts";
 import { withWire } from "../crash/fs-faults/writes.ts";
-import { scratchFolder } from "../crash/local-member.ts";
-import { allKeys, openWire } from "../crash/wire.ts";
 
 export type Build = NonNullable<Parameters<typeof createMember>[1]>;
 
@@ -32,7 +31,7 @@ export class RollingCluster {
 
   /** Runs `scenario` under writes on three members of `build`, then checks that each member has every acknowledged write. */
   static async run(t: TestContext, build: Build, scenario: (cluster: RollingCluster) => Promise<void>): Promise<void> {
-    const cluster = new RollingCluster(await planMembers(scratchFolder(t), 3), build);
+    const cluster = new RollingCluster(await planMembers(tempDir(t), 3), build);
     const play = async (): Promise<void> => {
       await scenario(cluster);
       await cluster.moreWrites();
@@ -61,12 +60,12 @@ export class RollingCluster {
 
   async moreWrites(): Promise<void> {
     const goal = this.#acknowledged.length + 100;
-    await until("writes succeed", () => this.#acknowledged.length >= goal);
+    await waitFor("writes succeed", () => this.#acknowledged.length >= goal);
   }
 
   async untilFeatureVersion(version: number): Promise<void> {
     const isReached = async () => (await Promise.all(this.specs.map(featureVersionAt))).every((at) => at === version);
-    await until(`every member is at feature version ${version}`, isReached);
+    await waitFor(`every member is at feature version ${version}`, isReached);
   }
 
   async #write(): Promise<void> {

@@ -4,10 +4,11 @@ import { cpSync, linkSync, readdirSync, readFileSync, renameSync, rmSync, writeF
 import { join } from "node:path";
 import { test } from "node:test";
 import { supportedFeatureVersions } from "../../../server/state/feature-version.ts";
+import { contentOf } from "../../support/local-member.ts";
 import { createMember, type MemberSpec, planMembers } from "../../support/members.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { sweepFaults } from "../crash/fs-faults/sweep.ts";
 import { AcknowledgedWrites, shortWalRetention as args, withWire } from "../crash/fs-faults/writes.ts";
-import { contentOf, scratchFolder } from "../crash/local-member.ts";
 import { buildCommit, lastFormat1Commit } from "./old-build.ts";
 import { featureVersionAt, RollingCluster } from "./rolling-cluster.ts";
 
@@ -30,7 +31,7 @@ async function upgradeAndVerify(spec: MemberSpec, writes: AcknowledgedWrites): P
 }
 
 test("conversion leaves the old file unmodified, and the old build refuses the result", async (t) => {
-  const dir = scratchFolder(t);
+  const dir = tempDir(t);
   const [spec] = await planMembers(dir, 1);
   const writes = await writeWithOldBuild(spec);
   const oldFile = join(dir, "old.mdb");
@@ -46,7 +47,7 @@ test("conversion leaves the old file unmodified, and the old build refuses the r
 });
 
 test("a store that was defragmented is converted after SIGKILL, but not while the old build runs", async (t) => {
-  const [spec] = await planMembers(scratchFolder(t), 1);
+  const [spec] = await planMembers(tempDir(t), 1);
   const writes = await writeWithOldBuild(spec);
   await using old = createMember(spec, { program, args });
   await old.start();
@@ -60,7 +61,7 @@ test("a store that was defragmented is converted after SIGKILL, but not while th
 });
 
 test("no store is deleted when the newest one does not match the WAL", async (t) => {
-  const dir = scratchFolder(t);
+  const dir = tempDir(t);
   const [spec] = await planMembers(dir, 1);
   const storeDir = storeDirOf(spec);
   // The old build leaves this state when it keeps writing to the previous store after a failed defragmentation.
@@ -76,7 +77,7 @@ test("no store is deleted when the newest one does not match the WAL", async (t)
 });
 
 test("a missing store is an error, and is converted once it is put back", async (t) => {
-  const dir = scratchFolder(t);
+  const dir = tempDir(t);
   const [spec] = await planMembers(dir, 1);
   const writes = await writeWithOldBuild(spec);
   const file = join(storeDirOf(spec), "data.mdb");
@@ -88,7 +89,7 @@ test("a missing store is an error, and is converted once it is put back", async 
 });
 
 test("a store whose rows cannot all be copied is neither converted nor deleted", async (t) => {
-  const [spec] = await planMembers(scratchFolder(t), 1);
+  const [spec] = await planMembers(tempDir(t), 1);
   await writeWithOldBuild(spec);
   const file = join(storeDirOf(spec), "data.mdb");
   const intact = readFileSync(file, "latin1");
@@ -105,7 +106,7 @@ test("a store whose rows cannot all be copied is neither converted nor deleted",
 });
 
 test("without free space for the copy, conversion changes nothing and the old build still starts", async (t) => {
-  const dir = scratchFolder(t);
+  const dir = tempDir(t);
   const [spec] = await planMembers(dir, 1);
   const writes = await writeWithOldBuild(spec);
   const before = contentOf(spec.dataDir);

@@ -11,13 +11,13 @@ import { MvccStore } from "../../../server/state/mvcc/mvcc-store.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
-import { scratchFolder } from "../../robustness/crash/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const patience = new AbortController().signal;
 
 /** Snapshots of a store of some MiB, and how many views of it are open. */
 function setUp(t: TestContext, changes: Partial<SnapshotsOptions> = {}) {
-  const folder = join(scratchFolder(t), "snapshots");
+  const folder = join(tempDir(t), "snapshots");
   mkdirSync(folder);
   const backend = new BufferedBackend(new MemoryStore());
   const txn = new MvccStore(backend).beginWrite();

@@ -5,16 +5,17 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import type { Member } from "../../../server/server.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { restoreInto } from "./restored.ts";
 
 test("three members restored from one snapshot are one cluster, with its keys, history and leases", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const path = join(folder, "snapshot.db");
   let last: bigint;
   {
-    await using member = await startHere(join(folder, "before"));
+    await using member = await startLocalMember(join(folder, "before"));
     await using client = await connect({ endpoints: member.clientUrls[0]! });
     const lease = await client.lease.grant({ ttl: "10m" });
     await client.kv.put("leased", "yes", { leaseId: lease.id });
@@ -44,7 +45,7 @@ test("three members restored from one snapshot are one cluster, with its keys, h
       await restoreInto(dataDir, path, { member });
       const flags = ["--name", name, "--listen-peer-urls", peerUrls[0]!, "--initial-advertise-peer-urls", peerUrls[0]!];
       const cluster = ["--initial-cluster", initialCluster, "--initial-cluster-token", "restored"];
-      started.push(await startHere(dataDir, undefined, [...flags, ...cluster]));
+      started.push(await startLocalMember(dataDir, undefined, [...flags, ...cluster]));
     }),
   );
 

@@ -10,7 +10,8 @@ import { encodeChangeKey } from "../../../server/bbolt/rows.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { encodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf, writtenFile } from "../bbolt/memory-file.ts";
 import { openState, restoreInto, withDigest } from "./restored.ts";
 
@@ -43,7 +44,7 @@ test("a snapshot is refused whichever of its bytes has a changed bit", async () 
 });
 
 test("a damaged snapshot is refused with the place, and nothing is made of it", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const path = join(folder, "snapshot");
   const dataDir = join(folder, "data");
   const snapshot = snapshotOf(200);
@@ -58,7 +59,7 @@ test("a damaged snapshot is refused with the place, and nothing is made of it", 
 });
 
 test("a restore that is interrupted leaves nothing, and one that was killed is made anew", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const path = join(folder, "snapshot");
   const dataDir = join(folder, "data");
   writeFileSync(path, snapshotOf(3000, 4096));
@@ -72,7 +73,7 @@ test("a restore that is interrupted leaves nothing, and one that was killed is m
   // A process that was killed cannot clean up.
   mkdirSync(join(dataDir, "member.restoring", "store"), { recursive: true });
   writeFileSync(join(dataDir, "member.restoring", "store", "data.mdb"), "half of it");
-  await assert.rejects(startHere(dataDir), /restore .* did not end/);
+  await assert.rejects(startLocalMember(dataDir), /restore .* did not end/);
   await restoreInto(dataDir, path);
   assert.deepEqual(readdirSync(dataDir), ["member"]);
   assert.equal(openState(t, dataDir).mvcc.currentRevision, 3001);
@@ -80,7 +81,7 @@ test("a restore that is interrupted leaves nothing, and one that was killed is m
 });
 
 test("clients that know a higher revision are told that history was given up", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const path = join(folder, "snapshot");
   writeFileSync(path, snapshotOf(5));
   const dataDir = join(folder, "data");

@@ -11,8 +11,9 @@ import { textOfName } from "../../../server/state/auth/account-codec.ts";
 import { rangeEndOf } from "../../../server/state/key-range.ts";
 import { decodeKeyValue, type KeyValue } from "../../../server/state/mvcc/key-value.ts";
 import type { StateMachine } from "../../../server/state/state-machine.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
 import { findShared } from "../../support/shared.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf } from "../bbolt/memory-file.ts";
 import { openState, packState, restoreInto } from "./restored.ts";
 
@@ -123,7 +124,7 @@ test("a genuine etcd's snapshots, and copies of its database, give the state tha
     t.diagnostic("left out: there are no genuine files beside this checkout");
     return;
   }
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   for (const name of readdirSync(samples).filter((file) => file.endsWith(".snap"))) {
     const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
     const dataDir = join(folder, name);
@@ -160,9 +161,9 @@ test("accounts of a genuine etcd stay in force: strangers stay outside, password
     t.diagnostic("left out: there are no genuine files beside this checkout");
     return;
   }
-  const dataDir = scratchFolder(t);
+  const dataDir = tempDir(t);
   await restoreInto(dataDir, join(samples, "etcd-3.5.30-mixed.snap"));
-  await using member = await startHere(dataDir);
+  await using member = await startLocalMember(dataDir);
   const url = member.clientUrls[0] as string;
   await using stranger = await connect(url);
   await assert.rejects(stranger.kv.get("a"), /user name is empty/);

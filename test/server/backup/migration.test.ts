@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { scratchFolder } from "../../robustness/crash/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { assertSame, findBothSides, save, startFrom } from "./move.ts";
 
 const history = ["one", "two", "three", "four", "five", "six"];
@@ -31,7 +31,7 @@ test("a member starts from a genuine etcd's snapshot, and etcd from a member's",
     [sides.quorate, sides.etcd],
     [sides.etcd, sides.quorate],
   ] as const) {
-    const folder = scratchFolder(t);
+    const folder = tempDir(t);
     await using source = await from.target.start();
     await using old = await connect(source.endpoint);
     const revisions = await fill(old);

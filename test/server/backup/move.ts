@@ -64,7 +64,7 @@ export async function startFrom(
 ): Promise<ServerUnderTest> {
   const dataDir = join(folder, `${side.target.name}-from-snapshot`);
   await run([...side.restore, "snapshot", "restore", path, "--data-dir", dataDir], onRestore);
-  return side.target.start({ dataDir, startWithinMs: 120_000 });
+  return side.target.start({ dataDir, startTimeoutMs: 120_000 });
 }
 
 /** Both hold the same keys and the same history since the last compaction. */

@@ -7,13 +7,14 @@ import { test } from "node:test";
 import { connect, op } from "../../../sdk/index.ts";
 import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
 import { decodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf } from "../bbolt/memory-file.ts";
 import { openState, restoreInto } from "./restored.ts";
 
 test("a snapshot under writes holds whole transactions up to one revision, and what was acknowledged before", async (t) => {
-  const folder = scratchFolder(t);
-  await using member = await startHere(join(folder, "a"));
+  const folder = tempDir(t);
+  await using member = await startLocalMember(join(folder, "a"));
   await using client = await connect(member.clientUrls[0] as string);
   const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
   await client.kv.put("leased", "x", { leaseId });

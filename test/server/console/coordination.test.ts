@@ -6,9 +6,10 @@ import { type Client, connect } from "../../../sdk/index.ts";
 import { readOwnedKey, readQueueKey } from "../../../server/console/live/lock-keys.ts";
 import type { Coordination, OwnedDetail, Party } from "../../../server/console/shared/coordination.ts";
 import type { LeasePage } from "../../../server/console/shared/leases.ts";
-import { patient, until } from "../../sdk/harness.ts";
+import { patient } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { fill } from "../../support/fill.ts";
+import { waitFor } from "../../support/wait.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
@@ -58,7 +59,7 @@ testEachStore("everything that is held is found, with who holds it and who waits
   await using server = await startConsole({ endpoints: member.endpoint });
   await contend(one, two);
   const look = async (): Promise<Coordination> => (await ask<Coordination>(server, "/coordination")).body;
-  await until(
+  await waitFor(
     "all stand in line",
     async () => (await look()).owned.reduce((all, { waiting }) => all + waiting, 0) === 2,
   );
@@ -87,7 +88,7 @@ testEachStore("a holder is made to let go: of one thing, or of all that its sess
   const held = await new Mutex(one, "l/lock").acquire();
   const other = await new Mutex(one, "l/other").acquire();
   const next = new Mutex(two, "l/lock").acquire();
-  await until("somebody waits", async () => (await detail()).lines[0]?.waiters.length === 1);
+  await waitFor("somebody waits", async () => (await detail()).lines[0]?.waiters.length === 1);
   const order = ({ key, token, leaseId }: Party, scope: string) => ({ body: { key, token, leaseId, scope } });
 
   const [holder] = (await detail()).lines[0]!.holders;
@@ -95,7 +96,7 @@ testEachStore("a holder is made to let go: of one thing, or of all that its sess
   assert.equal((await ask(server, "/coordination/release", order({ ...holder, token: "1" }, "key"))).status, 409);
   assert.equal((await ask(server, "/coordination/release", order(holder, "all"))).status, 400);
   assert.equal((await ask(server, "/coordination/release", order(holder, "key"))).status, 200);
-  await until("its holder knows", () => held.lost !== undefined);
+  await waitFor("its holder knows", () => held.lost !== undefined);
   assert.equal(other.lost, undefined);
 
   const taken = await next;
@@ -108,7 +109,7 @@ testEachStore("a holder is made to let go: of one thing, or of all that its sess
   );
 
   assert.equal((await ask(server, "/coordination/release", order(lines[0]!.holders[0]!, "lease"))).status, 200);
-  await until("its holder knows", () => taken.lost !== undefined);
+  await waitFor("its holder knows", () => taken.lost !== undefined);
   assert.deepEqual((await detail()).lines, []);
   // Names without a holder are remembered, and cost nothing.
   const { owned } = (await ask<Coordination>(server, "/coordination")).body;

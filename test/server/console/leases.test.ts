@@ -8,8 +8,8 @@ import type { LeasedKey, LeasePage, LeaseView } from "../../../server/console/sh
 import type { Failure } from "../../../server/console/shared/session.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
 
@@ -62,7 +62,7 @@ test("many leases come in pages, and each is found by a part of its id", async (
     Array.from({ length: 120 }, async (_, index) => (await client.lease.grant({ ttl: `${100 + index}s` })).id),
   );
   const load = async (): Promise<LeasePage> => (await ask<LeasePage>(shown, "/leases")).body;
-  await until("all are listed", async () => (await load()).total >= ids.length);
+  await waitFor("all are listed", async () => (await load()).total >= ids.length);
   const first = await load();
   const last = (await ask<LeasePage>(shown, "/leases?page=999")).body;
   assert.equal(first.leases.length, first.pageSize);

@@ -9,8 +9,8 @@ import { Visitors } from "../../../server/console/auth.ts";
 import { Logins } from "../../../server/console/sessions.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { ScriptedServer } from "../../sdk/scripted-server.ts";
+import { waitFor } from "../../support/wait.ts";
 import { TestPki } from "../transport/support/certificates.ts";
 import { startMember } from "../transport/support/member.ts";
 import { ask, textOf } from "./ask.ts";
@@ -94,7 +94,7 @@ test("an old etcd is sent no token without need, and one that is too old is call
     call.end(grpcStatus.unimplemented, "unknown method");
   });
   await using server = await startConsole({ endpoints: old.endpoint });
-  await until("it says so", async () => /needs etcd 3\.5/.test(await textOf(server, "/session")));
+  await waitFor("it says so", async () => /needs etcd 3\.5/.test(await textOf(server, "/session")));
   assert.deepEqual(new Set(tokens), new Set([undefined]));
 });
 
@@ -105,7 +105,7 @@ test("a member without a quorum that tells its status to everybody has accounts 
   old.on("/etcdserverpb.Auth/AuthStatus", (call) => call.end(grpcStatus.unavailable, "etcdserver: no leader"));
   old.on("/etcdserverpb.KV/Range", (call) => call.end(grpcStatus.invalidArgument, "etcdserver: user name is empty"));
   await using server = await startConsole({ endpoints: old.endpoint });
-  await until("it knows", async () => (await ask(server, "/session")).status === 200);
+  await waitFor("it knows", async () => (await ask(server, "/session")).status === 200);
   assert.match(await textOf(server, "/session"), /"isLoginNeeded":true/);
 });
 

@@ -13,8 +13,9 @@ import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
-import { patient, until } from "../../sdk/harness.ts";
+import { patient } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { enableAccounts } from "../diagnostics/enable-accounts.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
@@ -65,11 +66,11 @@ test("a member is asked once for all who look, and by nobody when they are gone"
   const [seen] = shown;
   assert.equal(seen?.members[0]?.role, "leader");
   assert.equal(seen.members[0].silence, undefined);
-  await until("requests are counted", async () =>
+  await waitFor("requests are counted", async () =>
     (await watch.show(client)).timeline.requestsPerSecond.some((rate) => rate !== null && rate > 0),
   );
   skippedMs = times.keepMs;
-  await until("nobody asks any more", () => members.every(({ status }) => status === "closed"));
+  await waitFor("nobody asks any more", () => members.every(({ status }) => status === "closed"));
   await watch.show(client);
   assert.equal(members.length, 2, "whoever looks next begins anew");
 });
@@ -81,11 +82,11 @@ test("a member that falls silent is shown with the reason and since when, and an
   const silence = async () => (await watch.show(client)).members[0]?.silence;
   assert.equal(await silence(), undefined);
   server.partition();
-  await until("it is silent", async () => (await silence()) !== undefined);
+  await waitFor("it is silent", async () => (await silence()) !== undefined);
   const found = await silence();
   assert(found !== undefined && found.reason !== "" && !found.isOlder);
   server.heal();
-  await until("it answers", async () => (await silence()) === undefined);
+  await waitFor("it answers", async () => (await silence()) === undefined);
 });
 
 test("with accounts and without a quorum, a member that runs is not said to be dead", async () => {
@@ -93,7 +94,7 @@ test("with accounts and without a quorum, a member that runs is not said to be d
   await using survivor = servers[0]!;
   await using other = servers[1]!;
   await using client = await connect({ endpoints: survivor.endpoint, ...patient });
-  await until("both have said where they listen", async () =>
+  await waitFor("both have said where they listen", async () =>
     (await client.cluster.list()).members.every(({ clientUrls }) => clientUrls.length > 0),
   );
   const before = await reportCluster(client, { timeoutMs: 30_000 });
@@ -101,7 +102,7 @@ test("with accounts and without a quorum, a member that runs is not said to be d
   await other.kill();
   await using root = client.clone({ credentials: { name: "root", password: "secret" } });
   let report = before;
-  await until("the leader is missed", async () => {
+  await waitFor("the leader is missed", async () => {
     report = await reportCluster(root, { timeoutMs: 1_000, knownMembers: before.members });
     return report.deadEndpoints.some(({ isLeaderless }) => isLeaderless);
   });
@@ -124,13 +125,13 @@ test("when the console's only endpoint dies, all members keep their names and th
     (await watched.watch.show(watched.client)).members
       .map(({ name, address, silence }) => `${name} ${silence === undefined ? address : "silent"}`)
       .join();
-  await until("both answer", async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`);
+  await waitFor("both answer", async () => (await shown()) === `m1 ${asked.endpoint},m2 ${other.endpoint}`);
   await asked.kill();
   // A look that was under way may still have had the list of members.
-  await until("the list is missed", async () =>
+  await waitFor("the list is missed", async () =>
     (await watched.watch.show(watched.client)).findings.some(({ code }) => code === "cluster.silent"),
   );
-  await until("only one is silent", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
+  await waitFor("only one is silent", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
 });
 
 test("rights that were lent to the watch end with the login that lent them", async () => {
@@ -141,9 +142,9 @@ test("rights that were lent to the watch end with the login that lent them", asy
   await client.close();
   await using next = await connect(server.endpoint);
   await watch.show(next);
-  await until("the client of the first is closed", () => members[0]?.status === "closed");
+  await waitFor("the client of the first is closed", () => members[0]?.status === "closed");
   const { length } = (await watch.show(next)).timeline.agesMs;
-  await until("it goes on", async () => {
+  await waitFor("it goes on", async () => {
     const { timeline, members: shown } = await watch.show(next);
     return timeline.agesMs.length > length && shown[0]?.silence === undefined;
   });

@@ -13,10 +13,11 @@ import {
 } from "../../../server/diagnostics/index.ts";
 import { readMemberMetrics } from "../../../server/diagnostics/member-metrics.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { eachTarget, patient, until } from "../../sdk/harness.ts";
+import { eachTarget, patient } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { waitFor } from "../../support/wait.ts";
 import { unhurried } from "./each-server.ts";
 import { enableAccounts } from "./enable-accounts.ts";
 
@@ -71,7 +72,7 @@ test("a dead member of three is an entry with its reason, and so is a cluster th
   try {
     await servers[1]!.kill();
     let report: ClusterReport | undefined;
-    await until("the others have a leader", async () => {
+    await waitFor("the others have a leader", async () => {
       report = await reportCluster(client, unhurried);
       // For a while they still name the dead one.
       const leader = report.members.find(({ isLeader, status }) => isLeader && status !== undefined);
@@ -93,7 +94,7 @@ test("a dead member of three is an entry with its reason, and so is a cluster th
       [["member.dead", "m2"], ["quorum.bare", undefined], ...restless.map(({ name }) => ["leader.restless", name])],
     );
     await servers[2]!.kill();
-    await until("the last one knows that it is alone", async () => {
+    await waitFor("the last one knows that it is alone", async () => {
       const alone = await reportCluster(client, unhurried);
       assert.equal(alone.members.length, 3, "one member remembers all");
       return alone.leaderId === undefined;
@@ -150,7 +151,7 @@ test("with accounts and without a quorum nobody can log in, and the doctor says 
   const credentials = { name: "root", password: "secret" };
   await using root = await connect({ endpoints: survivor.endpoint, credentials, lazy: true });
   for (const asker of [client, root]) {
-    await until("the leader is missed, and nothing else", async () => {
+    await waitFor("the leader is missed, and nothing else", async () => {
       const findings = await examine(asker, { timeoutMs: 1000 });
       return findings.length === 1 && findings[0]?.code === "endpoint.leaderless";
     });

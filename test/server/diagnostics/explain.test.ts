@@ -4,9 +4,10 @@ import { test } from "node:test";
 import { Election, Mutex, openSession, Queue, ReadWriteLock, Registry, Semaphore } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { type Explanation, explain } from "../../../server/diagnostics/index.ts";
-import { patient, until } from "../../sdk/harness.ts";
+import { patient } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { fill } from "../../support/fill.ts";
+import { waitFor } from "../../support/wait.ts";
 import { goValue } from "../discovery/http-support.ts";
 import { eachServer } from "./each-server.ts";
 
@@ -17,7 +18,7 @@ const adviceFor = ({ findings }: Explanation, code: string): string | undefined 
 eachServer((world) => {
   /** Waits until so many stand in line for a lock. */
   const untilInLine = (client: Client, prefix: string, count: number): Promise<void> =>
-    until(`${count} keys below ${prefix}`, async () => (await client.kv.count({ prefix })) === count);
+    waitFor(`${count} keys below ${prefix}`, async () => (await client.kv.count({ prefix })) === count);
 
   test("a lock: who holds it, who waits, who held it before", async () => {
     const client = await world.connect();

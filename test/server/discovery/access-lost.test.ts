@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { targets } from "../../support/server-under-test.ts";
-import { until } from "../../support/until.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
 import { ask, startDns } from "./dns-support.ts";
 import { goValue } from "./http-support.ts";
 
@@ -27,17 +27,17 @@ test("embedded discovery fails its queries once auth is enabled, and names the r
   await client.kv.put("web/a", goValue("10.0.0.1:80"));
   const get = (path: string) => fetch(`http://127.0.0.1:${httpPort}${path}`);
   const body = () => get("/v1/health/service/web").then((response) => response.text(), String);
-  await until("the instance is listed", async () => (await body()).includes("10.0.0.1"));
+  await waitFor("the instance is listed", async () => (await body()).includes("10.0.0.1"));
   assert.equal((await ask(dnsPort, "web.service.quorate", "A")).answers?.length, 1);
   const index = (await get("/v1/health/service/web")).headers.get("x-consul-index");
   const blocking = get(`/v1/health/service/web?index=${index}&wait=10m`).then(({ status }) => status, String);
 
   await enableAuth(server.endpoint);
-  await until("it is not ready", async () => (await get("/ready")).status === 503);
+  await waitFor("it is not ready", async () => (await get("/ready")).status === 503);
   assert.match(await body(), /cannot read the registry/);
   assert.equal(await blocking, 503);
   assert.equal((await ask(dnsPort, "web.service.quorate", "A")).rcode, "SERVFAIL");
-  await until("the remedy is logged", () => server.log.includes("QUORATECTL_USER"));
+  await waitFor("the remedy is logged", () => server.log.includes("QUORATECTL_USER"));
 });
 
 test("DNS serves current records again when access returns", async () => {
@@ -53,7 +53,7 @@ test("DNS serves current records again when access returns", async () => {
   const clock = new VirtualClock();
   await using dns = await startDns(client, { clock });
   const bothAnswer = (expected: string): Promise<void> =>
-    until(expected, async () => {
+    waitFor(expected, async () => {
       const names = ["web.service.quorate", "web.example.org"];
       const packets = await Promise.all(names.map((name) => ask(dns.port, name, "A")));
       return packets.every(
@@ -68,7 +68,7 @@ test("DNS serves current records again when access returns", async () => {
   await using root = await connect({ endpoints: server.endpoint, credentials });
   await register(root, "10.0.0.2");
   await root.auth.disable();
-  await until("the registry is read again", async () => {
+  await waitFor("the registry is read again", async () => {
     await clock.advance(10_000);
     return dns.view.isReady && (await ask(dns.port, "web.example.org", "A")).rcode === "NOERROR";
   });

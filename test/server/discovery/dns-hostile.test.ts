@@ -16,8 +16,8 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { discoveryDescriptions } from "../../../server/services/metric-descriptions.ts";
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
-import { until } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
+import { waitFor } from "../../support/wait.ts";
 import { ask, startDns } from "./dns-support.ts";
 import { goValue } from "./http-support.ts";
 
@@ -40,7 +40,7 @@ testEachStore("what DNS cannot say is left out, and everything beside it is answ
   await client.kv.put("/skydns/org/example/b", JSON.stringify({ host: `${long}.lan`, text: "short" }));
   await client.kv.put("/skydns/org/example/c", JSON.stringify({ host: "10.0.0.3", port: 80 }));
   await using dns = await startDns(client);
-  await until("the registry is known", () => dns.view.isReady);
+  await waitFor("the registry is known", () => dns.view.isReady);
   const find = async (name: string, type: "A" | "AAAA" | "SRV" | "TXT" | "PTR"): Promise<unknown[]> =>
     dataOf(await ask(dns.port, name, type, { isTcp: true }));
   const web = "web.service.quorate";
@@ -56,7 +56,7 @@ testEachStore("what DNS cannot say is left out, and everything beside it is answ
   assert.equal((await find(web, "TXT")).length, 6);
   assert.deepEqual(await find("service.quorate", "PTR"), [web]);
   assert.deepEqual(await find("7.0.0.10.in-addr.arpa", "PTR"), [web]);
-  await until("the records are known", async () => (await find("example.org", "A")).length === 1);
+  await waitFor("the records are known", async () => (await find("example.org", "A")).length === 1);
   assert.deepEqual((await find("example.org", "TXT")).map(String), ["short"]);
   assert.equal((await find("example.org", "SRV")).length, 1);
 });
@@ -66,13 +66,13 @@ testEachStore("an answer ends when its name comes to stand for another service",
   await put(client, "web", "10.0.0.1:80", { tags: ["v2"] });
   await put(client, "shop/web", "10.0.0.1:80");
   await using dns = await startDns(client);
-  await until("the registry is known", () => dns.view.isReady);
+  await waitFor("the registry is known", () => dns.view.isReady);
   const find = async (name: string): Promise<unknown[]> =>
     dataOf(await ask(dns.port, `${name}.service.quorate`, "A")).sort();
   assert.deepEqual([await find("v2.web"), await find("web.shop")], [["10.0.0.1"], ["10.0.0.1"]]);
   await put(client, "web/v2", "10.0.0.2:80");
   await put(client, "web.shop", "10.0.0.2:80");
-  await until("both are known", () => dns.view.has("web/v2") && dns.view.has("web.shop"));
+  await waitFor("both are known", () => dns.view.has("web/v2") && dns.view.has("web.shop"));
   assert.deepEqual([await find("v2.web"), await find("web.shop")], [["10.0.0.2"], ["10.0.0.1", "10.0.0.2"]]);
 });
 
@@ -81,7 +81,7 @@ testEachStore("a service with addresses is not called another name for the famil
   await put(client, "web", "10.0.0.1:80");
   await put(client, "web", "host.lan:80");
   await using dns = await startDns(client);
-  await until("the registry is known", () => dns.view.isReady);
+  await waitFor("the registry is known", () => dns.view.isReady);
   const answer = await ask(dns.port, "web.service.quorate", "AAAA");
   assert.deepEqual([answer.rcode, answer.answers], ["NOERROR", []]);
 });
@@ -107,7 +107,7 @@ testEachStore("an upstream server that fails makes no empty list, and the next o
   await put(client, "web", "host.lan:80");
   const [broken, sound] = [await startUpstream(t, "SERVFAIL"), await startUpstream(t, "NOERROR")];
   await using dns = await startDns(client, { upstreamPort: broken });
-  await until("the registry is known", () => dns.view.isReady);
+  await waitFor("the registry is known", () => dns.view.isReady);
   assert.equal((await ask(dns.port, "web.service.quorate", "A")).rcode, "SERVFAIL");
   const upstream = new Upstream(
     [broken, sound].map((port) => ({ host: "127.0.0.1", port })),
@@ -154,12 +154,12 @@ test("who asks much at once and does not listen is not answered on, and hears ev
     const count = 1_000;
     socket.pause();
     socket.write(Buffer.concat(Array.from({ length: count }, () => prefixed(question))));
-    await until("it answers", () => asked > 0);
+    await waitFor("it answers", () => asked > 0);
     assert(asked < count, "an answer has 64 kB, and nobody takes it");
     let answers = 0;
     const reader = new MessageReader(() => answers++);
     socket.on("data", (bytes) => reader.read(bytes)).resume();
-    await until("all answers are there", () => answers === count);
+    await waitFor("all answers are there", () => answers === count);
   } finally {
     socket.destroy();
     await server.close();

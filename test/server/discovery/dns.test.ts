@@ -4,9 +4,9 @@ import { test } from "node:test";
 import type { DecodedPacket } from "dns-packet";
 import { Registry } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
+import { waitFor } from "../../support/wait.ts";
 import { ask, send, startDns } from "./dns-support.ts";
 import { fuzzDns } from "./fuzz/dns-fuzzer.ts";
 import { goValue } from "./http-support.ts";
@@ -29,7 +29,7 @@ testEachStore("a service is found by name, tag and port name, by addresses, port
   await using _first = await registry.register({ service: "shop/Web", address: "10.0.0.7:80", metadata, id: "a" });
   await using _second = await registry.register({ service: "shop/Web", address: "[fd00::7]:80", id: "b" });
   await using dns = await startDns(client);
-  await until("the registry is known", () => dns.view.isReady);
+  await waitFor("the registry is known", () => dns.view.isReady);
   const resolver = new Resolver();
   resolver.setServers([`127.0.0.1:${dns.port}`]);
 
@@ -62,7 +62,7 @@ testEachStore(
     await using client = await connect(member.endpoint);
     await list(client, "web", 60);
     await using dns = await startDns(client);
-    await until("the registry is known", () => dns.view.isReady);
+    await waitFor("the registry is known", () => dns.view.isReady);
     const name = "web.service.quorate";
 
     const seen = new Set<unknown>();
@@ -87,7 +87,7 @@ testEachStore(
 testEachStore("an answer follows the registry, and no says for how long", async (member) => {
   await using client = await connect(member.endpoint);
   await using dns = await startDns(client);
-  await until("the registry is known", () => dns.view.isReady);
+  await waitFor("the registry is known", () => dns.view.isReady);
   const addresses = async (): Promise<string> =>
     dataOf(await ask(dns.port, "web.service.quorate", "A"))
       .sort()
@@ -96,9 +96,9 @@ testEachStore("an answer follows the registry, and no says for how long", async 
   const [soa] = missing.authorities!;
   assert.deepEqual([missing.rcode, soa!.type, soa!.name], ["NXDOMAIN", "SOA", "quorate"]);
   await list(client, "web", 2);
-  await until("both are found", async () => (await addresses()) === "10.0.0.1,10.0.0.2");
+  await waitFor("both are found", async () => (await addresses()) === "10.0.0.1,10.0.0.2");
   await client.kv.delete("web/10.0.0.1:8080");
-  await until("one is left", async () => (await addresses()) === "10.0.0.2");
+  await waitFor("one is left", async () => (await addresses()) === "10.0.0.2");
   await member.partition();
   assert.equal(await addresses(), "10.0.0.2");
 });
@@ -110,7 +110,7 @@ testEachStore("a name with something below it exists, for resolvers that go down
   await list(client, "db", 1, { tags: ["v1.2", "main"] });
   await using dns = await startDns(client);
   const codeOf = async (name: string): Promise<string> => (await ask(dns.port, name, "A")).rcode;
-  await until("all is known", async () => dns.view.isReady && (await codeOf("example.org")) !== "SERVFAIL");
+  await waitFor("all is known", async () => dns.view.isReady && (await codeOf("example.org")) !== "SERVFAIL");
   for (const name of [
     "_grpc._tcp.web.shop.eu.service.dc1.quorate",
     "_db._tcp.service.quorate",
@@ -128,7 +128,7 @@ testEachStore("a name with something below it exists, for resolvers that go down
     assert.equal(await codeOf(`${name}.service.quorate`), "NXDOMAIN", name);
   }
   await client.kv.delete("eu/shop/web/10.0.0.1:8080");
-  await until("it is gone", async () => (await codeOf("shop.eu.service.dc1.quorate")) === "NXDOMAIN");
+  await waitFor("it is gone", async () => (await codeOf("shop.eu.service.dc1.quorate")) === "NXDOMAIN");
   assert.equal(await codeOf("eu.service.quorate"), "NOERROR");
 });
 
@@ -170,7 +170,7 @@ testEachStore(
     await put("mail/1", { host: "mx.example.com", mail: true, priority: 5 });
     const of = async (name: string, type: "A" | "SRV" | "TXT" | "MX") =>
       (await ask(dns.port, name, type)).answers ?? [];
-    await until("all are known", async () => (await of("mail.example.org", "MX")).length === 1);
+    await waitFor("all are known", async () => (await of("mail.example.org", "MX")).length === 1);
     assert.deepEqual(
       (await of("b.example.org", "A")).map((answer) => "ttl" in answer && [answer.ttl, answer.data]).sort(),
       [
@@ -195,7 +195,7 @@ testEachStore(
     await client.kv.put("web/host.lan:80", JSON.stringify({ Op: 0, Addr: "host.lan:80" }));
     await using above = await startDns(client, { skyDomains: ["lan"] });
     await using dns = await startDns(client, { upstreamPort: above.port, skyDomains: ["nowhere"] });
-    await until("both know the registry", async () => {
+    await waitFor("both know the registry", async () => {
       const answers = [await ask(above.port, "host.lan", "A"), await ask(dns.port, "web.service.quorate", "A")];
       return answers.every((answer) => dataOf(answer).includes("10.9.9.9"));
     });
@@ -209,7 +209,7 @@ testEachStore("what is no question gets an error or nothing, and the next one it
   await using client = await connect(member.endpoint);
   await list(client, "web", 1);
   await using dns = await startDns(client);
-  await until("the registry is known", () => dns.view.isReady);
+  await waitFor("the registry is known", () => dns.view.isReady);
   const header = (flags: number, counts: readonly number[]): Buffer => {
     const bytes = Buffer.alloc(12);
     for (const [index, value] of [7, flags, ...counts].entries()) bytes.writeUInt16BE(value, 2 * index);

@@ -4,7 +4,8 @@ import { connect as connectSocket, type Socket } from "node:net";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { patient, until } from "../../sdk/harness.ts";
+import { patient } from "../../sdk/harness.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type Discovery, type DiscoverySettings, goValue, startDiscovery } from "./http-support.ts";
 
 async function start(settings: DiscoverySettings = {}) {
@@ -50,12 +51,12 @@ test("queries end with those who asked, also when several came on one connection
   const { index } = await discovery.get("/v1/health/service/web");
   const single = Array.from({ length: 100 }, () => send(discovery, question(index)));
   const packed = Array.from({ length: 3 }, () => send(discovery, question(index).repeat(100)));
-  await until("all wait", async () => (await heldCount(discovery)) === 400);
+  await waitFor("all wait", async () => (await heldCount(discovery)) === 400);
   for (const [at, { socket }] of [...single, ...packed].entries()) {
     if (at % 2 === 0) socket.end();
     else socket.destroy();
   }
-  await until("none waits", async () => (await heldCount(discovery)) === 0);
+  await waitFor("none waits", async () => (await heldCount(discovery)) === 0);
   await world.client.kv.put("web/b", goValue("10.0.0.2:80"));
   assert.equal((await discovery.get(`/v1/health/service/web?index=${index}`)).json.length, 2);
 });
@@ -66,7 +67,7 @@ test("only so many queries may wait; who comes then is told to come again, and a
   const { index } = await get("/v1/health/service/web");
   const path = `/v1/health/service/web?index=${index}`;
   const waiting = [get(path), get(path), get(path)];
-  await until("all wait", async () => (await heldCount(world.discovery)) === 3);
+  await waitFor("all wait", async () => (await heldCount(world.discovery)) === 3);
   const refused = await get(path);
   assert.deepEqual([refused.status, refused.headers.get("retry-after")], [503, "1"]);
   assert.equal((await get("/v1/health/service/web")).status, 200);

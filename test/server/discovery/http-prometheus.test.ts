@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
-import { patient, until } from "../../sdk/harness.ts";
+import { patient } from "../../sdk/harness.ts";
 import { testEachStore } from "../../support/each-store.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
 import { TestPki } from "../transport/support/certificates.ts";
 import { http1 } from "../transport/support/clients.ts";
 import { goValue, type Reply, startDiscovery } from "./http-support.ts";
@@ -113,7 +114,7 @@ testEachStore("without the permission to read it says so, and finds out by itsel
   assert.match(refused.text, /cannot read the registry: .*permission denied/);
   await root.auth.users.grantRole("reader", "root");
   await clock.advance(10_000);
-  await until("it has a list", async () => (await discovery.get("/ready")).status === 200);
+  await waitFor("it has a list", async () => (await discovery.get("/ready")).status === 200);
   assert.equal(targetsOf(await discovery.get("/prometheus/targets")), "10.0.0.1:80");
 });
 

@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { test } from "node:test";
 import { Registry } from "../../../recipes/index.ts";
-import { eachTarget, until } from "../../sdk/harness.ts";
+import { eachTarget } from "../../sdk/harness.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type Discovery, goValue, startDiscovery } from "./http-support.ts";
 
 /** What is used of it here; it has no types of its own. */
@@ -88,15 +89,15 @@ eachTarget((world) => {
     const watch = consul.watch({ method: consul.health.service, options: { service, wait: "60s" } });
     watch.on("change", (entries) => seen.push(portsOf(entries))).on("error", (error) => errors.push(error));
     try {
-      await until("the first list, which is empty", () => seen.at(-1) === "");
+      await waitFor("the first list, which is empty", () => seen.at(-1) === "");
       // Nobody renews it.
       const { id: leaseId } = await client.lease.grant({ ttl: "1s" });
       await client.kv.put(`${service}/dying`, goValue("10.0.0.1:1"), { leaseId });
-      await until("it is there", () => seen.at(-1) === "1");
+      await waitFor("it is there", () => seen.at(-1) === "1");
       const registration = await new Registry(client).register({ service, address: "10.0.0.1:2", id: "lasting" });
-      await until("only the one that lives is left", () => seen.at(-1) === "2");
+      await waitFor("only the one that lives is left", () => seen.at(-1) === "2");
       await registration.close();
-      await until("and none after its farewell", () => seen.at(-1) === "");
+      await waitFor("and none after its farewell", () => seen.at(-1) === "");
       assert.deepEqual(errors, []);
       assert(seen.length <= 6, `each change is told once: ${seen.join(", ")}`);
     } finally {

@@ -1,9 +1,10 @@
 // Answers over HTTP: what each endpoint says, and when.
 import assert from "node:assert/strict";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { patient, until } from "../../sdk/harness.ts";
+import { patient } from "../../sdk/harness.ts";
 import { type Store, testEachStore } from "../../support/each-store.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type Discovery, type DiscoverySettings, goValue, type Reply, startDiscovery } from "./http-support.ts";
 
 interface World extends AsyncDisposable {
@@ -90,7 +91,7 @@ testEachStore("Consul's endpoints show what is registered", async (store) => {
   assert.deepEqual((await get("/v1/health/state/critical")).json, []);
   const [moved] = (await get("/v1/health/checks/web")).json;
   await world.client.kv.put("web/10.0.0.1:80", goValue("10.0.0.1:81"));
-  await until("who compares only checks sees that it has moved", async () => {
+  await waitFor("who compares only checks sees that it has moved", async () => {
     const [check] = (await get("/v1/health/checks/web")).json;
     return check.ModifyIndex > moved.ModifyIndex;
   });
@@ -174,10 +175,10 @@ testEachStore("a query waits for a change of its own answer", async (store) => {
   const waiting = new Map(paths.map((path) => [path, askNext(discovery, path, first.get(path)!)]));
   const held = async (): Promise<number> =>
     Number(/^quorate_discovery_http_held_queries (\d+)$/m.exec((await get("/metrics")).text)?.[1]);
-  await until("all wait", async () => (await held()) === paths.length);
+  await waitFor("all wait", async () => (await held()) === paths.length);
   const changed = async (what: string, ...expected: readonly string[]): Promise<void> => {
     const answered = (): string[] => paths.filter((path) => waiting.get(path)!.state.isAnswered);
-    await until(`${what}: ${expected.join(" ")}`, () => answered().length >= expected.length);
+    await waitFor(`${what}: ${expected.join(" ")}`, () => answered().length >= expected.length);
     assert.deepEqual(answered(), expected, what);
     for (const path of expected) {
       const reply = await waiting.get(path)!.reply;
@@ -185,7 +186,7 @@ testEachStore("a query waits for a change of its own answer", async (store) => {
       first.set(path, reply);
       waiting.set(path, askNext(discovery, path, reply));
     }
-    await until("all wait again", async () => (await held()) === paths.length);
+    await waitFor("all wait again", async () => (await held()) === paths.length);
   };
   // Another port, no other name, tag or machine.
   await client.kv.put("shop/billing/one", goValue("10.0.0.1:8081", { tags: ["v1", "Prod"], zone: "eu-1" }));
@@ -209,7 +210,7 @@ testEachStore("a wait ends after its time, and after a moment when its index is 
   const { get, view } = world.discovery;
   const path = "/v1/health/service/web";
   const first = await get(path);
-  const untilHeld = () => until("it waits", () => clock.nextDueMs !== undefined);
+  const untilHeld = () => waitFor("it waits", () => clock.nextDueMs !== undefined);
   const same = get(`${path}?index=${first.index}&wait=1m`);
   await untilHeld();
   const dueMs = clock.nextDueMs!;
@@ -243,7 +244,7 @@ testEachStore("while the store is away every answer stays, and afterwards change
   const next = get(`${paths[1]}?index=${before[1]!.index}`);
   store.partition();
   const ageMs = async (): Promise<number> => Number((await get(paths[0]!)).headers.get("x-consul-lastcontact"));
-  await until("its age grows", async () => (await ageMs()) > 0);
+  await waitFor("its age grows", async () => (await ageMs()) > 0);
   assert.deepEqual(await ask(), before);
   assert.equal((await get(paths[0]!)).headers.get("x-consul-knownleader"), "false");
   assert.equal((await get(`${paths[1]}?consistent`)).status, 500, "who wants to be sure is told");
@@ -262,9 +263,9 @@ testEachStore("an index of one server is good for another one of the same store"
   const path = "/v1/health/service/web";
   const [atOlder, atYounger] = [await older.get(path), await younger.get(path)];
   assert(atYounger.index > atOlder.index, "it does not know that nothing has changed before it came");
-  await until("the older one has heard of the other keys", () => older.view.horizon >= atYounger.index);
+  await waitFor("the older one has heard of the other keys", () => older.view.horizon >= atYounger.index);
   const next = older.get(`${path}?index=${atYounger.index}&wait=1m`);
-  await until("it waits", () => clock.nextDueMs !== undefined);
+  await waitFor("it waits", () => clock.nextDueMs !== undefined);
   assert(clock.nextDueMs! >= 60_000, "as long as if the index were its own");
   await client.kv.put("web/more", goValue("10.0.0.2:80"));
   const answers = [await next, await younger.get(`${path}?index=${atYounger.index}`)];

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemClock } from "../../../server/lib/system-clock.ts";
+import { sleep } from "../../support/wait.ts";
 
 const dayMs = 24 * 60 * 60 * 1000;
 
@@ -10,7 +11,7 @@ test("a timer of a month does not fire at once", async () => {
   const timers = [30 * dayMs, 2 ** 31, 2 ** 40, Number.POSITIVE_INFINITY].map((delayMs) =>
     systemClock.setTimer(delayMs, () => fired++),
   );
-  await new Promise((resolve) => setTimeout(resolve, 50));
+  await sleep(50);
   for (const timer of timers) timer.cancel();
   assert.equal(fired, 0);
 });

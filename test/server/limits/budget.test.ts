@@ -7,7 +7,7 @@ import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { defaultMemoryBudgetBytes } from "../../../server/member/memory.ts";
 import { fill } from "../../support/fill.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
-import { until } from "../../support/until.ts";
+import { waitFor } from "../../support/wait.ts";
 import { assertWithinBudget, budgetBytes, clientOf, enableAuth, startLimited } from "./limited-member.ts";
 import { linuxOnly } from "./process-usage.ts";
 import { field, frame, RawGrpc } from "./raw-grpc.ts";
@@ -53,7 +53,7 @@ test("a client is served while anonymous clients fill the pools with unfinished 
       );
       for (let i = 0; i < 5500; i++) client.open(watchPath).once("close", () => refused++);
     }
-    await until("streams are refused", () => refused > 0, 120_000);
+    await waitFor("streams are refused", () => refused > 0, 120_000);
     await root.kv.put("while full", "v".repeat(20_000));
   });
 });
@@ -90,7 +90,7 @@ test("2,000 unread watchers and a delete of 50,000 keys stay within the budget",
       const watchers = (): Promise<number> => metric(member, "etcd_debugging_mvcc_watcher_total");
       // The responses to the creations fill the stream's window.
       for (const stream of streams) stream.resume();
-      await until("the watchers exist", async () => (await watchers()) === watchCount);
+      await waitFor("the watchers exist", async () => (await watchers()) === watchCount);
       for (const stream of streams) stream.pause();
       await using reader = client.watch({ prefix: "k/" });
       await reader.ready;
@@ -154,9 +154,9 @@ test("large responses stay within the budget", linuxOnly, async (t) => {
       const responses: WatchResponse[] = [];
       withPrevious.on("data", (chunk: Buffer) => responses.push(WatchResponse.decode(chunk.subarray(5))));
       withPrevious.write(frame(field(1, range, Buffer.of(48, 1))));
-      await until("the watcher exists", () => responses.length === 1);
+      await waitFor("the watcher exists", () => responses.length === 1);
       const { revision } = await client.kv.delete({ prefix: "large/" });
-      await until("the watcher is cancelled", () => responses.length === 2);
+      await waitFor("the watcher is cancelled", () => responses.length === 2);
       assert.equal(responses[1]?.compactRevision, revision + 1n);
       assert.match(responses[1].cancelReason, /memory budget/);
     }),

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { op } from "../../../sdk/index.ts";
-import { until } from "../../support/until.ts";
+import { waitFor } from "../../support/wait.ts";
 import { assertWithinBudget, budgetBytes, clientOf, credentials, enableAuth, startLimited } from "./limited-member.ts";
 import { anonymousRssBytes, eventLoopCpuMs, linuxOnly } from "./process-usage.ts";
 import { field, frame, RawGrpc, repeat } from "./raw-grpc.ts";
@@ -67,7 +67,7 @@ test("streaming calls through the JSON gateway release their request's memory, h
   const { token } = (await (await post("auth/authenticate", JSON.stringify(credentials))).json()) as { token: string };
   const headers = { authorization: token };
   const released = (what: string): Promise<void> =>
-    until(what, async () =>
+    waitFor(what, async () =>
       (await (await fetch(`${member.endpoint}/metrics`)).text()).includes('receive_buffers"} 0\n'),
     );
 

@@ -10,7 +10,7 @@ import { FramedSocket, type FrameKind, frameKinds } from "../../../server/peers/
 import { encodeHello } from "../../../server/peers/hello.ts";
 import { writeRequest } from "../../../server/peers/message-codec.ts";
 import { unversioned } from "../../../server/peers/peer-versions.ts";
-import { until } from "../../support/until.ts";
+import { waitFor } from "../../support/wait.ts";
 import { openEnd } from "./end.ts";
 
 function frameOf(kind: FrameKind, writePayload: (writer: ByteWriter) => void = () => undefined): Buffer {
@@ -79,5 +79,5 @@ test("a frame that arrives together with the handshake is served", async (t) => 
   t.after(() => socket.destroy());
   const chunks: Buffer[] = [];
   socket.on("data", (chunk: Buffer) => chunks.push(chunk));
-  await until("the pong", () => Buffer.concat(chunks).includes(frameOf("pong")));
+  await waitFor("the pong", () => Buffer.concat(chunks).includes(frameOf("pong")));
 });

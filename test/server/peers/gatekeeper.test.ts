@@ -1,14 +1,14 @@
 // The rules of who may deal with whom hold, and each bug that is planted in them breaks one.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { plantEach } from "../../robustness/mutation/mutate.ts";
-import { peersBugs } from "../../robustness/mutation/peers.ts";
+import { mutateEach } from "../../robustness/mutation/mutate.ts";
+import { peersMutants } from "../../robustness/mutation/peers.ts";
 import { rules } from "./gatekeeper-rules.ts";
 
 for (const { name, check } of rules) test(name, check);
 
 test("each planted bug breaks a rule", async () => {
-  for (const [name, build] of plantEach(peersBugs.map((bug) => bug.name))) {
+  for (const [name, build] of mutateEach(peersMutants.map((bug) => bug.name))) {
     const url = new URL("test/server/peers/gatekeeper-rules.js", build);
     const broken: typeof import("./gatekeeper-rules.ts") = await import(url.href);
     const results = await Promise.allSettled(broken.rules.map(({ check }) => check()));

@@ -5,7 +5,8 @@ import { test } from "node:test";
 import { problemsOf } from "../../compat/conformance/compare.ts";
 import { sweepEndpoint } from "../../compat/conformance/sweep.ts";
 import { caseName, groups } from "../../compat/conformance/table.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { startProxy } from "./support.ts";
 
 const runs = [
@@ -28,7 +29,7 @@ test("a proxy answers as a member does", { concurrency: true }, async (t) => {
   await Promise.all(
     runs.map(({ names, namespace }) =>
       t.test(`${names.join(", ")}${namespace === "" ? "" : `, below ${JSON.stringify(namespace)}`}`, async (t) => {
-        const member = await startHere(scratchFolder(t));
+        const member = await startLocalMember(tempDir(t));
         t.after(() => member.close());
         const proxy = await startProxy(t, member.clientUrls[0]!, { namespace: Buffer.from(namespace, "latin1") });
         const { outcomes } = await sweepEndpoint(proxy.url.replace("http://", ""), groups, isWanted(names));

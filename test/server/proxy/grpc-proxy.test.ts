@@ -16,13 +16,15 @@ import {
 } from "../../../sdk/index.ts";
 import type { GrpcProxy } from "../../../server/proxy/grpc-proxy.ts";
 import type { Member } from "../../../server/server.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { startProxy } from "./support.ts";
 
 async function startMemberHere(t: TestContext): Promise<Member> {
-  const member = await startHere(scratchFolder(t));
+  const member = await startLocalMember(tempDir(t));
   t.after(() => member.close());
   return member;
 }
@@ -48,10 +50,6 @@ async function read(watch: Watch<unknown>, count: number): Promise<string[]> {
   return found;
 }
 
-async function until(what: () => Promise<boolean>): Promise<void> {
-  while (!(await what())) await new Promise((resolve) => setTimeout(resolve, 20));
-}
-
 test("many watches of a range are one at the member, and each gets everything from where it began", async (t) => {
   const member = await startMemberHere(t);
   const proxy = await startProxy(t, member.clientUrls[0]!);
@@ -73,7 +71,7 @@ test("many watches of a range are one at the member, and each gets everything fr
   const expected = await read(direct.watch(keys, { ...options, startRevision: first }), 21);
   for (const watch of live) assert.deepEqual(await read(watch, 20), expected.slice(1));
   for (const watch of late) assert.deepEqual(await read(watch, 21), expected);
-  await until(async () => (await watchers()) <= 2); // One is the test's own.
+  await waitFor("the condition holds", async () => (await watchers()) <= 2); // One is the test's own.
   await direct.kv.delete("a/1");
   for (const watch of [...live, ...late]) assert.deepEqual(await read(watch, 1), [`delete a/1 ${first + 21n}`]);
   assert((await metric(proxy.url, "/proxy/metrics", "etcd_grpc_proxy_events_coalescing_total")) >= 180);
@@ -121,7 +119,7 @@ test("who joins a watch is judged by the rights of now, not by those of its begi
   await Promise.all([watch(), watch()]);
   const range = { role: "reader", key: perm.key, rangeEnd: perm.rangeEnd };
   await root.raw.call(methods.auth.roleRevokePermission, range);
-  await new Promise((resolve) => setTimeout(resolve, 1_100));
+  await sleep(1_100);
   await assert.rejects(watch(), /permission denied/);
   const other = (await connectTo(t, proxy.url)).watch("a", { resync: "error" });
   await assert.rejects(other.ready, /user name is empty/);
@@ -183,7 +181,7 @@ test("a client that does not read holds up nobody, and gets all of it later", as
     assert.equal((await read(other, 1)).length, 1);
   }
   call.resume();
-  await until(async () => seen.length >= expected.length);
+  await waitFor("the condition holds", async () => seen.length >= expected.length);
   assert.deepEqual(seen, expected);
   call.cancel();
 });
@@ -197,7 +195,7 @@ test("proxies tell clients of one another, and answer for the cluster's health",
       resolver: { prefix: "proxies", ttlSeconds: 10 },
     });
   const [one] = [await start("one:1"), await start("two:2")];
-  await until(async () => (await direct.kv.count({ prefix: "proxies/" })) === 2);
+  await waitFor("the condition holds", async () => (await direct.kv.count({ prefix: "proxies/" })) === 2);
   const { members } = await (await connectTo(t, one.url)).cluster.list();
   assert.deepEqual(
     members.map(({ name, clientUrls }) => [name, ...clientUrls]),

@@ -4,9 +4,10 @@ import { spawn } from "node:child_process";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { cleanEnvironment, runInProcess } from "../../e2e/cli/run-program.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startLocalMember } from "../../support/local-member.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 async function serves(
   t: TestContext,
@@ -14,7 +15,7 @@ async function serves(
   readyText: string,
   flags: readonly string[] = [],
 ): Promise<void> {
-  const member = await startHere(scratchFolder(t));
+  const member = await startLocalMember(tempDir(t));
   t.after(() => member.close());
   const [port] = await freePorts(1);
   const address = `127.0.0.1:${port}`;

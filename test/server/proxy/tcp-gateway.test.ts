@@ -9,10 +9,11 @@ import type { Clock } from "../../../server/lib/clock.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { TcpGateway } from "../../../server/proxy/tcp/tcp-gateway.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
 import { freePorts } from "../../support/free-ports.ts";
-import { until } from "../../support/until.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
 
 const host = "127.0.0.1";
 
@@ -109,7 +110,7 @@ test("a member that closes its connections at once does not attract all new ones
       t.after(() => socket.destroy());
       responses.push(await new Promise((resolve) => socket.once("data", (bytes) => resolve(bytes.toString()))));
       if (responses.at(-1) !== "closed") held++;
-      await until("closed connections are released", () => gateway.connectionCount === held);
+      await waitFor("closed connections are released", () => gateway.connectionCount === held);
     }
     return responses;
   };
@@ -141,7 +142,7 @@ test("connections over the limit are turned away, and closing waits for what is 
 });
 
 test("a client goes on when the member behind its connection ends", async (t) => {
-  const members = [await startHere(scratchFolder(t)), await startHere(scratchFolder(t))];
+  const members = [await startLocalMember(tempDir(t)), await startLocalMember(tempDir(t))];
   t.after(() => Promise.all(members.map((member) => member.close())));
   const ports = members.map((member) => Number(new URL(member.clientUrls[0]!).port));
   const gateway = await startGateway(t, ports);

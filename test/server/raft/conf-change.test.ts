@@ -18,7 +18,7 @@ import { decodeConfChange, encodeConfChange } from "../../../server/raft/conf-ch
 import type { Progress } from "../../../server/raft/progress.ts";
 import { Tracker } from "../../../server/raft/tracker.ts";
 import { type ConfState, emptyConfState, noBytes } from "../../../server/raft/types.ts";
-import { runStory, type StoryCommand, storyFlag } from "../../support/datadriven.ts";
+import { hasFlag, runDataDriven, type TestCommand } from "../../support/datadriven.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { findShared } from "../../support/shared.ts";
 
@@ -64,7 +64,7 @@ const drawProgress = (progress: Progress, confState: ConfState): string =>
   (confState.learners.includes(progress.id) ? " learner" : "");
 
 /** One story's configuration. Each command counts as one more entry in the log, which is where new members start. */
-function createConfChangeRunner(): (command: StoryCommand) => string {
+function createConfChangeRunner(): (command: TestCommand) => string {
   const tracker = new Tracker({ inflightMessagesMax: 10, inflightBytesMax: 1000 });
   let lastIndex = 0;
   return (command) => {
@@ -72,7 +72,7 @@ function createConfChangeRunner(): (command: StoryCommand) => string {
     const next = Math.max(lastIndex++, 1);
     const results = {
       simple: () => changeSimply(tracker.confState, steps),
-      "enter-joint": () => enterJoint(tracker.confState, storyFlag(command, "autoleave"), steps),
+      "enter-joint": () => enterJoint(tracker.confState, hasFlag(command, "autoleave"), steps),
       "leave-joint": () => leaveJoint(tracker.confState),
     };
     const result = results[command.name as keyof typeof results]();
@@ -93,7 +93,7 @@ test("membership change vectors", (t) => {
   }
   const files = readdirSync(folder);
   assert(files.length > 0, folder);
-  for (const file of files) runStory(join(folder, file), createConfChangeRunner(), false);
+  for (const file of files) runDataDriven(join(folder, file), createConfChangeRunner(), false);
 });
 
 /** Whether some majority of one list shares no member with some majority of the other. */

@@ -1,6 +1,6 @@
 // Which planted bugs does chance alone find, and how soon? `node dist/test/server/raft/mutants.js [seeds] [part of a name]`.
-import { plantEach } from "../../robustness/mutation/mutate.ts";
-import { raftBugs } from "../../robustness/mutation/raft.ts";
+import { mutateEach } from "../../robustness/mutation/mutate.ts";
+import { raftMutants } from "../../robustness/mutation/raft.ts";
 
 const seeds = Number(process.argv[2] ?? 500);
 const part = process.argv[3] ?? "";
@@ -18,5 +18,5 @@ async function firstFailure(build: URL): Promise<string> {
   return `survives ${seeds} seeds`;
 }
 
-const names = raftBugs.map(({ name }) => name).filter((name) => name.includes(part));
-for (const [name, build] of plantEach(names)) console.log(name.padEnd(40), (await firstFailure(build)).slice(0, 150));
+const names = raftMutants.map(({ name }) => name).filter((name) => name.includes(part));
+for (const [name, build] of mutateEach(names)) console.log(name.padEnd(40), (await firstFailure(build)).slice(0, 150));

@@ -1,8 +1,8 @@
 // Every planted bug of the raft room must be found: by a rule, or by one of the first simulated seeds.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { plantEach } from "../../robustness/mutation/mutate.ts";
-import { raftBugs } from "../../robustness/mutation/raft.ts";
+import { mutateEach } from "../../robustness/mutation/mutate.ts";
+import { raftMutants } from "../../robustness/mutation/raft.ts";
 import { rules } from "./rules.ts";
 
 const seedsMax = 40;
@@ -36,14 +36,14 @@ async function findBySeeds(build: URL): Promise<string | undefined> {
   return undefined;
 }
 
-const builds = plantEach(raftBugs.map(({ name }) => name));
+const builds = mutateEach(raftMutants.map(({ name }) => name));
 
-for (const { name, sentence } of raftBugs) {
+for (const { name, description } of raftMutants) {
   test(`${name} is found`, async (t) => {
     const build = builds.get(name) as URL;
     const broken: typeof import("./rules.ts") = await import(new URL("test/server/raft/rules.js", build).href);
     const found = findByRules(broken.rules) ?? (await findBySeeds(build));
-    assert(found !== undefined, `${sentence} Neither a rule nor ${seedsMax} seeds notice.`);
+    assert(found !== undefined, `${description} Neither a rule nor ${seedsMax} seeds notice.`);
     t.diagnostic(found);
   });
 }

@@ -12,7 +12,7 @@ import {
   majorityVote,
 } from "../../../server/raft/quorum.ts";
 import type { MemberId } from "../../../server/raft/types.ts";
-import { runStory, type StoryCommand, storyValues } from "../../support/datadriven.ts";
+import { argValues, runDataDriven, type TestCommand } from "../../support/datadriven.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { findShared } from "../../support/shared.ts";
 
@@ -40,16 +40,16 @@ function naiveMajorityReached(config: readonly MemberId[], reached: (id: MemberI
   return Math.max(0, ...config.map(reached).filter(holds));
 }
 
-function runQuorumCommand(command: StoryCommand): string {
+function runQuorumCommand(command: TestCommand): string {
   const ids = (key: string): MemberId[] =>
-    (storyValues(command, key) ?? []).filter((word) => word !== "zero").map((word) => BigInt(word));
+    (argValues(command, key) ?? []).filter((word) => word !== "zero").map((word) => BigInt(word));
   const config: JointConfig = { incoming: ids("cfg").sort(byId), outgoing: ids("cfgj").sort(byId) };
   // Values are listed in the order of cfg, then of those only in cfgj.
   const members = uniqueIds(ids("cfg"), ids("cfgj"));
-  const isJoint = storyValues(command, "cfgj") !== undefined;
+  const isJoint = argValues(command, "cfgj") !== undefined;
   const values = <T>(key: string, parse: (word: string) => T): Map<MemberId, T> =>
     new Map(
-      (storyValues(command, key) ?? []).flatMap((word, i) =>
+      (argValues(command, key) ?? []).flatMap((word, i) =>
         word === "_" ? [] : [[members[i] as MemberId, parse(word)]],
       ),
     );
@@ -74,7 +74,7 @@ test("quorum vectors", (t) => {
   }
   const files = readdirSync(folder);
   assert(files.length > 0, folder);
-  for (const file of files) runStory(join(folder, file), runQuorumCommand, false);
+  for (const file of files) runDataDriven(join(folder, file), runQuorumCommand, false);
 });
 
 test("what is committed agrees with counting heads, plain and joint", () => {

@@ -1,11 +1,11 @@
 // Chance, many seeds of it. `node dist/test/server/raft/simulate.js` runs as many as one likes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { trials } from "../../support/trials.ts";
 import { Simulation, type SimulationCounts } from "./simulation.ts";
 
-const seeds = trials(80, 300);
+const seeds = iterations(80, 300);
 
 test("raft keeps its promises under chance, and everything comes to rest in agreement", (t) => {
   const first = seedFromEnvironment();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { runStory } from "../../support/datadriven.ts";
+import { runDataDriven } from "../../support/datadriven.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { Story } from "./story.ts";
 
@@ -14,5 +14,5 @@ assert(files.length > 0, folder);
 for (const file of files)
   test(`story: ${file.replace(".txt", "").replaceAll("-", " ")}`, () => {
     const story = new Story();
-    runStory(join(folder, file), (command) => story.run(command));
+    runDataDriven(join(folder, file), (command) => story.run(command));
   });

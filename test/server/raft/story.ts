@@ -6,7 +6,7 @@ import { bootstrapSnapshot } from "../../../server/raft/config.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import type { MemberId } from "../../../server/raft/types.ts";
 import { noBytes } from "../../../server/raft/types.ts";
-import { type StoryCommand, storyFlag, storyValue, storyValues } from "../../support/datadriven.ts";
+import { argValue, argValues, hasFlag, type TestCommand } from "../../support/datadriven.ts";
 import { drawEntry, drawId, drawMessage, drawSave, drawStatus } from "./draw.ts";
 import { Host } from "./host.ts";
 import { entriesOf, entry } from "./rule.ts";
@@ -16,15 +16,15 @@ export class Story {
   readonly #cut = new Set<string>();
   #wire: Message[] = [];
 
-  run(command: StoryCommand): string {
-    const handlers: Readonly<Record<string, (command: StoryCommand) => string>> = {
+  run(command: TestCommand): string {
+    const handlers: Readonly<Record<string, (command: TestCommand) => string>> = {
       members: (one) => this.#members(one),
       join: (one) => this.#join(one),
       log: (one) => this.#log(one),
       campaign: (one) => this.#outcome(one, this.#host(one).node.campaign()),
       propose: (one) => this.#outcome(one, this.#host(one).node.propose(new TextEncoder().encode(one.input))),
       change: (one) => this.#outcome(one, this.#host(one).node.proposeConfChange(parseChange(one))),
-      transfer: (one) => this.#outcome(one, this.#host(one).node.transferLeader(BigInt(storyValue(one, "to")))),
+      transfer: (one) => this.#outcome(one, this.#host(one).node.transferLeader(BigInt(argValue(one, "to")))),
       read: (one) => this.#outcome(one, this.#host(one).node.readIndex()),
       tick: (one) => this.#tick(one),
       ready: (one) => this.#ready(one),
@@ -39,7 +39,7 @@ export class Story {
       heal: () => this.#done(() => this.#cut.clear()),
       crash: (one) => this.#crash(one),
       start: (one) => this.#done(() => this.#host(one).start()),
-      compact: (one) => this.#done(() => this.#host(one).compact(Number(storyValue(one, "to")))),
+      compact: (one) => this.#done(() => this.#host(one).compact(Number(argValue(one, "to")))),
       status: (one) =>
         this.#ids(one)
           .map((id) => drawStatus(this.#hosts.get(id)!.node.status()))
@@ -51,13 +51,13 @@ export class Story {
   }
 
   /** The members named by bare numbers; all that are up when there are none. */
-  #ids(command: StoryCommand): MemberId[] {
+  #ids(command: TestCommand): MemberId[] {
     const named = command.args.filter(({ key, values }) => values.length === 0 && /^\d+$/.test(key));
     if (named.length > 0) return named.map(({ key }) => BigInt(key));
     return [...this.#hosts.values()].filter((host) => host.isUp).map(({ id }) => id);
   }
 
-  #host(command: StoryCommand): Host {
+  #host(command: TestCommand): Host {
     const [id] = this.#ids(command);
     const host = id === undefined ? undefined : this.#hosts.get(id);
     assert(host !== undefined, `${command.at}: no such member`);
@@ -69,69 +69,69 @@ export class Story {
     return "ok";
   }
 
-  #members(command: StoryCommand): string {
-    const ids = (key: string): MemberId[] => (storyValues(command, key) ?? []).map((word) => BigInt(word));
+  #members(command: TestCommand): string {
+    const ids = (key: string): MemberId[] => (argValues(command, key) ?? []).map((word) => BigInt(word));
     const bootstrap = bootstrapSnapshot(ids("voters"), ids("learners"));
     const raft = {
-      electionTicks: Number(storyValue(command, "election", "10")),
-      preVote: !storyFlag(command, "no-pre-vote"),
-      inflightMessagesMax: Number(storyValue(command, "inflight", "256")),
+      electionTicks: Number(argValue(command, "election", "10")),
+      preVote: !hasFlag(command, "no-pre-vote"),
+      inflightMessagesMax: Number(argValue(command, "inflight", "256")),
     };
     for (const id of [...ids("voters"), ...ids("learners")]) this.#hosts.set(id, new Host({ id, bootstrap, raft }));
     return "ok";
   }
 
-  #join(command: StoryCommand): string {
+  #join(command: TestCommand): string {
     for (const id of this.#idsOf(command)) this.#hosts.set(id, new Host({ id }));
     return "ok";
   }
 
-  #idsOf(command: StoryCommand): MemberId[] {
+  #idsOf(command: TestCommand): MemberId[] {
     return command.args.map(({ key }) => BigInt(key));
   }
 
   /** Gives a member a log of the given terms, as if it had lived through them. */
-  #log(command: StoryCommand): string {
+  #log(command: TestCommand): string {
     const host = this.#host(command);
-    const terms = (storyValues(command, "terms") ?? []).map(Number);
+    const terms = (argValues(command, "terms") ?? []).map(Number);
     host.crash();
     host.disk.append(entriesOf(...terms));
-    host.disk.hardState = { term: Number(storyValue(command, "term")), vote: undefined, commit: 1 };
+    host.disk.hardState = { term: Number(argValue(command, "term")), vote: undefined, commit: 1 };
     host.start();
     return "ok";
   }
 
   /** An append from a leader that the story plays: `append 2 from=3 term=4 after=1/1 terms=(2 4) commit=1`. */
-  #append(command: StoryCommand): string {
+  #append(command: TestCommand): string {
     const host = this.#host(command);
-    const [previousTerm, previousIndex] = storyValue(command, "after").split("/").map(Number) as [number, number];
-    const terms = (storyValues(command, "terms") ?? []).map(Number);
+    const [previousTerm, previousIndex] = argValue(command, "after").split("/").map(Number) as [number, number];
+    const terms = (argValues(command, "terms") ?? []).map(Number);
     const message: Message = {
       type: "append",
-      from: BigInt(storyValue(command, "from")),
+      from: BigInt(argValue(command, "from")),
       to: host.id,
-      term: Number(storyValue(command, "term")),
+      term: Number(argValue(command, "term")),
       previous: { term: previousTerm, index: previousIndex },
       entries: terms.map((term, i) => entry(term, previousIndex + 1 + i)),
-      commit: Number(storyValue(command, "commit", "1")),
+      commit: Number(argValue(command, "commit", "1")),
     };
     host.node.step(message);
     return this.#collect(host).join("\n");
   }
 
-  #outcome(_command: StoryCommand, outcome: object): string {
+  #outcome(_command: TestCommand, outcome: object): string {
     return Object.entries(outcome)
       .map(([key, value]) => (key === "kind" ? String(value) : `${key} ${value}`))
       .join(", ");
   }
 
-  #tick(command: StoryCommand): string {
-    for (let i = Number(storyValue(command, "count", "1")); i > 0; i--)
+  #tick(command: TestCommand): string {
+    for (let i = Number(argValue(command, "count", "1")); i > 0; i--)
       for (const id of this.#ids(command)) this.#hosts.get(id)?.node.tick();
     return "ok";
   }
 
-  #ready(command: StoryCommand): string {
+  #ready(command: TestCommand): string {
     const lines: string[] = [];
     for (const id of this.#ids(command)) lines.push(...this.#collect(this.#hosts.get(id)!));
     return lines.join("\n");
@@ -161,24 +161,24 @@ export class Story {
     return sent.map(drawMessage);
   }
 
-  #save(command: StoryCommand): string {
+  #save(command: TestCommand): string {
     const lines: string[] = [];
     for (const id of this.#ids(command)) {
       const host = this.#hosts.get(id)!;
-      host.completeSaves(Number(storyValue(command, "count", String(host.saves.length))));
+      host.completeSaves(Number(argValue(command, "count", String(host.saves.length))));
       lines.push(...this.#send(host), ...this.#collect(host));
     }
     return lines.join("\n");
   }
 
   /** The state of a snapshot takes the place of the member's. */
-  #install(command: StoryCommand): string {
+  #install(command: TestCommand): string {
     const host = this.#host(command);
     host.install();
     return this.#collect(host).join("\n");
   }
 
-  #apply(command: StoryCommand): string {
+  #apply(command: TestCommand): string {
     const lines: string[] = [];
     for (const id of this.#ids(command)) {
       const host = this.#hosts.get(id)!;
@@ -189,14 +189,14 @@ export class Story {
   }
 
   /** Delivers, or loses, what is on the wire: all, or what fits `from`, `to` and `type`. Prints what follows from it. */
-  #deliver(command: StoryCommand, isLost: boolean): string {
+  #deliver(command: TestCommand, isLost: boolean): string {
     const fits = (message: Message): boolean =>
       (["from", "to", "type"] as const).every((key) => {
-        const wanted = storyValues(command, key);
+        const wanted = argValues(command, key);
         return wanted === undefined || wanted.includes(String(message[key]));
       });
     const chosen = this.#wire.filter(fits);
-    const keep = storyFlag(command, "keep");
+    const keep = hasFlag(command, "keep");
     if (!keep) this.#wire = this.#wire.filter((message) => !fits(message));
     for (const message of chosen) this.#arrive(message, isLost);
     return isLost ? `lost ${chosen.length}` : this.#ready({ ...command, args: [] });
@@ -213,7 +213,7 @@ export class Story {
   }
 
   /** Lets everything happen: saves, applies, deliveries. Prints the messages unless `quiet`, and what is applied. */
-  #settle(command: StoryCommand): string {
+  #settle(command: TestCommand): string {
     const lines: string[] = [];
     for (let round = 0; round < 1000; round++) {
       for (const host of this.#hosts.values()) {
@@ -237,10 +237,10 @@ export class Story {
             `${host.id} read ${state.id} ${state.kind === "confirmed" ? `is current at ${state.index}` : "dropped"}`,
         ),
     );
-    return [...(storyFlag(command, "quiet") ? [] : lines), ...answers].join("\n") || "ok";
+    return [...(hasFlag(command, "quiet") ? [] : lines), ...answers].join("\n") || "ok";
   }
 
-  #isolate(command: StoryCommand): string {
+  #isolate(command: TestCommand): string {
     for (const id of this.#ids(command))
       for (const other of this.#hosts.keys()) {
         this.#cut.add(`${id}>${other}`);
@@ -249,16 +249,16 @@ export class Story {
     return "ok";
   }
 
-  #crash(command: StoryCommand): string {
+  #crash(command: TestCommand): string {
     const host = this.#host(command);
-    host.crash(Number(storyValue(command, "saved", "0")), Number(storyValue(command, "entries", "-1")));
+    host.crash(Number(argValue(command, "saved", "0")), Number(argValue(command, "entries", "-1")));
     const { term, vote, commit } = host.disk.hardState;
     const last = host.disk.lastIndex();
     return `disk: term ${term} vote ${vote ?? "-"} commit ${commit} last ${drawId({ term: Number(host.disk.term(last)), index: last })}`;
   }
 }
 
-function parseChange(command: StoryCommand): ConfChange {
+function parseChange(command: TestCommand): ConfChange {
   const steps = command.input
     .split("\n")
     .filter((line) => line !== "")
@@ -266,5 +266,5 @@ function parseChange(command: StoryCommand): ConfChange {
       const [kind, id] = line.split(" ");
       return { kind: kind as ConfChangeStep["kind"], id: BigInt(id as string) };
     });
-  return { transition: storyValue(command, "transition", "auto") as ConfChange["transition"], steps, context: noBytes };
+  return { transition: argValue(command, "transition", "auto") as ConfChange["transition"], steps, context: noBytes };
 }

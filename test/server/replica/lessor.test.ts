@@ -177,7 +177,7 @@ test("a process that stood still does not end leases that it could not renew mea
   scene.lead(1);
   scene.grant(1n, 10);
   await scene.clock.advance(9000);
-  scene.clock.standStill(30_000);
+  scene.clock.stall(30_000);
   await scene.clock.advance(1400);
   assert.deepEqual(scene.revoked, []);
   await scene.clock.advance(1000);
@@ -189,7 +189,7 @@ test("a stall is noticed also when something else is handled first", async () =>
   scene.lead(1);
   scene.grant(1n, 10);
   await scene.clock.advance(9000);
-  scene.clock.standStill(30_000);
+  scene.clock.stall(30_000);
   // An entry that waited in a socket is applied before the timer's turn comes.
   scene.grant(2n, 100);
   await scene.clock.advance(1400);
@@ -201,7 +201,7 @@ test("a lease that is renewed first thing after a stall gets its time, and not t
   scene.lead(1);
   scene.grant(1n, 10);
   await scene.clock.advance(9000);
-  scene.clock.standStill(30_000);
+  scene.clock.stall(30_000);
   assert.equal(scene.lessor.renewAtOnce(1n), 10);
   await scene.clock.advance(10_000);
   assert.deepEqual(scene.revoked, []);

@@ -1,7 +1,7 @@
 // A snapshot's life: when the log may forget what it stands for, who waits for it, and what goes on meanwhile.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { plantBugs } from "../../robustness/mutation/mutate.ts";
+import { mutate } from "../../robustness/mutation/mutate.ts";
 import { World, type WorldMember } from "./world.ts";
 
 /** Three members, of which the third is cut off and misses more than the log keeps. */
@@ -83,7 +83,7 @@ async function catchUpWhileWritesGoOn(worlds: typeof World): Promise<void> {
 
 test("a follower catches up with one snapshot, however much is written while it travels", async () => {
   await catchUpWhileWritesGoOn(World);
-  const broken = new URL("test/server/replica/world.js", plantBugs(["replica/log-gone-behind-snapshot"]));
+  const broken = new URL("test/server/replica/world.js", mutate(["replica/log-gone-behind-snapshot"]));
   const { World: BrokenWorld }: typeof import("./world.ts") = await import(broken.href);
   await assert.rejects(catchUpWhileWritesGoOn(BrokenWorld), /it never catches up|not so within/);
 });

@@ -279,7 +279,7 @@ export class WorldMember {
       forceNewCluster: false,
       createTransport: (peerHandler) => this.#createTransport(clock, peerHandler),
       onEvents: ({ revision }) => {
-        this.#world.clock.standStill(this.tellingMs);
+        this.#world.clock.stall(this.tellingMs);
         this.told.push(`watch ${revision}`);
       },
       onRoleState: () => undefined,

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { errorCode, settingId } from "../../../server/transport/http2-constants.ts";
 import * as bench from "../../bench/micro/large-responses.ts";
-import { plantBugs } from "../../robustness/mutation/mutate.ts";
+import { mutate } from "../../robustness/mutation/mutate.ts";
 import { settings } from "../transport/support/wire.ts";
 
 type Bench = typeof bench;
@@ -23,7 +23,7 @@ for (const [kind, count] of [
 
 test("lists that are begun without a look at what waits are refused", async () => {
   const broken: Bench = await import(
-    new URL("test/bench/micro/large-responses.js", plantBugs(["services/reads-without-room"])).href
+    new URL("test/bench/micro/large-responses.js", mutate(["services/reads-without-room"])).href
   );
   await assert.rejects(takeSlowly(broken, "large", 6), /too many responses wait/);
 });

@@ -4,21 +4,22 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { etcdMethods } from "../../compat/conformance/surface-methods.ts";
 import { WireClient } from "../../compat/conformance/wire-client.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
 
 const failedPrecondition = 9;
 
 test("a learner serves its status, old reads and snapshots, and refuses everything else until it votes", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const ports = await freePorts(3);
   const [first, second, third] = ports.map((port) => `http://127.0.0.1:${port}`) as [string, string, string];
   const peerFlags = (name: string, url: string, cluster: string): readonly string[] =>
     [`name=${name}`, `listen-peer-urls=${url}`, `initial-advertise-peer-urls=${url}`, `initial-cluster=${cluster}`].map(
       (flag) => `--${flag}`,
     );
-  await using voter = await startHere(join(folder, "a"), undefined, peerFlags("a", first, `a=${first}`));
+  await using voter = await startLocalMember(join(folder, "a"), undefined, peerFlags("a", first, `a=${first}`));
   const atVoter = new WireClient((voter.clientUrls[0] as string).replace("http://", ""));
   t.after(() => atVoter.close());
   const refusal = async (client: WireClient, method: string, request: object): Promise<unknown> => {
@@ -45,10 +46,13 @@ test("a learner serves its status, old reads and snapshots, and refuses everythi
   ]);
 
   const flags = peerFlags("b", second, `a=${first},b=${second}`);
-  await using learner = await startHere(join(folder, "b"), undefined, [...flags, "--initial-cluster-state=existing"]);
+  await using learner = await startLocalMember(join(folder, "b"), undefined, [
+    ...flags,
+    "--initial-cluster-state=existing",
+  ]);
   const atLearner = new WireClient((learner.clientUrls[0] as string).replace("http://", ""));
   t.after(() => atLearner.close());
-  await until("the learner has the key", async () => {
+  await waitFor("the learner has the key", async () => {
     const read = await atLearner.call("KV/Range", { key, serializable: true });
     return "response" in read && (read.response as { readonly count: bigint }).count === 1n;
   });
@@ -74,9 +78,9 @@ test("a learner serves its status, old reads and snapshots, and refuses everythi
     "etcdserver: rpc not supported for learner",
   ]);
 
-  await until(
+  await waitFor(
     "the learner has a vote",
     async () => "response" in (await atVoter.call("Cluster/MemberPromote", { ID })),
   );
-  await until("the member serves all", async () => "response" in (await atLearner.call("KV/Range", { key })));
+  await waitFor("the member serves all", async () => "response" in (await atLearner.call("KV/Range", { key })));
 });

@@ -9,8 +9,9 @@ import {
   MaintenanceDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
-import { openWire } from "../../robustness/crash/wire.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { openWire } from "../../support/wire.ts";
 import { plainCrc32c } from "../state/etcd-bucket.ts";
 
 function openMaintenance(url: string) {
@@ -19,7 +20,7 @@ function openMaintenance(url: string) {
 }
 
 test("an alarm is seen in /health until it is disarmed, unless it is left out", async (t) => {
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   const url = member.clientUrls[0] as string;
   const { client, close } = openMaintenance(url);
   t.after(close);
@@ -45,8 +46,8 @@ test("an alarm is seen in /health until it is disarmed, unless it is left out", 
 
 test("a cluster that is being downgraded says so, also after a start, until that is called off", async (t) => {
   const { VALIDATE, ENABLE, CANCEL } = DowngradeRequest_DowngradeAction;
-  const dataDir = scratchFolder(t);
-  const first = await startHere(dataDir);
+  const dataDir = tempDir(t);
+  const first = await startLocalMember(dataDir);
   t.after(() => first.close());
   const { client, close } = openMaintenance(first.clientUrls[0] as string);
   t.after(close);
@@ -67,7 +68,7 @@ test("a cluster that is being downgraded says so, also after a start, until that
   close();
   await first.close();
 
-  await using again = await startHere(dataDir);
+  await using again = await startLocalMember(dataDir);
   const url = again.clientUrls[0] as string;
   const later = openMaintenance(url);
   t.after(later.close);
@@ -80,7 +81,7 @@ test("a cluster that is being downgraded says so, also after a start, until that
 });
 
 test("Hash is the sum of what a snapshot holds, but for the position in the log", async (t) => {
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   const url = member.clientUrls[0] as string;
   const { client, close } = openMaintenance(url);
   const wire = openWire(url);

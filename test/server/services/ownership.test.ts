@@ -6,9 +6,10 @@ import { ElectionDefinition, type LeaderResponse } from "../../../proto/gen/v3el
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import { Election, Mutex, openSession } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
-import { openWire, type Wire } from "../../robustness/crash/wire.ts";
-import { until } from "../../sdk/harness.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
+import { openWire, type Wire } from "../../support/wire.ts";
 import { commandOf, findProgram, quorate, startCluster } from "../transport/support/member.ts";
 
 const text = (value: string): Uint8Array => Buffer.from(value);
@@ -44,7 +45,7 @@ class Callers implements AsyncDisposable {
   }
 
   async untilQueued(name: string, count: number): Promise<void> {
-    await until(`${count} in the queue for ${name}`, async () => (await this.queue(name)).length === count);
+    await waitFor(`${count} in the queue for ${name}`, async () => (await this.queue(name)).length === count);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -63,7 +64,7 @@ const failsWith =
   };
 
 test("locks and elections", async (t) => {
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   const endpoint = member.clientUrls[0]!;
   await using callers = await Callers.at(endpoint);
   const { client, lock, election } = callers;
@@ -144,7 +145,7 @@ test("locks and elections", async (t) => {
     await assert.rejects(given, { name: "AbortError" });
     await assert.rejects(own, { name: "AbortError" });
     await callers.untilQueued("given-up", 2);
-    await until("the service's lease is gone", async () => (await leases()) === leasesBefore - 1);
+    await waitFor("the service's lease is gone", async () => (await leases()) === leasesBefore - 1);
     await lock.unlock({ key: held.key });
     assert.equal(Buffer.from((await last).key).toString(), `given-up/${hex(staying)}`);
   });
@@ -176,7 +177,7 @@ test("locks and elections", async (t) => {
     const revisionOfPlace = async () => (await client.kv.list({ prefix: `retry/${hex(lease)}` })).items[0]?.modRevision;
     const before = await revisionOfPlace();
     const retried = lock.lock({ name, lease });
-    await until("the place was claimed again", async () => (await revisionOfPlace()) !== before);
+    await waitFor("the place was claimed again", async () => (await revisionOfPlace()) !== before);
     cut.abort();
     await assert.rejects(lostCall);
     await lock.unlock({ key: held.key });
@@ -218,14 +219,14 @@ test("locks and elections", async (t) => {
     await assert.rejects(election.leader({ name }), failsWith(Status.UNKNOWN, "election: no leader"));
     const lease = await callers.lease();
     const { leader } = await election.campaign({ name, lease, value: text("one") });
-    await until("the first leader was seen", () => seen.length === 1);
+    await waitFor("the first leader was seen", () => seen.length === 1);
     await election.proclaim({ leader, value: text("one again") });
     const next = new Election(client, "lead").campaign("two");
     await callers.untilQueued("lead", 2);
     assert.equal(Buffer.from((await election.leader({ name })).kv!.value).toString(), "one again");
     await election.resign({ leader });
     const leadership = await next;
-    await until("the next leader was seen", () => seen.length === 3);
+    await waitFor("the next leader was seen", () => seen.length === 3);
     assert.deepEqual(seen, ["one", "one again", "two"]);
     await assert.rejects(
       election.proclaim({ leader, value: text("too late") }),
@@ -254,8 +255,8 @@ test("locks and elections", async (t) => {
 });
 
 test("a member that stops ends those that wait, and they are in nobody's way", async (t) => {
-  const folder = scratchFolder(t);
-  const member = await startHere(folder);
+  const folder = tempDir(t);
+  const member = await startLocalMember(folder);
   const name = text("stopped");
   {
     await using callers = await Callers.at(member.clientUrls[0]!);
@@ -269,7 +270,7 @@ test("a member that stops ends those that wait, and they are in nobody's way", a
     await member.close();
     await told;
   }
-  await using again = await startHere(folder);
+  await using again = await startLocalMember(folder);
   await using callers = await Callers.at(again.clientUrls[0]!);
   assert.equal((await callers.queue("stopped")).length, 1);
 });
@@ -289,6 +290,6 @@ test("a lock is waited for across a change of leaders, and elsewhere after a mem
   await one.untilQueued("survives", 2);
   await members[leader]!.kill("SIGKILL");
   await cut;
-  await until("there is another leader", () => one.lock.unlock({ key: held.key }).then(Boolean, () => false));
+  await waitFor("there is another leader", () => one.lock.unlock({ key: held.key }).then(Boolean, () => false));
   assert.equal(Buffer.from((await waits).key).toString(), `survives/${hex(lease)}`);
 });

@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
 import { shownArguments } from "../../../server/services/debug/debug-pages.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const notFound = "404 page not found\n";
 const notAllowed = "Method Not Allowed\n";
@@ -52,7 +53,7 @@ const rows: readonly (readonly [request: string, status: number, body: string | 
 
 test("pages answer as etcd's do, on a port of their own where there is one", async (t) => {
   const flags = ["--listen-client-http-urls=http://127.0.0.1:0", "--listen-metrics-urls=http://127.0.0.1:0"];
-  await using member = await startHere(scratchFolder(t), undefined, [...flags, "--enable-pprof"]);
+  await using member = await startLocalMember(tempDir(t), undefined, [...flags, "--enable-pprof"]);
   const url = member.httpUrls[0] as string;
   for (const [request, status, body] of rows) {
     const [method = "", path = "", sent] = request.split(" ");

@@ -3,12 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
 import { KVDefinition, type RangeRequest, RangeRequest_SortTarget } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const keyCount = 35;
 
 test("a stream with a sort target and no order sorts ascending, as a range does", async (t) => {
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   const channel = createChannel(member.clientUrls[0]!);
   t.after(() => channel.close());
   const client = createClient(KVDefinition, channel);

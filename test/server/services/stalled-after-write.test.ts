@@ -10,14 +10,15 @@ import { ReplicaError } from "../../../server/replica/errors.ts";
 import { LeaderCalls } from "../../../server/replica/leader-forwarder.ts";
 import { MemberHealth } from "../../../server/replica/member-health.ts";
 import { Replica } from "../../../server/replica/replica.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 const timedOut = { code: Status.UNAVAILABLE, details: "etcdserver: request timed out" };
 const stalled = { code: Status.UNAVAILABLE, details: "etcdserver: unhealthy cluster member: its storage has stalled" };
 const rejectRead = (): Promise<void> => Promise.reject(new ReplicaError("stalled"));
 
 test("a member that stalls during a call", async (t) => {
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   await using client = await connect({ endpoints: [member.clientUrls[0]!], deadline: "60s" });
   const channel = createChannel(member.clientUrls[0]!);
   t.after(() => channel.close());

@@ -1,11 +1,12 @@
 // What a member does not serve when it is told not to, and which pages of others may call it.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 test("a member without gateway and /v2 answers neither, and lets in the origins that it was told", async (t) => {
   const flags = ["--enable-grpc-gateway=false", "--enable-v2=false", "--cors=http://a.example,http://b.example"];
-  await using member = await startHere(scratchFolder(t), undefined, flags);
+  await using member = await startLocalMember(tempDir(t), undefined, flags);
   const ask = (path: string, origin: string): Promise<Response> =>
     fetch(`${member.clientUrls[0]}${path}`, { headers: { origin } });
   for (const path of ["/v3/kv/range", "/v2/keys"]) {

@@ -2,7 +2,7 @@
 // that nobody minded, and its end are faults, and afterwards it must still serve.
 import assert from "node:assert/strict";
 import type { Logger } from "../../../server/lib/logger.ts";
-import { startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
 
 export interface WatchedMember {
   readonly url: string;
@@ -30,7 +30,7 @@ export async function withWatchedMember(
     faults.push(`unhandled rejection: ${String(error)}`);
   };
   process.on("unhandledRejection", onRejection);
-  const member = await startHere(dataDir, (error) => faults.push(String(error)), args, logger);
+  const member = await startLocalMember(dataDir, (error) => faults.push(String(error)), args, logger);
   const url = member.clientUrls[0]!;
   let residentBytesMax = 0;
   try {

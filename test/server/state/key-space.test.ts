@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { escapedKeyEnd, escapeKey, unescapeKey } from "../../../server/state/mvcc/key-escape.ts";
 import { putOf, StoreBench } from "../../bench/micro/store.ts";
+import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { trials } from "../../support/trials.ts";
 import { finish } from "./finish.ts";
 
 const bytesOfInterest = ["\0", "\x01", "\x02", "a", "\xfe", "\xff"];
@@ -61,7 +61,7 @@ test("ranges over keys of up to 10,000 bytes find what a sorted array has, now a
   const keys = awkwardKeys(random, 150);
   const moments: { readonly revision: number; readonly sorted: readonly string[] }[] = [];
   const live = new Set<string>();
-  for (let step = 0; step < trials(200, 600); step++) {
+  for (let step = 0; step < iterations(200, 600); step++) {
     const key = keys[random.below(keys.length)] as string;
     const revision = random.below(3) === 0 ? bench.delete(key) : bench.put(key, `value ${step}`);
     if (revision > (moments.at(-1)?.revision ?? 1)) {
@@ -76,7 +76,7 @@ test("ranges over keys of up to 10,000 bytes find what a sorted array has, now a
     ...keys.map((key) => key.slice(0, 900)),
     "a".repeat(12_000),
   ];
-  for (let round = 0; round < trials(300, 1500); round++) {
+  for (let round = 0; round < iterations(300, 1500); round++) {
     const [from, to] = [bounds[random.below(bounds.length)] as string, bounds[random.below(bounds.length)] as string];
     const isOpen = random.below(6) === 0;
     const moment = moments[random.below(2) === 0 ? moments.length - 1 : random.below(moments.length)];

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
-import { plantEach } from "../../robustness/mutation/mutate.ts";
+import { mutateEach } from "../../robustness/mutation/mutate.ts";
 
 const names = [
   "state/half-command-shown",
@@ -11,7 +11,7 @@ const names = [
   "state/sweep-ignores-readers",
 ];
 
-for (const [name, build] of plantEach(names)) {
+for (const [name, build] of mutateEach(names)) {
   test(`${name} is found`, async (t) => {
     const { StoreTrial }: typeof import("./store-trial.ts") = await import(
       new URL("test/server/state/store-trial.js", build).href

@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
-import { plantEach } from "../../robustness/mutation/mutate.ts";
+import { mutateEach } from "../../robustness/mutation/mutate.ts";
+import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { trials } from "../../support/trials.ts";
 import { putBesideDeletion, RightsTrial } from "./rights-trial.ts";
 
-const trees = trials(10_000, 300_000);
+const trees = iterations(10_000, 300_000);
 /** Accounts and keys of one trial grow together; after so many requests another one begins. */
 const treesOfTrial = 1000;
 
@@ -34,7 +34,7 @@ const names = [
   "state/auth-ranges-apart",
 ];
 
-for (const [name, build] of plantEach(names)) {
+for (const [name, build] of mutateEach(names)) {
   test(`${name} is found`, async (t) => {
     const built: typeof import("./rights-trial.ts") = await import(
       new URL("test/server/state/rights-trial.js", build).href

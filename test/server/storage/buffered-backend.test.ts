@@ -7,8 +7,8 @@ import { type Backend, type Row, type RowCount, StorageError } from "../../../se
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
+import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { trials } from "../../support/trials.ts";
 import { NaiveTables, textOf } from "./naive-tables.ts";
 import { type StoreKind, type StorePlace, storeKinds } from "./stores.ts";
 
@@ -199,7 +199,7 @@ for (const kind of storeKinds) {
     t.diagnostic(`QUORATE_SEED=${seed}`);
     await withPlace(kind, async (place) => {
       const trial = new Trial(createRandom(seed).fork(kind.name), place);
-      for (let step = 0; step < trials(4_000, 12_000); step++) await trial.step();
+      for (let step = 0; step < iterations(4_000, 12_000); step++) await trial.step();
       await trial.finish();
     });
   });

@@ -14,8 +14,9 @@ import { encodeChanges } from "../../../server/storage/batch-codec.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { tableKeyBytesMax, tableNames } from "../../../server/storage/tables.ts";
 import { withWire } from "../../robustness/crash/fs-faults/writes.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../support/local-member.ts";
 import { repositoryRoot } from "../../support/paths.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 
 function openStore(t: TestContext, folder: string): LmdbStore {
   const store = new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
@@ -46,7 +47,7 @@ test("lmdb is pinned to the version that defines the store format", () => {
 });
 
 test("defragmentation copies every row of every table", async (t) => {
-  const store = openStore(t, scratchFolder(t));
+  const store = openStore(t, tempDir(t));
   const keys = ["\0", "\0\0", "\x01", "a", "a".repeat(tableKeyBytesMax), "\xff"];
   const sizes = [0, 1, 4096, 20_000, 100, 1_500_000];
   const rows = tableNames.flatMap((table) => keys.map((key, i) => ({ table, key, value: randomBytes(sizes[i]!) })));
@@ -58,14 +59,14 @@ test("defragmentation copies every row of every table", async (t) => {
 });
 
 test("large values are copied into the read buffer instead of exposing the memory map", async (t) => {
-  const store = openStore(t, scratchFolder(t));
+  const store = openStore(t, tempDir(t));
   await put(store, "small");
   await put(store, "large", Buffer.alloc(4_000_000));
   assert(store.locate("current", "small")!.bytes.buffer === store.locate("current", "large")!.bytes.buffer);
 });
 
 test("aborting a defragmentation rolls it back", async (t) => {
-  const dir = scratchFolder(t);
+  const dir = tempDir(t);
   const store = openStore(t, dir);
   for (let i = 0; i < 20; i++) await put(store, `k${i}`, Buffer.alloc(2 ** 20));
   const controller = new AbortController();
@@ -77,7 +78,7 @@ test("aborting a defragmentation rolls it back", async (t) => {
 });
 
 test("a store rejects writes after a failure past the commit point", async (t) => {
-  const dir = scratchFolder(t);
+  const dir = tempDir(t);
   const store = openStore(t, dir);
   failFsyncOf(t, dir);
   await assert.rejects(store.defragment(), /EIO/);
@@ -90,9 +91,9 @@ for (const [side, dir, isFatal] of [
   ["after", "", true],
 ] as const) {
   test(`a member ${isFatal ? "stops" : "keeps serving"} when defragmentation fails ${side} the commit point`, async (t) => {
-    const dataDir = scratchFolder(t);
+    const dataDir = tempDir(t);
     const failures: unknown[] = [];
-    await using member = await startHere(dataDir, (error) => failures.push(error));
+    await using member = await startLocalMember(dataDir, (error) => failures.push(error));
     failFsyncOf(t, join(dataDir, "member", "store", dir));
     await withWire(member.clientUrls[0]!, async ({ kv, maintenance }) => {
       await assert.rejects(maintenance.defragment({}), isFatal ? /UNAVAILABLE/ : /failed to rewrite the store.*EIO/);
@@ -104,7 +105,7 @@ for (const [side, dir, isFatal] of [
 
 test("a store in the legacy layout is never opened for writing", async (t) => {
   for (const legacyDir of ["", "2"]) {
-    const [source, dir] = [scratchFolder(t), scratchFolder(t)];
+    const [source, dir] = [tempDir(t), tempDir(t)];
     await openStore(t, source).close();
     mkdirSync(join(dir, legacyDir), { recursive: true });
     renameSync(join(source, "gen-1", "data.mdb"), join(dir, legacyDir, "data.mdb"));
@@ -113,18 +114,18 @@ test("a store in the legacy layout is never opened for writing", async (t) => {
 });
 
 test("received snapshots are kept when the store does not match the WAL", async (t) => {
-  const [dataDir, otherDir] = [scratchFolder(t), scratchFolder(t)];
-  for (const dir of [dataDir, otherDir, otherDir]) await (await startHere(dir)).close();
+  const [dataDir, otherDir] = [tempDir(t), tempDir(t)];
+  for (const dir of [dataDir, otherDir, otherDir]) await (await startLocalMember(dir)).close();
   renameSync(join(dataDir, "member", "store"), join(otherDir, "replaced"));
   renameSync(join(otherDir, "member", "store"), join(dataDir, "member", "store"));
   const snapshots = join(dataDir, "member", "snapshots");
   writeFileSync(join(snapshots, "received-9-2.snapshot"), "");
-  await assert.rejects(startHere(dataDir), /a part of it is missing or was replaced/);
+  await assert.rejects(startLocalMember(dataDir), /a part of it is missing or was replaced/);
   assert.deepEqual(readdirSync(snapshots), ["received-9-2.snapshot"]);
 });
 
 test("a restored member does not start without its store", async (t) => {
-  const dataDir = scratchFolder(t);
+  const dataDir = tempDir(t);
   const peerUrls = ["http://localhost:2380"];
   const member = {
     name: "default",
@@ -134,11 +135,11 @@ test("a restored member does not start without its store", async (t) => {
   };
   mkdirSync(join(dataDir, "member"));
   await writeOriginalIdentity(systemDisk, join(dataDir, "member"), member, Buffer.from("digest of a snapshot"));
-  await assert.rejects(async () => (await startHere(dataDir)).close(), /data\.mdb is missing or empty/);
+  await assert.rejects(async () => (await startLocalMember(dataDir)).close(), /data\.mdb is missing or empty/);
 });
 
 test("a store with a corrupted table name is rejected unchanged", async (t) => {
-  const dir = scratchFolder(t);
+  const dir = tempDir(t);
   await openStore(t, dir).close();
   const file = join(dir, "gen-1", "data.mdb");
   const corrupted = readFileSync(file, "latin1").replaceAll("current", "currenu");

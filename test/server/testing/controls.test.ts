@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { Mutex, openSession, Registry } from "../../../recipes/index.ts";
 import { type Client, type ClientOptions, CompactedError, connect, type KeyInfo } from "../../../sdk/index.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
-import { patient, rejection, until } from "../../sdk/harness.ts";
+import { patient, rejection } from "../../sdk/harness.ts";
+import { waitFor } from "../../support/wait.ts";
 
 interface Pair extends AsyncDisposable {
   readonly server: TestServer;
@@ -73,7 +74,7 @@ test("a lease expires by command: its keys go, and its session ends", async () =
   const { id: other } = await client.lease.grant({ ttl: "1h" });
   await server.expire(session.id);
   assert.equal(await client.kv.get("mine"), undefined);
-  await until("the session is lost", () => session.state === "lost");
+  await waitFor("the session is lost", () => session.state === "lost");
   assert.equal((session.signal.reason as Error).name, "SessionLostError");
   await server.expire(other);
   assert.match((await rejection(server.expire(other))).message, /^there is no lease [0-9a-f]+/);
@@ -86,7 +87,7 @@ test("a lock is lost when its session expires, and the next in line gets it", as
   const lock = await new Mutex(client, "orders/42", { session }).acquire();
   const next = new Mutex(client, "orders/42", { session: await openSession(client, { ttl: "1h" }) }).acquire();
   await server.expire(session.id);
-  await until("the lock is lost", () => lock.signal.aborted);
+  await waitFor("the lock is lost", () => lock.signal.aborted);
   assert((await next).token > lock.token);
 });
 
@@ -103,7 +104,7 @@ test("a paused server is silent and loses no lease, and answers afterwards", asy
     // As long as the lease would have lived.
     const { id: theirs } = await other.client.lease.grant({ ttl: "3s" });
     await other.client.kv.put("a", "1", { leaseId: theirs });
-    await until("the other server's lease is over", async () => (await other.client.kv.get("a")) === undefined);
+    await waitFor("the other server's lease is over", async () => (await other.client.kv.get("a")) === undefined);
   });
   assert.equal(isAnswered, false);
   assert.match((await rejection(server.advance("1s"))).message, /paused: call resume\(\) before advance\(\)/);
@@ -155,7 +156,7 @@ test("a registration comes back after a partition that outlasted its session", a
   // Under its old name, by a session of its own.
   const isAnew = ({ key, createRevision }: KeyInfo): boolean =>
     key === before.key && createRevision > before.createRevision;
-  await until("it is listed again", async () => (await list()).some(isAnew));
+  await waitFor("it is listed again", async () => (await list()).some(isAnew));
 });
 
 test("a watch goes on over restarts, crashes and compaction, and misses nothing", async () => {
@@ -208,7 +209,7 @@ test("what was acknowledged is there after a crash, with its lease", async () =>
   })();
   for (let round = 1; round <= 5; round++) {
     const before = acknowledged;
-    await until("something was written", () => acknowledged > before);
+    await waitFor("something was written", () => acknowledged > before);
     await server.crash();
   }
   isOver = true;

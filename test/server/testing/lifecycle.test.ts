@@ -9,7 +9,8 @@ import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import { startTestServer, type TestServer } from "../../../server/testing/index.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 import { GrpcServer } from "../../../server/transport/grpc-server.ts";
-import { rejection, until } from "../../sdk/harness.ts";
+import { rejection } from "../../sdk/harness.ts";
+import { waitFor } from "../../support/wait.ts";
 
 /** What keeps a process alive or listens to it. */
 const traces = () => ({
@@ -41,10 +42,10 @@ test("servers one after another leave nothing open and nothing in memory", async
     if (round % 5 === 0) await server.crash();
   };
   for (let round = 0; round < 20; round++) await live(round);
-  await until("nothing is open any more", () => traces().resources <= before.resources);
+  await waitFor("nothing is open any more", () => traces().resources <= before.resources);
   assert.deepEqual(traces().listeners, before.listeners);
   const left = () => [Replica, MemoryDisk, GrpcServer].map((part) => queryObjects(part, { format: "count" }));
-  await until("the memory is free", () => left().every((count) => count === 0));
+  await waitFor("the memory is free", () => left().every((count) => count === 0));
 });
 
 test("servers side by side have nothing in common", async () => {
@@ -95,7 +96,7 @@ test("a server that is closed while it starts again leaves nothing", async () =>
     await server.close();
     assert.match((await again).message, /this test server is closed/);
   }
-  await until("nothing is open any more", () => traces().resources <= before.resources);
+  await waitFor("nothing is open any more", () => traces().resources <= before.resources);
 });
 
 test("a server that cannot go on breaks off, and says why to whoever runs the test", async (t) => {

@@ -80,12 +80,12 @@ test("a process that stood still has lost next to no time", async () => {
   const system = new VirtualClock();
   const { clock, fired, note } = watched(system);
   note("a", 10);
-  system.standStill(5000);
+  system.stall(5000);
   assert.equal(clock.nowMs(), 110);
   await system.advance(0);
   assert.deepEqual(fired, ["a"]);
   // With nothing to fire there is nothing that could be late.
-  system.standStill(5000);
+  system.stall(5000);
   assert.equal(clock.nowMs(), 5110);
 });
 

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { type Channel, type Client, ClientError, createChannel, createClient, Metadata, Status } from "nice-grpc";
 import { KVDefinition, PutRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { sleep } from "../../support/wait.ts";
 import { type Carrier, carriers } from "./support/carriers.ts";
 import {
   createEchoService,
@@ -218,7 +219,7 @@ onEach("large messages pass in both directions, too large ones are refused", asy
 onEach("a handler is as fast as its client", async ({ client, journal }) => {
   const iterator = client.expand({ sizeBytes: 10_000, count: 5_000 })[Symbol.asyncIterator]();
   await iterator.next();
-  await new Promise((resolve) => setTimeout(resolve, 300));
+  await sleep(300);
   const sent = journal.events.length;
   assert(sent < 4_000, `${sent} messages of 10 kB were made for a client that reads none`);
   let count = 1;

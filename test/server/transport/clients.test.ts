@@ -9,6 +9,7 @@ import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
 import { Client, credentials, Metadata, status } from "@grpc/grpc-js";
 import { Etcd3 } from "etcd3";
+import { sleep } from "../../support/wait.ts";
 import { checkMember } from "./h2spec/check-member.ts";
 import { findH2spec } from "./h2spec/find-h2spec.ts";
 import { TestPki } from "./support/certificates.ts";
@@ -138,7 +139,7 @@ test("clients: @grpc/grpc-js with large messages, deadlines and a thousand strea
   }
   assert.equal((await client.unary({ text: "still there" })).text, "still there");
   const ended = () => open.journal.events.filter((event) => event === "chat ended").length;
-  while (ended() < 1_000) await new Promise((resolve) => setTimeout(resolve, 5));
+  while (ended() < 1_000) await sleep(5);
   client.close();
 });
 

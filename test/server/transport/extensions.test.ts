@@ -20,6 +20,7 @@ import { createCallMetrics } from "../../../server/transport/grpc/call-metrics.t
 import { EncodedMessage } from "../../../server/transport/grpc/encoded-message.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../../server/transport/grpc/push-source.ts";
 import { createGrpcServer, type GrpcServer, type GrpcServerOptions } from "../../../server/transport/grpc-server.ts";
+import { sleep } from "../../support/wait.ts";
 import { listen, niceGrpcCarrier } from "./support/carriers.ts";
 import { http2 } from "./support/clients.ts";
 import { createEchoService, createJournal, EchoDefinition, type EchoMessage } from "./support/echo-service.ts";
@@ -191,7 +192,7 @@ test("a push source writes when it has something, and stops when the client does
         count += 1;
         assert.equal(Number(text), count);
         if (count === 1) {
-          await new Promise((resolve) => setTimeout(resolve, 100));
+          await sleep(100);
           assert(written < total, "the source was not held back");
         }
       }

@@ -12,6 +12,7 @@ import { createChannel, createClient } from "nice-grpc";
 import { createFrontDoor } from "../../../server/transport/connection-mux.ts";
 import { createGrpcServer } from "../../../server/transport/grpc-server.ts";
 import { parseListenUrl } from "../../../server/transport/listen-url.ts";
+import { sleep } from "../../support/wait.ts";
 import { TestPki } from "./support/certificates.ts";
 import { BareSocket, http1, http2, http2On } from "./support/clients.ts";
 import { openDoor } from "./support/door.ts";
@@ -196,7 +197,7 @@ test("HTTP/1.1: a connection serves request after request, and may become someth
   client.write("GET /1 HTTP/1.1\r\nhost: x\r\n\r\nGET /2 HTTP/1.1\r\nhost: x\r\n\r\n");
   await until("/2");
   // Longer than a first request may take: the connection is kept all the same.
-  await new Promise((resolve) => setTimeout(resolve, 1_500));
+  await sleep(1_500);
   client.write("GET /up HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n");
   await until("101 Switching");
   client.write("back and forth");

@@ -1,11 +1,11 @@
 // A few thousand sequences of the fuzzer; `dist/test/server/transport/fuzz/main.js` runs as many as one likes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { iterations } from "../../support/iterations.ts";
 import { searchSeed } from "../../support/seed.ts";
-import { trials } from "../../support/trials.ts";
 import { runSequence } from "./fuzz/session-fuzzer.ts";
 
-const sequences = trials(1_200, 20_000);
+const sequences = iterations(1_200, 20_000);
 
 test("fuzz: no sequence of frames crashes the server, fills its buffers or gets a wrong answer", async (t) => {
   const seed = searchSeed();

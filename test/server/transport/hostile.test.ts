@@ -8,6 +8,7 @@ import { runInNewContext } from "node:vm";
 import { createChannel, createClient } from "nice-grpc";
 import { errorCode, frameFlag, frameType } from "../../../server/transport/http2-constants.ts";
 import type { TransportLimits } from "../../../server/transport/limits.ts";
+import { sleep } from "../../support/wait.ts";
 import { type Attack, attacksOn } from "./support/attacks.ts";
 import { openDoor } from "./support/door.ts";
 import { createEchoService, createJournal, EchoDefinition } from "./support/echo-service.ts";
@@ -65,7 +66,7 @@ function openLink(limits: Partial<TransportLimits>): {
           atOnceMax = Math.max(atOnceMax, running);
           try {
             // A handler notices late that its caller is gone.
-            if (request.waitForAbort === true) await new Promise((resolve) => setTimeout(resolve, 20));
+            if (request.waitForAbort === true) await sleep(20);
             return await service.unary({ ...request, waitForAbort: false }, context);
           } finally {
             running -= 1;
@@ -302,8 +303,8 @@ test("hostile: all attacks at once, over and over, and honest clients do not not
   isOver = true;
   await Promise.all(attackers);
   channel.close();
-  while (door.door.connectionCount > 0) await new Promise((resolve) => setTimeout(resolve, 10));
-  await new Promise((resolve) => setTimeout(resolve, 50));
+  while (door.door.connectionCount > 0) await sleep(10);
+  await sleep(50);
   const grown = memoryBytes() - before;
   assert(grown < 150 * 1024 * 1024, `${Math.round(grown / 1024 / 1024)} MiB more than before the attacks`);
 });

@@ -5,8 +5,8 @@ import { type AddressInfo, connect, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Http1Adapter } from "../../../server/transport/http/http1-adapter.ts";
 import { defaultLimits } from "../../../server/transport/limits.ts";
-import { until } from "../../support/until.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
+import { waitFor } from "../../support/wait.ts";
 
 /** Pipelines two requests. The first response never ends, so the second is blocked behind it. */
 async function pipelineTwo(t: TestContext, isCrowded: boolean) {
@@ -42,8 +42,8 @@ async function pipelineTwo(t: TestContext, isCrowded: boolean) {
   const client = connect((server.address() as AddressInfo).port, "127.0.0.1").on("error", () => undefined);
   t.after(() => client.destroy());
   client.write("GET /first HTTP/1.1\r\nHost: a\r\n\r\nGET /second HTTP/1.1\r\nHost: a\r\n\r\n");
-  await until("both responses are streaming", () => streaming.size === 2);
-  const ended = () => until("both end", () => streaming.size === 0 && signals.every(({ aborted }) => aborted));
+  await waitFor("both responses are streaming", () => streaming.size === 2);
+  const ended = () => waitFor("both end", () => streaming.size === 0 && signals.every(({ aborted }) => aborted));
   return { client, clock, ended };
 }
 

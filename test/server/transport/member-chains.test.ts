@@ -15,7 +15,7 @@ import { peerClientTls } from "../../../server/peers/peer-tls.ts";
 import { unversioned } from "../../../server/peers/peer-versions.ts";
 import { derTag } from "../../../server/transport/tls/der.ts";
 import { freePorts } from "../../support/free-ports.ts";
-import { until } from "../../support/until.ts";
+import { waitFor } from "../../support/wait.ts";
 import { callAuth } from "../services/auth/open-streams.ts";
 import { type CertificateFiles, distinguishedName, TestPki } from "./support/certificates.ts";
 import { http1, http2 } from "./support/clients.ts";
@@ -194,7 +194,7 @@ test("a reloaded CRL closes the connection that a member has dialled to the revo
     args: (i) => [...tlsFlags("peer-", own[i]!, root.certFile), ...(i === 0 ? ["--peer-crl-file", crlFile] : [])],
   });
   concatenate(pki, "peers.crl", [root.revoke([own[1].serial])]);
-  await until("the member rejects the peer", () => /a member cannot be reached.*is revoked/.test(first!.log));
+  await waitFor("the member rejects the peer", () => /a member cannot be reached.*is revoked/.test(first!.log));
 });
 
 test("a CA file that holds only an intermediate CA works for clients, peers, the SDK and diagnostics", async (t) => {
@@ -223,7 +223,7 @@ test("a CA file that holds only an intermediate CA works for clients, peers, the
   await assert.rejects(fetchPage(endpoint, "/version", { ...tls, ca: sibling.certPem }), /unable to (verify|get)/);
 
   concatenate(pki, "ca.pem", [intermediate.certFile, sibling.certFile]);
-  await until("the CA file is reloaded", async () => (await askClientPort(endpoint, ofSibling)) === "accepted");
+  await waitFor("the CA file is reloaded", async () => (await askClientPort(endpoint, ofSibling)) === "accepted");
 });
 
 test("http:// and https:// on one port serve gRPC, HTTP/2 and HTTP/1.1, and TLS still requires a certificate", async (t) => {

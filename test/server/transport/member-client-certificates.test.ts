@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
 import { TestPki } from "./support/certificates.ts";
 
 test("members over TLS: a certificate for calls alone, which may be of another place", async (t) => {
@@ -12,12 +13,12 @@ test("members over TLS: a certificate for calls alone, which may be of another p
   const authority = pki.authority("authority");
   const listening = authority.issue({ commonName: "member", hosts: ["127.0.0.1"], usage: "server" });
   const calling = authority.issue({ commonName: "member", hosts: ["10.1.2.3"], usage: "client" });
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const urls = (await freePorts(2)).map((port) => `https://127.0.0.1:${port}`);
   const cluster = urls.map((url, index) => `m${index}=${url}`).join();
   const members = await Promise.all(
     urls.map((url, index) =>
-      startHere(join(folder, `${index}`), undefined, [
+      startLocalMember(join(folder, `${index}`), undefined, [
         ...[`--name=m${index}`, `--listen-peer-urls=${url}`, `--initial-advertise-peer-urls=${url}`],
         ...[`--initial-cluster=${cluster}`, `--peer-trusted-ca-file=${authority.certFile}`, "--peer-client-cert-auth"],
         ...[`--peer-cert-file=${listening.certFile}`, `--peer-key-file=${listening.keyFile}`],

@@ -6,8 +6,8 @@ import { test } from "node:test";
 import { credentials, Client as GrpcClient, status } from "@grpc/grpc-js";
 import { PutRequest, PutResponse, WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type Client, connect, type Watch } from "../../../sdk/index.ts";
-import { pause, until } from "../../sdk/harness.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { startCluster, startMember } from "./support/member.ts";
 import { grpcMessage } from "./support/wire.ts";
 
@@ -149,7 +149,7 @@ async function write(client: Client, mayStop: () => boolean): Promise<ReadonlyMa
     await client.kv.put(key, "v").then(
       ({ header }) => acknowledged.set(key, header.revision),
       // Whether it was written is not known here; the watch must agree with the store.
-      () => pause(10),
+      () => sleep(10),
     );
   }
   return acknowledged;
@@ -158,7 +158,7 @@ async function write(client: Client, mayStop: () => boolean): Promise<ReadonlyMa
 /** The watch has seen every put that there is, and those that were acknowledged under the revision they were told. */
 async function assertSawAll(client: Client, seen: Seen, acknowledged: ReadonlyMap<string, bigint>): Promise<void> {
   const stored = await client.kv.keys({ prefix: "w/" });
-  await until("the watch has caught up", () => seen.revisions.size >= stored.length);
+  await waitFor("the watch has caught up", () => seen.revisions.size >= stored.length);
   assert.deepEqual(
     new Map([...seen.revisions].sort()),
     new Map(stored.map(({ key, modRevision }) => [key, modRevision] as const).sort()),
@@ -191,10 +191,10 @@ test("drain: members restart one after the other, watches go on elsewhere and mi
   const writing = write(writer, () => isOver);
   for (const [index, member] of members.entries()) {
     const before = seen[index]!.revisions.size;
-    await until("events come", () => seen[index]!.revisions.size > before + 5);
+    await waitFor("events come", () => seen[index]!.revisions.size > before + 5);
     await member.stop();
     const after = seen[index]!.revisions.size;
-    await until("events come from elsewhere", () => seen[index]!.revisions.size > after + 5);
+    await waitFor("events come from elsewhere", () => seen[index]!.revisions.size > after + 5);
     assert.notEqual(clients[index]!.inspect().watchEndpoint, member.endpoint);
     await member.start();
   }
@@ -218,11 +218,11 @@ test("drain: a member that is alone restarts, and its watches go on where they w
   const writing = write(writer, () => isOver);
   for (let round = 0; round < 2; round++) {
     const before = seen.revisions.size;
-    await until("events come", () => seen.revisions.size > before + 5);
+    await waitFor("events come", () => seen.revisions.size > before + 5);
     await member.restart();
   }
   const before = seen.revisions.size;
-  await until("events come again", () => seen.revisions.size > before + 5);
+  await waitFor("events come again", () => seen.revisions.size > before + 5);
   isOver = true;
   const acknowledged = await writing;
   t.diagnostic(`${acknowledged.size} puts acknowledged`);

@@ -7,9 +7,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { ClientError, connect } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type CertificateFiles, TestPki } from "./support/certificates.ts";
 import { logLines, planMember, startCluster, startMember } from "./support/member.ts";
 
@@ -29,7 +29,7 @@ async function valuesOf(members: readonly ServerUnderTest[], key: string): Promi
 
 /** Puts until it is taken: an election may come between, and a put may be repeated. */
 async function put(member: ServerUnderTest, key: string, value: string): Promise<void> {
-  await until("the put is taken", async () => {
+  await waitFor("the put is taken", async () => {
     try {
       await using client = await connect({ endpoints: member.endpoint });
       await client.kv.put(key, value);
@@ -44,7 +44,7 @@ async function put(member: ServerUnderTest, key: string, value: string): Promise
 async function assertReplicates(members: readonly ServerUnderTest[], key: string): Promise<void> {
   for (const [index, member] of members.entries()) {
     await put(member, key, `by ${index}`);
-    await until("all members have it", async () =>
+    await waitFor("all members have it", async () =>
       (await valuesOf(members, key)).every((value) => value === `by ${index}`),
     );
   }
@@ -100,7 +100,7 @@ test("members over TLS: they replicate, also after their certificates have chang
   ] as const) {
     const port = Number(new URL(members[0]!.peerUrl).port);
     await closed(connectTls({ host: "127.0.0.1", port, ca: authority.certPem, ...identity }));
-    await until(String(reason), () => rejections(members[0]!).some((said) => reason.test(said)));
+    await waitFor(String(reason), () => rejections(members[0]!).some((said) => reason.test(said)));
   }
 
   const replaced = identities.map((into, index) =>
@@ -108,7 +108,7 @@ test("members over TLS: they replicate, also after their certificates have chang
   );
   for (const [index, { peerUrl }] of members.entries()) {
     const port = Number(new URL(peerUrl).port);
-    await until("the new certificate is shown", async () => (await shownAt(port)) === replaced[index]);
+    await waitFor("the new certificate is shown", async () => (await shownAt(port)) === replaced[index]);
   }
   await assertReplicates(members, "after");
   // A member that comes back makes all its connections anew, both ways.
@@ -137,8 +137,8 @@ test("members over TLS: one of another authority stays outside, the others serve
   // It waits for the others for ever, until the test stops it.
   third.start().catch(() => undefined);
   for (const member of members) {
-    await until("each says whom it does not trust", () => failures(member).some((said) => /certificate/.test(said)));
-    await until("and who does not trust it", () =>
+    await waitFor("each says whom it does not trust", () => failures(member).some((said) => /certificate/.test(said)));
+    await waitFor("and who does not trust it", () =>
       rejections(member).includes("the other side hung up during the TLS handshake"),
     );
   }
@@ -166,9 +166,11 @@ test("members over TLS: --peer-auto-tls makes a certificate on each; another clu
   });
   t.after(() => intruder.dispose());
   intruder.start().catch(() => undefined);
-  await until("it hears that it is of another cluster", () => failures(intruder).includes("refused: cluster-mismatch"));
+  await waitFor("it hears that it is of another cluster", () =>
+    failures(intruder).includes("refused: cluster-mismatch"),
+  );
   for (const member of members.slice(0, 2)) {
-    await until("it is told the same", () => failures(member).includes("refused: cluster-mismatch"));
+    await waitFor("it is told the same", () => failures(member).includes("refused: cluster-mismatch"));
   }
   await assertReplicates(members.slice(0, 2), "without it");
   assert.equal(intruder.log.includes(readyText), false);
@@ -182,7 +184,7 @@ test("members over TLS: one that speaks plainly to a TLS port is not understood"
   await using member = await startMember({ peerUrl: `https://127.0.0.1:${port}`, args: ["--peer-auto-tls"] });
   const socket = connectTcp(port!, "127.0.0.1", () => socket.write('{"purpose":"members"}\n'));
   await closed(socket);
-  await until("the log says why", () =>
+  await waitFor("the log says why", () =>
     rejections(member).includes("no TLS on a TLS port, or a version that is not served"),
   );
   await put(member, "k", "v");

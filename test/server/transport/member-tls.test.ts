@@ -9,9 +9,9 @@ import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "n
 import { Client, type ClientOptions, credentials } from "@grpc/grpc-js";
 import { PutRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { connect, type TlsOptions } from "../../../sdk/index.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type CertificateFiles, TestPki } from "./support/certificates.ts";
 import { http2On } from "./support/clients.ts";
 import { commandOf, findProgram, logLines, quorate, startMember } from "./support/member.ts";
@@ -208,7 +208,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
       }),
     );
     for (const [reason] of others) {
-      await until(String(reason), () => rejections(member).some((said) => reason.test(said)));
+      await waitFor(String(reason), () => rejections(member).some((said) => reason.test(said)));
     }
     // Clients that give up in the middle of a handshake are told of, too.
     for (const said of rejections(member).filter((text) => text.startsWith("client "))) {
@@ -248,7 +248,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
 
     const replaced = authority.issue({ hosts: ["other.example.com"], into: server }).serial.toString("hex");
     const startMs = performance.now();
-    await until("new connections see the new certificate", async () => (await serialNow()) === replaced);
+    await waitFor("new connections see the new certificate", async () => (await serialNow()) === replaced);
     t.diagnostic(`seen ${Math.round(performance.now() - startMs)} ms after it was replaced`);
     assert(await isServed());
     await client.kv.put("watched", "by the connection of before");
@@ -260,17 +260,17 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
       ),
     );
     const restored = authority.issue({ hosts, into: server }).serial.toString("hex");
-    await until("the certificate is replaced again", async () => (await serialNow()) === restored);
+    await waitFor("the certificate is replaced again", async () => (await serialNow()) === restored);
     await putBySdk(endpoints.tls, authority.certFile, alice);
 
     writeFileSync(list, readFileSync(authority.revoke([revoked.serial, alice.serial])));
-    await until("the new list is known", () =>
+    await waitFor("the new list is known", () =>
       putBySdk(endpoints.tls, authority.certFile, alice, refusedMs).then(
         () => false,
         () => true,
       ),
     );
-    await until("the connection of the revoked certificate is closed", () => before.destroyed);
+    await waitFor("the connection of the revoked certificate is closed", () => before.destroyed);
     before.destroy();
   });
 });
@@ -328,7 +328,7 @@ test("member: --tls-min-version, --tls-max-version and --cipher-suites", async (
     await putByGrpcJs(endpoint, authority.certFile, undefined);
     if (etcdctl !== undefined) await putBy(commandOf(etcdctl))(endpoint, authority.certFile, undefined);
     const failed = (): number => rejections(member).filter((reason) => /handshake failed/.test(reason)).length;
-    await until("the refused ones are told of", () => failed() === refused.length);
+    await waitFor("the refused ones are told of", () => failed() === refused.length);
   }
 });
 
@@ -364,5 +364,5 @@ test("member: --auto-tls makes a certificate, keeps it, and still asks for the c
   assert.equal(readFileSync(made, "utf8"), first);
   await putBySdk(endpoint, made, alice);
   await assert.rejects(putBySdk(endpoint, made, undefined, refusedMs));
-  await until("the log says why", () => rejections(checking).includes("client showed no certificate"));
+  await waitFor("the log says why", () => rejections(checking).includes("client showed no certificate"));
 });

@@ -5,6 +5,7 @@ import { createChannel, createClient, ServerError, Status } from "nice-grpc";
 import { type MessageSink, type PushSource, pushTo } from "../../../server/transport/grpc/push-source.ts";
 import { createGrpcServer, type GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { errorCode, frameType } from "../../../server/transport/http2-constants.ts";
+import { sleep } from "../../support/wait.ts";
 import { listen } from "./support/carriers.ts";
 import { BareSocket } from "./support/clients.ts";
 import { EchoDefinition, type EchoMessage } from "./support/echo-service.ts";
@@ -55,7 +56,7 @@ test("a handler may have its requests pushed to it, and holds the client up whil
       const answer = client.collect(requests());
       for (let stop = 1000; stop <= total; stop += 1000) {
         while (taken < stop) await new Promise(setImmediate);
-        await new Promise((resolve) => setTimeout(resolve, 20));
+        await sleep(20);
         assert.equal(taken, stop, "nothing comes while there is no room");
         assert(sent < total || stop >= total - 1000, "the client was not held up");
         goOn?.();

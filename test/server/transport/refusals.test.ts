@@ -7,9 +7,10 @@ import { connect as connectTcp, type Socket } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type ConnectionOptions, connect as connectTls } from "node:tls";
-import { scratchFolder, startHere } from "../../robustness/crash/local-member.ts";
-import { until } from "../../sdk/harness.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import { startLocalMember } from "../../support/local-member.ts";
+import { tempDir } from "../../support/temp-dir.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type CertificateFiles, TestPki } from "./support/certificates.ts";
 import { http2On } from "./support/clients.ts";
 
@@ -56,7 +57,7 @@ test("nobody gets in without the right certificate, at any port", async (t) => {
     ...[`--${prefix}trusted-ca-file`, authority.certFile, `--${prefix}client-cert-auth`],
     ...[`--${prefix === "" ? "client-" : prefix}crl-file`, crlFile],
   ];
-  await using member = await startHere(scratchFolder(t), undefined, [
+  await using member = await startLocalMember(tempDir(t), undefined, [
     ...["--listen-client-urls=https://127.0.0.1:0", "--listen-metrics-urls=https://127.0.0.1:0"],
     ...[`--listen-peer-urls=${peerUrl}`, `--initial-advertise-peer-urls=${peerUrl}`],
     ...[...sideFlags(""), ...sideFlags("peer-")],
@@ -134,7 +135,7 @@ test("certificates and authorities change under load, and no good client notices
   const server = servers.issue({ hosts: here });
   const trusted = join(pki.folder, "trusted.pem");
   copyFileSync(before.certFile, trusted);
-  await using member = await startHere(scratchFolder(t), undefined, [
+  await using member = await startLocalMember(tempDir(t), undefined, [
     ...["--listen-client-urls=https://127.0.0.1:0", "--cert-file", server.certFile, "--key-file", server.keyFile],
     ...["--client-cert-auth", "--trusted-ca-file", trusted],
   ]);
@@ -187,7 +188,7 @@ test("certificates and authorities change under load, and no good client notices
   ];
   assert.equal(await getsIn(recent), false);
   const replaced = servers.issue({ hosts: here, into: server }).serial.toString("hex");
-  await until("the new certificate is shown", async () => {
+  await waitFor("the new certificate is shown", async () => {
     const session = open(old);
     await isServed(session);
     const { socket } = session as unknown as { socket?: { getPeerX509Certificate?: () => { serialNumber: string } } };
@@ -196,11 +197,11 @@ test("certificates and authorities change under load, and no good client notices
     return serial === replaced;
   });
   writeFileSync(trusted, before.certPem + after.certPem);
-  await until("the new authority is trusted", () => getsIn(recent));
+  await waitFor("the new authority is trusted", () => getsIn(recent));
   areOldGood = false;
   await load.at(-1);
   copyFileSync(after.certFile, trusted);
-  await until("the old one is not", async () => !(await getsIn(old)));
+  await waitFor("the old one is not", async () => !(await getsIn(old)));
   assert(await getsIn(recent));
   isOver = true;
   await Promise.all(load);

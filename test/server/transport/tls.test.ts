@@ -13,7 +13,7 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { keepSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { TlsContext, type TlsOptions } from "../../../server/transport/tls/tls-context.ts";
-import { until } from "../../sdk/harness.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type CertificateFiles, TestPki } from "./support/certificates.ts";
 import { BareSocket, http1, http2, http2On } from "./support/clients.ts";
 import { type OpenDoor, openDoor } from "./support/door.ts";
@@ -308,10 +308,10 @@ test("tls: changed files take effect for new connections, broken ones do not", a
   assert.equal((await http2On(before, "/page")).status, 200);
   // The first look at the files takes them without a word: these show that it has happened.
   const early = replace();
-  await until("the first look at the files", () => isShown(early));
+  await waitFor("the first look at the files", () => isShown(early));
   open.logger.lines.length = 0;
   const replaced = replace();
-  await until("the next look", () => isShown(replaced));
+  await waitFor("the next look", () => isShown(replaced));
   assert(open.logger.lines.some(({ message }) => message === "certificate files were read again"));
   assert.equal((await http2On(before, "/page")).status, 200);
 
@@ -320,13 +320,13 @@ test("tls: changed files take effect for new connections, broken ones do not", a
   await open.logger.until(({ message }) => message.startsWith("certificate files cannot be used"));
   assert(await isShown(replaced));
   const repaired = replace();
-  await until("the repaired files are read", () => isShown(repaired));
+  await waitFor("the repaired files are read", () => isShown(repaired));
 
   before.on("error", () => undefined);
   writeFileSync(crlFile, readFileSync(clients.revoke([client.serial])));
   const answer = (): Promise<string> => ask({ port: port!, ca, ...identity, ALPNProtocols: ["h2"] });
-  await until("the client is not let in any more", async () => /is revoked/.test(await answer()));
-  await until("the open connection of the revoked client is closed", () => before.destroyed);
+  await waitFor("the client is not let in any more", async () => /is revoked/.test(await answer()));
+  await waitFor("the open connection of the revoked client is closed", () => before.destroyed);
 });
 
 test("tls: plaintext on a TLS port is closed, and the log says why", async () => {

@@ -7,15 +7,15 @@ import { type Entry, type EntryId, type HardState, noEntryId } from "../../../se
 import type { LogStore } from "../../../server/wal/log-store.ts";
 import {
   contentOf,
-  diskWithFolder,
+  diskWithWalDir,
   entryOf,
-  logFolder,
   type OpenLog,
   openLog,
   SlowDisk,
   saveNow,
   saveOf,
   textOfEntry,
+  walDir,
 } from "../../bench/micro/wal.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { microtasks } from "../../support/virtual-clock.ts";
@@ -420,7 +420,7 @@ test("closing waits for what was saved", async () => {
 });
 
 test("files whose entries were overwritten before they were given up leave a log that opens", async () => {
-  const disk = diskWithFolder(createRandom(1));
+  const disk = diskWithWalDir(createRandom(1));
   const opened = await openLog(disk, { segmentBytes: 2048 });
   // Two entries to a file; then 2 and all behind it anew, in a file that therefore begins after entry 6 and has a 2.
   for (let index = 1; index <= 6; index++) {
@@ -441,7 +441,7 @@ test("files whose entries were overwritten before they were given up leave a log
 
 test("a log whose folder is new survives a crash with all that was reported", async () => {
   for (let round = 0; round < 20; round++) {
-    const disk = diskWithFolder(createRandom(round));
+    const disk = diskWithWalDir(createRandom(round));
     const opened = await openLog(disk);
     await saveNow(opened, saveOf(1, [entryOf(1, 1)]));
     const again = await openLog(disk.crash());
@@ -451,21 +451,21 @@ test("a log whose folder is new survives a crash with all that was reported", as
 });
 
 test("a frame larger than a file gets a file of its size", async () => {
-  const disk = diskWithFolder(createRandom(1));
+  const disk = diskWithWalDir(createRandom(1));
   const opened = await openLog(disk, { segmentBytes: 2048 });
   await saveNow(opened, saveOf(1, [entryOf(1, 1, Buffer.alloc(5000, 1))]));
   await saveNow(opened, saveOf(2, [entryOf(2, 1, Buffer.alloc(9000, 2))]));
   await saveNow(opened, saveOf(3, [entryOf(3, 1)]));
   const content = contentOf(opened.log);
   await opened.log.close();
-  assert(disk.list(logFolder).length >= 3);
+  assert(disk.list(walDir).length >= 3);
   const again = await openLog(disk.crash(), { segmentBytes: 2048 });
   assert.deepEqual(contentOf(again.log), content);
   await again.log.close();
 });
 
 test("the snapshot that a log began anew with is known after a restart", async () => {
-  const disk = diskWithFolder(createRandom(1));
+  const disk = diskWithWalDir(createRandom(1));
   const opened = await openLog(disk);
   const confState = { voters: [1n, 2n], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
   await saveNow(opened, saveOf(1, [entryOf(1, 1), entryOf(2, 1)]));

@@ -10,13 +10,13 @@ import { LogError } from "../../../server/wal/log-error.ts";
 import { decodeSegmentHeader, segmentDataStart } from "../../../server/wal/segment.ts";
 import {
   contentOf,
-  diskWithFolder,
+  diskWithWalDir,
   entryOf,
-  logFolder,
   openLog,
   SlowDisk,
   saveNow,
   saveOf,
+  walDir,
 } from "../../bench/micro/wal.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { microtasks } from "../../support/virtual-clock.ts";
@@ -34,7 +34,7 @@ interface History {
 
 /** A log into which saves went one by one, each of them a frame. */
 async function record(saves: readonly Save[], segmentBytes = 8192): Promise<History> {
-  const disk = diskWithFolder(random);
+  const disk = diskWithWalDir(random);
   const opened = await openLog(disk, { segmentBytes, random });
   const contents = [contentOf(opened.log)];
   const places: { from: number; to: number }[] = [];
@@ -43,8 +43,8 @@ async function record(saves: readonly Save[], segmentBytes = 8192): Promise<Hist
   for (const save of saves) {
     await saveNow(opened, save);
     contents.push(contentOf(opened.log));
-    const newest = `${logFolder}/${disk
-      .list(logFolder)
+    const newest = `${walDir}/${disk
+      .list(walDir)
       .filter((name) => name.endsWith(".log"))
       .at(-1)}`;
     if (newest !== path) from = segmentDataStart;
@@ -196,9 +196,9 @@ function longSaves(): Save[] {
 
 test("files that are missing, swapped or older than their neighbours are reported", async () => {
   const { disk } = await record(longSaves(), 2048);
-  const names = disk.list(logFolder).filter((name) => name.endsWith(".log"));
+  const names = disk.list(walDir).filter((name) => name.endsWith(".log"));
   assert(names.length >= 5);
-  const paths = names.map((name) => `${logFolder}/${name}`);
+  const paths = names.map((name) => `${walDir}/${name}`);
   for (const [index, path] of paths.entries()) {
     if (index === 0 || index === paths.length - 1) continue;
     const without = disk.copy();
@@ -253,8 +253,8 @@ test("an entry that is damaged while the log is open is not served", async () =>
 
 test("leftovers of making the next file do no harm", async () => {
   const { disk, contents } = await record(smallSaves);
-  disk.replaceFile(`${logFolder}/spare.tmp`, Buffer.from("a file of zeros that was not finished"));
-  disk.replaceFile(`${logFolder}/notes.txt`, Buffer.from("not ours"));
+  disk.replaceFile(`${walDir}/spare.tmp`, Buffer.from("a file of zeros that was not finished"));
+  disk.replaceFile(`${walDir}/notes.txt`, Buffer.from("not ours"));
   await checkGoesOn(disk, contents.at(-1) as string[], "with a spare");
 });
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
-import { plantBugs } from "../../robustness/mutation/mutate.ts";
+import { mutate } from "../../robustness/mutation/mutate.ts";
 
 type Bench = typeof import("../../bench/micro/wal.ts");
 
@@ -28,9 +28,9 @@ async function releaseTwice(bench: Bench, steps: number): Promise<void> {
 }
 
 test("files that are given up while others still go leave no gap, whenever the machine crashes", async () => {
-  const bench = await benchOf(plantBugs([]));
+  const bench = await benchOf(mutate([]));
   for (let steps = 0; steps < 20; steps++) await releaseTwice(bench, steps);
-  const broken = await benchOf(plantBugs(["log/releases-overtake"]));
+  const broken = await benchOf(mutate(["log/releases-overtake"]));
   await assert.rejects(
     async () => {
       for (let steps = 0; steps < 20; steps++) await releaseTwice(broken, steps);
@@ -40,7 +40,7 @@ test("files that are given up while others still go leave no gap, whenever the m
 });
 
 test("a save that lies in several files is known by what is left of it: term, vote and commit", async () => {
-  const { contentOf, entryOf, openLog, SlowDisk, saveNow, saveOf } = await benchOf(plantBugs([]));
+  const { contentOf, entryOf, openLog, SlowDisk, saveNow, saveOf } = await benchOf(mutate([]));
   const slow = new SlowDisk(createRandom(1));
   const sizes = { segmentBytes: 2048, frameBytes: 500 };
   const opened = await openLog(slow.disk, sizes);

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
+import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { trials } from "../../support/trials.ts";
 import { WatchTrial } from "./watch-trial.ts";
 
-const steps = trials(12_000, 100_000);
+const steps = iterations(12_000, 100_000);
 
 test("random operations: watchers hear everything once, in order, or that it is gone", async (t) => {
   const seed = seedFromEnvironment();

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { Event } from "../../../proto/gen/mvccpb/kv.ts";
 import type { EventBatch } from "../../../server/state/mvcc/events.ts";
 import type { WatchMessage } from "../../../server/watch/watch-stream.ts";
-import { plantBugs } from "../../robustness/mutation/mutate.ts";
+import { mutate } from "../../robustness/mutation/mutate.ts";
 
 type Machine = typeof import("../../../server/state/state-machine.ts");
 type Backend = typeof import("../../../server/storage/buffered-backend.ts");
@@ -120,12 +120,12 @@ async function hearWideDeletion(build: URL): Promise<void> {
 }
 
 test("watchers hear a wide deletion whole, also when it is compacted right behind", async () => {
-  await hearWideDeletion(plantBugs([]));
-  await assert.rejects(hearWideDeletion(plantBugs(["watch/displaced-cancelled"])));
+  await hearWideDeletion(mutate([]));
+  await assert.rejects(hearWideDeletion(mutate(["watch/displaced-cancelled"])));
 });
 
 test("a wide revision that is compacted while it is read from the past is heard whole", async () => {
-  const { mvcc, hub, watch, compact, takeHeard, deleteAll } = await setUp(plantBugs([]));
+  const { mvcc, hub, watch, compact, takeHeard, deleteAll } = await setUp(mutate([]));
   const deletion = deleteAll();
   compact(deletion - 1);
   watch(1n, "k/", "k0", true, deletion);
@@ -140,7 +140,7 @@ test("a wide revision that is compacted while it is read from the past is heard 
 });
 
 test("nothing is held for a watcher that was given up while it read a wide revision", async () => {
-  const { mvcc, hub, watch, compact, deleteAll } = await setUp(plantBugs([]));
+  const { mvcc, hub, watch, compact, deleteAll } = await setUp(mutate([]));
   const deletion = deleteAll();
   watch(1n, "k/", "k0", true, deletion);
   assert.equal(hub.catchUp(), true);
@@ -151,7 +151,7 @@ test("nothing is held for a watcher that was given up while it read a wide revis
 });
 
 test("a watcher that catches up never gets an event newer than its header", async () => {
-  const { mvcc, hub, put, watch, takeHeard, delayNotifications } = await setUp(plantBugs([]));
+  const { mvcc, hub, put, watch, takeHeard, delayNotifications } = await setUp(mutate([]));
   watch(1n, "k/", "k0", false, mvcc.currentRevision);
   const deliver = delayNotifications();
   put("k/new");

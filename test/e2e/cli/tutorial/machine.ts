@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../../support/wait.ts";
 import { cleanEnvironment } from "../run-program.ts";
 
 /** What differs between our server and etcd. */

@@ -3,9 +3,9 @@
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { repositoryRoot } from "../../../support/paths.ts";
 import { findEtcd } from "../../../support/server-under-test.ts";
+import { sleep } from "../../../support/wait.ts";
 import { readSteps, Session } from "./session.ts";
 
 /** After this long, a cluster at rest answers what it will answer from then on. */

@@ -8,6 +8,7 @@ import { memberIdOf } from "../../../../server/state/cluster/member-id.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { sleep } from "../../../support/wait.ts";
 import { DataVolume } from "./data-volume.ts";
 import { MemberProcess, type UnexpectedEnd } from "./member-process.ts";
 import { PeerNetwork } from "./peer-network.ts";
@@ -54,7 +55,6 @@ const token = "etcd-cluster";
 const startTimeoutMs = 30_000;
 /** What node runs for a member that can be troubled, see failpoint-member.ts. */
 export const troubledMember = fileURLToPath(new URL("./failpoint-member.js", import.meta.url));
-export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 export class Cluster implements AsyncDisposable {
   readonly folder = mkdtempSync(join(tmpdir(), "quorate-integration-"));
@@ -196,7 +196,7 @@ export class Cluster implements AsyncDisposable {
       const found = listed?.find((member) => member.peerURLs.join() === peerUrls.join());
       if (listed !== undefined && found === undefined) return true;
       if (found !== undefined) await this.callAny("Cluster/MemberRemove", { ID: found.ID });
-      await pause(200);
+      await sleep(200);
     }
     return false;
   }
@@ -268,7 +268,7 @@ export class Cluster implements AsyncDisposable {
     while (performance.now() < endMs) {
       const leader = await this.leader();
       if (leader !== undefined) return leader;
-      await pause(50);
+      await sleep(50);
     }
     throw new Error(`no leader within ${timeoutMs} ms`);
   }

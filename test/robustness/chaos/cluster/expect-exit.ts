@@ -1,11 +1,12 @@
 // Asserts that a member refuses to run.
-import { until } from "../../../support/until.ts";
+
+import { waitFor } from "../../../support/wait.ts";
 import type { ClusterMember } from "./cluster.ts";
 
 /** Starts the member and expects it to exit with `reason` in the log of this run. */
 export async function expectExit({ process }: ClusterMember, reason: RegExp): Promise<void> {
   process.start();
   process.expectEnd();
-  await until("the member exits", () => process.state === "down");
-  await until("the reason is logged", () => reason.test(process.logTail.split("--- life").at(-1) ?? ""));
+  await waitFor("the member exits", () => process.state === "down");
+  await waitFor("the reason is logged", () => reason.test(process.logTail.split("--- life").at(-1) ?? ""));
 }

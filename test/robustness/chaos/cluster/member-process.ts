@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { appendFileSync, closeSync, openSync, readFileSync } from "node:fs";
 import { quorateProgram } from "../../../support/paths.ts";
 import { suspend } from "../../../support/suspend.ts";
+import { sleep } from "../../../support/wait.ts";
 
 export type ProcessState = "down" | "running" | "frozen";
 
@@ -130,7 +131,7 @@ export class MemberProcess {
     const life = this.#lives;
     while (!this.#isReady) {
       if (this.#state === "down" || this.#lives !== life || performance.now() > endMs) return false;
-      await new Promise((resolve) => setTimeout(resolve, pollMs));
+      await sleep(pollMs);
     }
     return true;
   }

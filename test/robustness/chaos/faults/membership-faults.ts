@@ -1,5 +1,7 @@
 // Changes of who belongs to the cluster while it is in use, planned and forced; and disks that fill up.
-import { type ClusterMember, pause } from "../cluster/cluster.ts";
+
+import { sleep } from "../../../support/wait.ts";
+import type { ClusterMember } from "../cluster/cluster.ts";
 import { anyMember, between, chooseRole, type Fault, type FaultScene } from "./fault.ts";
 
 const changeMsMax = 25_000;
@@ -19,7 +21,7 @@ async function addMember(scene: FaultScene, isLearner: boolean): Promise<Cluster
     const through = anyMember(scene);
     const added = through === undefined ? undefined : await scene.cluster.add(through, isLearner);
     if (added !== undefined) return added;
-    await pause(300);
+    await sleep(300);
   }
   return undefined;
 }
@@ -30,7 +32,7 @@ async function promote({ cluster }: FaultScene, member: ClusterMember): Promise<
     await cluster.callAny("Cluster/MemberPromote", { ID: member.id });
     const listed = (await cluster.listMembers())?.find(({ ID }) => ID === member.id);
     if (listed?.isLearner === false) return true;
-    await pause(300);
+    await sleep(300);
   }
   return false;
 }
@@ -80,17 +82,17 @@ const diskFull: Fault = {
     const member = scene.cluster.members.find(({ volume }) => volume.canFill);
     if (member === undefined) return undefined;
     member.volume.fill(scene.random.below(64 * 1024));
-    await pause(between(scene.random, 1000, 4000));
+    await sleep(between(scene.random, 1000, 4000));
     // Starting on a full disk is another thing than running on one.
     const restarts = scene.random.below(3) === 0;
     if (restarts) {
       await member.process.kill();
       member.process.start();
       member.process.expectEnd();
-      await pause(1500);
+      await sleep(1500);
     }
     member.volume.free();
-    await pause(500);
+    await sleep(500);
     member.process.start();
     if (!(await member.process.untilReady(changeMsMax))) {
       throw new Error(`${member.name} does not come back from a full disk\n${member.process.logTail}`);
@@ -109,7 +111,7 @@ async function clearAlarm({ cluster }: FaultScene): Promise<void> {
     if (alarms?.length === 0) return;
     for (const { memberID, alarm } of alarms ?? [])
       await cluster.callAny("Maintenance/Alarm", { action: 2, memberID, alarm });
-    await pause(200);
+    await sleep(200);
   }
   throw new Error("the alarm of a full disk could not be cleared");
 }

@@ -1,6 +1,7 @@
 // What happens between members, and between members and clients: silence in one direction or both, delay, narrowness,
 // resets, and answers that are cut off.
-import { pause } from "../cluster/cluster.ts";
+
+import { sleep } from "../../../support/wait.ts";
 import { anyMember, between, chooseRole, type Fault, type FaultScene } from "./fault.ts";
 
 /** Now the leader, now anybody. */
@@ -23,7 +24,7 @@ function disturbance(
       if (member === undefined) return undefined;
       const what = begin(scene, member.name);
       const lastsMs = between(scene.random, 300, 5000);
-      await pause(lastsMs);
+      await sleep(lastsMs);
       scene.cluster.network.heal();
       return `${what ?? member.name} for ${lastsMs} ms`;
     },
@@ -76,7 +77,7 @@ const resets: Fault = {
       // Between two frames, and in the middle of one.
       if (scene.random.below(2) === 0) scene.cluster.network.reset(member.name);
       else scene.cluster.network.cutNext(member.name);
-      await pause(between(scene.random, 50, 400));
+      await sleep(between(scene.random, 50, 400));
     }
     return member.name;
   },
@@ -93,7 +94,7 @@ const clientResets: Fault = {
       // An answer that is cut off may have been a yes.
       if (scene.random.below(2) === 0) member.proxy.cut();
       else member.proxy.cutNext(scene.random.below(2) === 0 ? "toClient" : "toServer");
-      await pause(between(scene.random, 50, 400));
+      await sleep(between(scene.random, 50, 400));
     }
     return member.name;
   },
@@ -107,7 +108,7 @@ const clientSilence: Fault = {
     const member = anyMember(scene);
     if (member === undefined) return undefined;
     member.proxy.blackhole(scene.random.below(2) === 0 ? "toClient" : "both");
-    await pause(between(scene.random, 500, 4000));
+    await sleep(between(scene.random, 500, 4000));
     member.proxy.heal();
     return member.name;
   },

@@ -1,5 +1,6 @@
 // What happens to processes: they die, stand still, stutter, and are stopped and started in order.
-import { pause } from "../cluster/cluster.ts";
+
+import { sleep } from "../../../support/wait.ts";
 import { anyMember, between, chooseRole, type Fault, type FaultScene } from "./fault.ts";
 
 /** After this long a restarted member may still wait for a quorum, when the network is broken too. */
@@ -14,7 +15,7 @@ function kill(role: "leader" | "follower", weight: number): Fault {
       const member = await chooseRole(scene, role);
       if (member === undefined) return undefined;
       await member.process.kill();
-      await pause(between(scene.random, 0, 2500));
+      await sleep(between(scene.random, 0, 2500));
       member.process.start();
       await member.process.untilReady(readyMsMax);
       return member.name;
@@ -28,10 +29,10 @@ const killAll: Fault = {
   async run({ cluster, random }) {
     const running = cluster.members.filter(({ process }) => process.state === "running");
     await Promise.all(running.map(({ process }) => process.kill()));
-    await pause(between(random, 0, 1000));
+    await sleep(between(random, 0, 1000));
     for (const { process } of running) {
       process.start();
-      await pause(between(random, 0, 300));
+      await sleep(between(random, 0, 300));
     }
     await Promise.all(running.map(({ process }) => process.untilReady(readyMsMax)));
     return running.map(({ name }) => name).join();
@@ -48,7 +49,7 @@ function freeze(role: "leader" | "follower", weight: number): Fault {
       if (member === undefined) return undefined;
       const frozenMs = between(scene.random, 200, 5000);
       await member.process.freeze();
-      await pause(frozenMs);
+      await sleep(frozenMs);
       member.process.thaw();
       return `${member.name} for ${frozenMs} ms`;
     },
@@ -63,9 +64,9 @@ const stutter: Fault = {
     if (member === undefined) return undefined;
     for (let round = 0; round < 12; round++) {
       await member.process.freeze();
-      await pause(between(scene.random, 20, 250));
+      await sleep(between(scene.random, 20, 250));
       member.process.thaw();
-      await pause(between(scene.random, 20, 100));
+      await sleep(between(scene.random, 20, 100));
     }
     return member.name;
   },
@@ -94,7 +95,7 @@ const fallBehind: Fault = {
     if (member === undefined) return undefined;
     await member.process.kill();
     await compact(scene);
-    await pause(between(scene.random, 3000, 5000));
+    await sleep(between(scene.random, 3000, 5000));
     member.process.start();
     await member.process.untilReady(readyMsMax);
     // In the middle of the installation, or just behind it.
@@ -139,7 +140,7 @@ function trouble(kind: string, signal: NodeJS.Signals, lastsMs: readonly [number
       const life = member.process.lives;
       process.kill(member.process.pid, signal);
       if (lastsMs === undefined) return member.name;
-      await pause(between(scene.random, ...lastsMs));
+      await sleep(between(scene.random, ...lastsMs));
       // A new life has none of it.
       if (member.process.isReady && member.process.lives === life) process.kill(member.process.pid, signal);
       return member.name;

@@ -3,8 +3,9 @@
 
 import { type Client, connect } from "../../../../sdk/index.ts";
 import type { Random } from "../../../../server/lib/random.ts";
+import { sleep } from "../../../support/wait.ts";
 import type { Result, TxnStep } from "../../linearizability/operation.ts";
-import { type Cluster, type ClusterMember, pause } from "../cluster/cluster.ts";
+import type { Cluster, ClusterMember } from "../cluster/cluster.ts";
 import { askSdk, askWire } from "./ask.ts";
 import type { Answer, Recorder } from "./recorder.ts";
 import { RequestSource } from "./requests.ts";
@@ -40,7 +41,7 @@ export async function runSdkClient(name: string, options: ClientOptions): Promis
     const request = source.next();
     const answer = await recorder.record(name, request, () => askSdk(client as Client, request, deadlineMs));
     learn(source, request, answer);
-    await pause(random.below(thinkMs));
+    await sleep(random.below(thinkMs));
   }
   await client?.close();
 }
@@ -63,9 +64,9 @@ export async function runWireClient(name: string, options: ClientOptions): Promi
         learn(source, request, answer);
         if (answer.kind !== "returned") break;
       }
-      await pause(random.below(thinkMs));
+      await sleep(random.below(thinkMs));
     }
-    await pause(random.below(50));
+    await sleep(random.below(50));
   }
 }
 
@@ -79,7 +80,7 @@ export async function runReader(name: string, options: ClientOptions): Promise<v
       const request = source.nextRead();
       await recorder.record(name, request, () => askWire(member.wire, request, readDeadlineMs));
     }
-    await pause(random.below(thinkMs));
+    await sleep(random.below(thinkMs));
   }
 }
 

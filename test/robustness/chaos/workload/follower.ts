@@ -3,9 +3,10 @@
 import { WatchCreateRequest, type WatchResponse as WireWatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import type { WireStream } from "../../../compat/conformance/wire-client.ts";
+import { sleep } from "../../../support/wait.ts";
 import type { RevisionChanges } from "../../linearizability/operation.ts";
 import type { WatchedChange, WatchRecord, WatchRequest, WatchResponse } from "../../linearizability/watch-check.ts";
-import { type Cluster, type ClusterMember, pause } from "../cluster/cluster.ts";
+import type { Cluster, ClusterMember } from "../cluster/cluster.ts";
 import { chooseMember } from "./clients.ts";
 import { takeSome } from "./take-some.ts";
 import { toWatchedChange } from "./wire.ts";
@@ -50,7 +51,7 @@ export class Follower {
       if (member === last) member = chooseMember(cluster, random);
       last = member;
       if (member !== undefined) await this.#watch(member);
-      await pause(50);
+      await sleep(50);
     }
   }
 

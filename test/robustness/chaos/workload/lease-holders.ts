@@ -1,8 +1,9 @@
 // Clients that hold leases: grant one, attach a key, renew it for a while through any member, then revoke it or fall
 // silent. When each one ended is learnt from the deletion of its key.
 import type { Random } from "../../../../server/lib/random.ts";
+import { sleep } from "../../../support/wait.ts";
 import type { LeaseRecord } from "../../linearizability/lease-check.ts";
-import { type Cluster, pause } from "../cluster/cluster.ts";
+import type { Cluster } from "../cluster/cluster.ts";
 import { askWire } from "./ask.ts";
 import { chooseMember } from "./clients.ts";
 import type { Recorder } from "./recorder.ts";
@@ -54,7 +55,7 @@ export class LeaseHolders {
   async run(name: string, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       const lease = await this.#grant(name);
-      if (lease === undefined) await pause(300);
+      if (lease === undefined) await sleep(300);
       else await this.#hold(name, lease, signal);
     }
   }
@@ -89,7 +90,7 @@ export class LeaseHolders {
   async #hold(name: string, lease: HeldLease, signal: AbortSignal): Promise<void> {
     const rounds = this.#random.below(6);
     for (let round = 0; round < rounds && !signal.aborted; round++) {
-      await pause((lease.ttlSeconds * 1000) / 3);
+      await sleep((lease.ttlSeconds * 1000) / 3);
       if (!(await this.#renew(lease))) return;
     }
     if (this.#random.below(2) === 0 || signal.aborted) return;

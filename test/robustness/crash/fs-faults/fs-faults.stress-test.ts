@@ -7,10 +7,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { isSegmentName, segmentName } from "../../../../server/wal/segment.ts";
-import { until } from "../../../sdk/harness.ts";
 import { createMember, type MemberSpec, planMembers } from "../../../support/members.ts";
 import { quorateProgram } from "../../../support/paths.ts";
-import type { Wire } from "../wire.ts";
+import { waitFor } from "../../../support/wait.ts";
+import type { Wire } from "../../../support/wire.ts";
 import { type Scenario, sweepFaults } from "./sweep.ts";
 import { AcknowledgedWrites, shortWalRetention as args, withWire } from "./writes.ts";
 
@@ -72,7 +72,10 @@ test("snapshot installation survives file-system faults", (t) =>
     await joining.stop();
     await writes.write(first.endpoint, 18);
     const oldestSegment = () => readdirSync(join(voter.dataDir, "member", "log")).find(isSegmentName);
-    await until("the leader has released the entries that the learner lacks", () => oldestSegment() !== segmentName(1));
+    await waitFor(
+      "the leader has released the entries that the learner lacks",
+      () => oldestSegment() !== segmentName(1),
+    );
     return {
       faultDir: learner.dataDir,
       first: /received-/,

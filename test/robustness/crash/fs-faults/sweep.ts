@@ -5,9 +5,9 @@ import { cpSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { constants } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
+import { isLongRun } from "../../../support/iterations.ts";
 import { repositoryRoot } from "../../../support/paths.ts";
-import { isLongRun } from "../../../support/trials.ts";
-import { scratchFolder } from "../local-member.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 export interface Trial {
   /** Environment for the process that gets the fault. */
@@ -46,7 +46,7 @@ function faultsFor({ line, occurrence }: Call): readonly Fault[] {
 
 /** @param prepare Fills a directory, which is reset to that state before each trial. */
 export async function sweepFaults(t: TestContext, prepare: (dir: string) => Promise<Scenario>): Promise<void> {
-  const scratch = realpathSync(scratchFolder(t));
+  const scratch = realpathSync(tempDir(t));
   const [dir, template] = [join(scratch, "work"), join(scratch, "template")];
   const [library, traceFile] = [join(scratch, "inject.so"), join(scratch, "trace")];
   execFileSync("cc", [

@@ -1,7 +1,7 @@
 // Records acknowledged writes and checks that a member still has them.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { allKeys, openWire, type Wire } from "../wire.ts";
+import { allKeys, openWire, type Wire } from "../../../support/wire.ts";
 
 /** Releases WAL segments as early as possible, so that replay cannot hide a store that lost writes. */
 export const shortWalRetention = ["--snapshot-catchup-entries=1"];

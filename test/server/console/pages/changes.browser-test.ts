@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Route } from "playwright-core";
 import { connect } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
-import { until } from "../../../sdk/harness.ts";
+import { waitFor } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";
 import { look } from "./browser.ts";
 
@@ -16,10 +16,10 @@ test("that nothing has changed is said only by a view that has watched all the t
   const held: Route[] = [];
   await page.route("**/keys/changes?*", (route) => void held.push(route));
   await page.getByRole("button", { name: "Watch" }).click();
-  await until("it asks", () => held.length === 1);
+  await waitFor("it asks", () => held.length === 1);
   assert.equal(await page.getByText("Nothing has changed").count(), 0);
   await held[0]!.fulfill({ body: `${JSON.stringify({ changes: [], left: 0, isLive: true })}\n` });
-  await until("it asks again", () => held.length === 2);
+  await waitFor("it asks again", () => held.length === 2);
   await held[1]!.continue();
   await page.getByText("Watching was interrupted").waitFor();
   assert.equal(await page.getByText("Nothing has changed").count(), 0);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { Page } from "playwright-core";
 import { startTestServer } from "../../../../server/testing/index.ts";
-import { pause } from "../../../sdk/harness.ts";
+import { sleep } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";
 import { look } from "./browser.ts";
 import { overviewAt } from "./busy-overview.ts";
@@ -30,7 +30,7 @@ async function expectFlat(page: Page, context: TestContext): Promise<void> {
   const devtools = await page.context().newCDPSession(page);
   const measureAfter = async (steps: number): Promise<{ readonly bytes: number; readonly nodes: number }> => {
     await page.evaluate(`allowSteps(${steps})`);
-    while (!(await page.evaluate("isStanding()"))) await pause(50);
+    while (!(await page.evaluate("isStanding()"))) await sleep(50);
     // What was taken off the page is held until it has been drawn without.
     await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
     await devtools.send("HeapProfiler.collectGarbage");

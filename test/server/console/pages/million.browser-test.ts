@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Locator } from "playwright-core";
 import { type Client, connect, op } from "../../../../sdk/index.ts";
 import { startTestServer } from "../../../../server/testing/index.ts";
-import { until } from "../../../sdk/harness.ts";
+import { waitFor } from "../../../support/wait.ts";
 import { startConsole } from "../console.ts";
 import { expectAccessible, look } from "./browser.ts";
 
@@ -37,7 +37,7 @@ test("a million keys are looked through as quickly as a few", async (context) =>
   const open = async (path: string, wanted: Locator): Promise<void> => {
     const startMs = performance.now();
     await page.goto(new URL(path, server.url).href);
-    await until(`/ui/${path} is shown`, () => wanted.isVisible());
+    await waitFor(`/ui/${path} is shown`, () => wanted.isVisible());
     context.diagnostic(`/ui/${path}: ${Math.round(performance.now() - startMs)} ms`);
   };
   await open("", page.getByText("Members that answer", { exact: true }));

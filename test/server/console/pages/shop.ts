@@ -1,6 +1,7 @@
 // A small shop that is busy: services, locks, a leader, jobs and settings, for pictures of the console.
 import { Elections, Mutex, openSession, Queue, Registry, Semaphore } from "../../../../recipes/index.ts";
 import { type Client, connect } from "../../../../sdk/index.ts";
+import { sleep } from "../../../support/wait.ts";
 
 const services = [
   { service: "shop/billing", version: "2.4.1", instances: 3 },
@@ -66,6 +67,6 @@ async function work(client: Client, signal: AbortSignal): Promise<void> {
     const reads = Math.round(12 + 8 * Math.sin(turn / 20));
     await Promise.all(Array.from({ length: reads }, () => client.kv.get(key)));
     await client.kv.put(key, JSON.stringify({ order: 1_190 + (turn % 10), state: turn % 2 === 0 ? "packed" : "paid" }));
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await sleep(100);
   }
 }

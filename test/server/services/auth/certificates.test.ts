@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { request } from "node:https";
 import { test } from "node:test";
 import { runInProcess } from "../../../e2e/cli/run-program.ts";
-import { scratchFolder, startHere } from "../../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../../support/local-member.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 import { type CertificateFiles, TestPki } from "../../transport/support/certificates.ts";
 
 interface Identity {
@@ -35,7 +36,7 @@ test("a certificate's common name is the user's, unless the client logs in, and 
     authority.issue({ commonName }),
   ) as [CertificateFiles, CertificateFiles, CertificateFiles, CertificateFiles];
   const url = "https://127.0.0.1:0";
-  await using member = await startHere(scratchFolder(t), undefined, [
+  await using member = await startLocalMember(tempDir(t), undefined, [
     ...["--listen-client-urls", url, "--advertise-client-urls", url, "--bcrypt-cost=4"],
     ...["--cert-file", server.certFile, "--key-file", server.keyFile],
     ...["--trusted-ca-file", authority.certFile, "--client-cert-auth"],

@@ -6,8 +6,9 @@ import { type TestContext, test } from "node:test";
 import type { Logger } from "../../../../server/lib/logger.ts";
 import type { Member } from "../../../../server/server.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
-import { scratchFolder, startHere } from "../../../robustness/crash/local-member.ts";
 import { freePorts } from "../../../support/free-ports.ts";
+import { startLocalMember } from "../../../support/local-member.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 /** For a machine that is busy; nobody waits for it who gets an answer. */
 const patienceMs = 60_000;
@@ -42,7 +43,7 @@ class ClusterMember {
       // Otherwise nobody is taken in for some seconds after a restart.
       "--strict-reconfig-check=false",
     ];
-    this.#member = await startHere(this.#folder, undefined, flags, logger);
+    this.#member = await startLocalMember(this.#folder, undefined, flags, logger);
     this.#client = new WireClient((this.#member.clientUrls[0] as string).replace("http://", ""));
   }
 
@@ -85,7 +86,7 @@ function assertFields(answers: readonly object[], fields: object): void {
 }
 
 async function startThree(t: TestContext): Promise<readonly ClusterMember[]> {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const ports = await freePorts(4);
   const members = ports.map((port, index) => new ClusterMember(folder, `m${index + 1}`, port));
   t.after(() => Promise.all(members.map((member) => member.stop())));

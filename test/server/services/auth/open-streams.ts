@@ -4,7 +4,7 @@ import type { TestContext } from "node:test";
 import { WatchRequest, WatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { type CallFailure, type Client, connect, type Method, methods } from "../../../../sdk/index.ts";
 import { type ServerUnderTest, targets } from "../../../support/server-under-test.ts";
-import { until } from "../../../support/until.ts";
+import { waitFor } from "../../../support/wait.ts";
 
 export const password = "pw";
 export const key = Buffer.from("k");
@@ -60,7 +60,7 @@ export async function openWatch(client: Client, token: string | undefined): Prom
   const value = { key, rangeEnd: noEnd, watchId: 0n, ...options };
   call.write(WatchRequest.encode({ requestUnion: { $case: "createRequest", value } }).finish());
   const next = async (): Promise<string> => {
-    await until("a watch response", () => received.length > 0);
+    await waitFor("a watch response", () => received.length > 0);
     return received.shift()!;
   };
   assert.equal(await next(), "created");

@@ -14,7 +14,7 @@ import { WatchRights } from "../../../../server/services/grpc/watch-rights.ts";
 import { applyAuth } from "../../../../server/state/auth/apply-auth.ts";
 import { WatchHub } from "../../../../server/watch/watch-hub.ts";
 import { StoreBench } from "../../../bench/micro/store.ts";
-import { scratchFolder } from "../../../robustness/crash/local-member.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 import { VirtualClock } from "../../../support/virtual-clock.ts";
 import { callAuth, connectTo, key, logIn, openWatch, startWithUsers } from "./open-streams.ts";
 
@@ -33,7 +33,7 @@ const revocations = [
 ] as const;
 
 function jwtFlags(t: TestContext): readonly string[] {
-  const secret = join(scratchFolder(t), "secret");
+  const secret = join(tempDir(t), "secret");
   writeFileSync(secret, "s".repeat(32));
   return [`--auth-token=jwt,sign-method=HS256,priv-key=${secret},ttl=10m`];
 }

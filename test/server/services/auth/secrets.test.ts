@@ -10,7 +10,7 @@ import { resolveConfig } from "../../../../server/cli/serve/resolve-config.ts";
 import type { Logger } from "../../../../server/lib/logger.ts";
 import { startMember } from "../../../../server/server.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
-import { scratchFolder } from "../../../robustness/crash/local-member.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 /** A member whose log is kept, and a client that keeps what it is told. */
 async function open(t: TestContext, dataDir: string, flags: readonly string[]) {
@@ -52,7 +52,7 @@ function filesBelow(folder: string): { readonly name: string; readonly text: str
 const key = Uint8Array.of(0x61);
 
 test("no password and no token is in any file, log line, metric or error", async (t) => {
-  const dataDir = scratchFolder(t);
+  const dataDir = tempDir(t);
   const { member, endpoint, lines, errors, call, login } = await open(t, dataDir, []);
   const passwords = ["canary-of-root", "canary-of-alice", "canary-that-was-changed", "canary-that-is-wrong"] as const;
   const [ofRoot, ofAlice, changed, wrong] = passwords;
@@ -92,7 +92,7 @@ test("no password and no token is in any file, log line, metric or error", async
 });
 
 test("a JSON web token lets its user in until accounts change", async (t) => {
-  const folder = scratchFolder(t);
+  const folder = tempDir(t);
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const [privateFile, publicFile] = [join(folder, "jwt.key"), join(folder, "jwt.pub")];
   writeFileSync(privateFile, privateKey.export({ type: "pkcs8", format: "pem" }));
@@ -129,7 +129,7 @@ test("a JSON web token lets its user in until accounts change", async (t) => {
 });
 
 test("a member without tokens lets nobody in by password", async (t) => {
-  const { call } = await open(t, scratchFolder(t), ["--auth-token="]);
+  const { call } = await open(t, tempDir(t), ["--auth-token="]);
   await call("Auth/UserAdd", { name: "root", password: "r" });
   await call("Auth/UserGrantRole", { user: "root", role: "root" });
   assert("header" in (await call("Auth/AuthEnable", {})));

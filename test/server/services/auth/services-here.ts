@@ -27,7 +27,7 @@ import { type LocalCaller, LocalCalls } from "../../../../server/services/local-
 import { MemoryStore } from "../../../../server/storage/memory-store.ts";
 import { MemoryDisk } from "../../../../server/testing/memory-disk.ts";
 import type { HttpHandler, HttpRequest } from "../../../../server/transport/http/http-handler.ts";
-import { scratchFolder } from "../../../robustness/crash/local-member.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 
 const connection = { peer: "127.0.0.1:1", isTls: false, clientCertificate: undefined };
 const folder = "/member";
@@ -103,7 +103,7 @@ export class ServicesHere {
     await hasLeader.promise;
     await replica.readBarrier();
 
-    const files = join(scratchFolder(t), "snapshots");
+    const files = join(tempDir(t), "snapshots");
     mkdirSync(files);
     const snapshots = new Snapshots({
       openDump: (tables) => replica.snapshotter.openDump(tables),

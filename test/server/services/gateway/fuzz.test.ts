@@ -1,17 +1,17 @@
 // A few thousand requests of the fuzzer; `npm run fuzz:gateway` sends as many as one likes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { scratchFolder } from "../../../robustness/crash/local-member.ts";
+import { iterations } from "../../../support/iterations.ts";
 import { searchSeed } from "../../../support/seed.ts";
-import { trials } from "../../../support/trials.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 import { storm } from "./fuzz/storm.ts";
 
-const requests = trials(800, 20_000);
+const requests = iterations(800, 20_000);
 
 test("fuzz: no request by plain HTTP crashes a member or gets a wrong answer", async (t) => {
   const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
-  const { statuses } = await storm(scratchFolder(t), requests, seed);
+  const { statuses } = await storm(tempDir(t), requests, seed);
   t.diagnostic([...statuses].join(" "));
   // A fuzzer whose requests all fail alike finds nothing.
   assert((statuses.get(200) ?? 0) > requests / 20);

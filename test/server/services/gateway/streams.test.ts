@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
-import { scratchFolder, startHere } from "../../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../../support/local-member.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
+import { sleep } from "../../../support/wait.ts";
 
 const base64 = (text: string): string => Buffer.from(text).toString("base64");
 
@@ -42,7 +44,7 @@ function open(url: string, path: string, body: string | undefined, fields = ""):
 }
 
 test("a member's gateway", async (t) => {
-  const member = await startHere(join(scratchFolder(t), "a"));
+  const member = await startLocalMember(join(tempDir(t), "a"));
   const url = member.clientUrls[0]!;
   const ask = async (
     path: string,
@@ -65,7 +67,7 @@ test("a member's gateway", async (t) => {
     await put("many", "heard");
     await Promise.all(streams.map(({ has }) => has(`"value":"${base64("heard")}"`)));
     for (const { socket } of streams) socket.destroy();
-    while ((await watchers()) !== "0") await new Promise((resolve) => setTimeout(resolve, 20));
+    while ((await watchers()) !== "0") await sleep(20);
   });
 
   await t.test("a long list comes whole, a long request is refused", async () => {

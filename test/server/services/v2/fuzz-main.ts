@@ -2,14 +2,14 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { startHere } from "../../../robustness/crash/local-member.ts";
+import { startLocalMember } from "../../../support/local-member.ts";
 import { KeysFuzzer } from "./fuzz.ts";
 
 const count = Number(process.argv[2] ?? 100_000);
 const seed = Number(process.argv[3] ?? Math.floor(Math.random() * 2 ** 31));
 console.log(`${count} requests from seed ${seed}`);
 const folder = mkdtempSync(join(tmpdir(), "quorate-fuzz-v2-"));
-const member = await startHere(folder);
+const member = await startLocalMember(folder);
 const fuzzer = new KeysFuzzer(member.clientUrls[0]!, seed);
 try {
   for (let done = 3; done < count; done += 3) {

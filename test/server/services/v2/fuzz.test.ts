@@ -1,15 +1,16 @@
 // Some thousand random requests; fuzz-main.js makes as many as one likes.
 import { test } from "node:test";
-import { scratchFolder, startHere } from "../../../robustness/crash/local-member.ts";
+import { iterations } from "../../../support/iterations.ts";
+import { startLocalMember } from "../../../support/local-member.ts";
 import { searchSeed } from "../../../support/seed.ts";
-import { trials } from "../../../support/trials.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
 import { KeysFuzzer } from "./fuzz.ts";
 
 test("fuzz: /v2/keys does what a naive tree does, and answers whatever it is asked", async (t) => {
   const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   const fuzzer = new KeysFuzzer(member.clientUrls[0]!, seed);
   t.after(() => fuzzer.close());
-  for (let i = 0; i < trials(200, 5_000); i++) await fuzzer.askThree();
+  for (let i = 0; i < iterations(200, 5_000); i++) await fuzzer.askThree();
 });

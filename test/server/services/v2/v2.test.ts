@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, op } from "../../../../sdk/index.ts";
-import { scratchFolder, startHere } from "../../../robustness/crash/local-member.ts";
-import { until } from "../../../sdk/harness.ts";
+import { startLocalMember } from "../../../support/local-member.ts";
+import { tempDir } from "../../../support/temp-dir.ts";
+import { sleep, waitFor } from "../../../support/wait.ts";
 import { ServicesHere } from "../auth/services-here.ts";
 import { ask, differences } from "./ask.ts";
 import { readRecorded } from "./recorded.ts";
@@ -23,7 +24,7 @@ interface EventJson {
 }
 
 test("/v2/keys", async (t) => {
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   const endpoint = member.clientUrls[0]!;
   await using client = await connect(endpoint);
   const request = (method: string, target: string, form?: Record<string, string>): Promise<Response> =>
@@ -70,7 +71,7 @@ test("/v2/keys", async (t) => {
     assert.deepEqual(await (await poll).json(), put);
     assert(put.node.modifiedIndex > index);
     await call("DELETE", "/other?recursive=true");
-    await until("three events", () => lines.length === 3);
+    await waitFor("three events", () => lines.length === 3);
     assert.deepEqual(
       lines.map(({ action, node }) => [action, node.key]),
       [
@@ -90,7 +91,7 @@ test("/v2/keys", async (t) => {
     await call("PUT", "/dir/long", { value: "1", ttl: "1000" });
     const gone = await call("GET", `/short?wait=true&waitIndex=${node.modifiedIndex + 1}`);
     assert.equal(gone.action, "expire");
-    await until("the directory has ended", async () => (await request("GET", "/dir")).status === 404);
+    await waitFor("the directory has ended", async () => (await request("GET", "/dir")).status === 404);
     assert.deepEqual((await client.kv.list({ prefix: "/v2/keys/dir" })).items, []);
   });
 
@@ -109,7 +110,7 @@ test("/v2/keys", async (t) => {
       const refreshed = await call("PUT", "/kept", { ttl: "2", refresh: "true", prevExist: "true" });
       // A machine that stands still for two seconds is none of our affair.
       if (refreshed.errorCode === 100) return;
-      await new Promise((resolve) => setTimeout(resolve, 200));
+      await sleep(200);
     }
     const last = await call("PUT", "/kept", { value: "2" });
     assert.deepEqual(((await (await poll).json()) as EventJson).node, last.node);
@@ -197,7 +198,7 @@ test("/v2/keys", async (t) => {
 });
 
 test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) => {
-  await using member = await startHere(scratchFolder(t));
+  await using member = await startLocalMember(tempDir(t));
   const endpoint = member.clientUrls[0]!;
   const put = async (key: string, user?: string): Promise<number> => {
     const headers = user === undefined ? {} : { authorization: `Basic ${Buffer.from(user).toString("base64")}` };

@@ -4,6 +4,7 @@ import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { RangeRequest, WatchCreateRequest, WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import { clientPreface, frameFlag, frameType, settingId } from "../../../../server/transport/http2-constants.ts";
+import { sleep } from "../../../support/wait.ts";
 import { type Ask, type Attack, attacksOn } from "../support/attacks.ts";
 import {
   dataFrame,
@@ -38,8 +39,6 @@ const attacks = attacksOn({
 
 /** One connection of an attack. Resolves when it is over. */
 type Attacker = (plainPort: number, tlsPort: number) => Promise<void>;
-
-const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Writes what `nextPiece` gives, `everyMs`, until the connection is closed; at most as fast as it is taken. */
 function feed(socket: Socket, nextPiece: () => Buffer | string | undefined, everyMs: number): Promise<void> {
@@ -184,7 +183,7 @@ async function main([plainPort = "", tlsPort = "", wanted = ""]: readonly string
         connections.set(name, (connections.get(name) ?? 0) + 1);
         await attacker(Number(plainPort), Number(tlsPort));
         // The next one comes soon, and not in a busy loop.
-        await pause(20);
+        await sleep(20);
       }
     }),
   );

@@ -4,9 +4,9 @@ import { spawn, spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type Client, connect } from "../../../../sdk/index.ts";
-import { until } from "../../../sdk/harness.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../../support/server-under-test.ts";
+import { waitFor } from "../../../support/wait.ts";
 import { TestPki } from "../support/certificates.ts";
 import { startMember } from "../support/member.ts";
 
@@ -66,7 +66,7 @@ export async function siege(durationMs: number): Promise<SiegeReport> {
     const most = memory.stop();
     const connections = await attackers.stop();
     const lines = member.logLineCount - linesBefore;
-    await until("the attackers' connections are gone", async () => {
+    await waitFor("the attackers' connections are gone", async () => {
       return (await openFilesOf(endpoints[0]!)) < filesBefore + 5;
     });
     await live(honest, 200);
@@ -166,7 +166,7 @@ async function startAttackers(
   });
   const ended = new Promise((resolve) => child.once("close", resolve));
   // Before that, the signal that ends them would find nobody who answers it.
-  await until("the attackers are ready", () => output.startsWith(readyLine));
+  await waitFor("the attackers are ready", () => output.startsWith(readyLine));
   return {
     async stop() {
       child.kill("SIGTERM");

@@ -3,6 +3,7 @@
 
 import type { ServiceImplementation } from "nice-grpc";
 import { type CallContext, ServerError, type Status } from "nice-grpc-common";
+import { sleep } from "../../../support/wait.ts";
 
 export interface EchoMessage {
   readonly text?: string;
@@ -88,7 +89,7 @@ async function act(request: EchoMessage, context: CallContext, journal: EchoJour
   for (const [name, value] of request.header ?? []) context.header.append(name, value);
   for (const [name, value] of request.trailer ?? []) context.trailer.append(name, value);
   if (request.sendHeader === true) context.sendHeader();
-  if (request.delayMs !== undefined) await new Promise((resolve) => setTimeout(resolve, request.delayMs));
+  if (request.delayMs !== undefined) await sleep(request.delayMs);
   if (request.waitForAbort === true) {
     journal.note("waiting");
     try {

@@ -5,4 +5,4 @@
 export const isLongRun = process.env["QUORATE_LONG"] === "yes";
 
 /** The number of trials that this run has time for. */
-export const trials = (short: number, long: number): number => (isLongRun ? long : short);
+export const iterations = (short: number, long: number): number => (isLongRun ? long : short);

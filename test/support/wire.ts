@@ -5,7 +5,7 @@ import {
   LeaseDefinition,
   MaintenanceDefinition,
   WatchDefinition,
-} from "../../../proto/gen/etcdserverpb/rpc.ts";
+} from "../../proto/gen/etcdserverpb/rpc.ts";
 
 const options = { "grpc.max_receive_message_length": -1, "grpc.initial_reconnect_backoff_ms": 50 };
 

@@ -1,10 +1,10 @@
 // The planted bugs that the simulation must find, each with the row of failure modes it stands for. Bugs of consensus
 // that need a rarer coincidence than a storm brings about are left to test/server/raft, where every one of them is found. The
 // few of other rooms that have no row need more seeds than a table has time for.
-import { plantedBugs } from "../mutation/all.ts";
+import { allMutants } from "../mutation/all.ts";
 import type { FaultKind } from "./fault-profile.ts";
 
-export interface Mutant {
+export interface SimMutant {
   readonly name: string;
   /** The failure mode: C for consensus, D for disks, P for snapshots, M for membership, A for accounts, K, W, L and X for data and its clients. */
   readonly row: string;
@@ -77,7 +77,7 @@ const rows: { readonly [name: string]: string | readonly [row: string, favourite
   "watch/revision-split": "W4",
 };
 
-export const huntedMutants: readonly Mutant[] = plantedBugs.flatMap(({ name }) => {
+export const simMutants: readonly SimMutant[] = allMutants.flatMap(({ name }) => {
   const entry = rows[name];
   if (entry === undefined) return [];
   const [row, favourite] = typeof entry === "string" ? [entry, undefined] : entry;

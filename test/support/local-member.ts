@@ -1,22 +1,13 @@
 // A member in this process, on real files: quick to start, to stop and to start again on what was done to its files.
 import assert from "node:assert/strict";
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import type { TestContext } from "node:test";
-import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
-import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
-import { type Member, startMember } from "../../../server/server.ts";
-
-/** A folder that goes with the test. */
-export function scratchFolder(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-test-crash-"));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
-}
+import { resolveConfig } from "../../server/cli/serve/resolve-config.ts";
+import { type Logger, silentLogger } from "../../server/lib/logger.ts";
+import { type Member, startMember } from "../../server/server.ts";
 
 /** Starts a member and resolves once it serves, on ports that are free. `more`: further flags. */
-export async function startHere(
+export async function startLocalMember(
   dataDir: string,
   onFailed: (error: unknown) => void = (error) => assert.fail(String(error)),
   more: readonly string[] = [],
