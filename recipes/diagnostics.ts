@@ -11,11 +11,11 @@ import type { OwnershipKind } from "./errors.ts";
 
 export interface OwnershipDiagnostics {
   readonly kind: OwnershipKind;
-  readonly event: "held" | "given-up" | "released" | "lost";
+  readonly event: "held" | "failed" | "released" | "lost";
   readonly name: string;
   /** Fencing token; 0 where none was reached. */
   readonly token: bigint;
-  /** `held`, `given-up`: time waited; `released`, `lost`: time held. */
+  /** `held`, `failed`: time waited; `released`, `lost`: time held. */
   readonly ms: number;
   readonly error: unknown;
 }

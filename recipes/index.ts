@@ -1,6 +1,6 @@
 // The recipes: what teams build on a coordination service, built once and carefully, on nothing but the public SDK.
 export { Barrier, type HoldOptions } from "./barrier/barrier.ts";
-export { BarrierPlace, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
+export { BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
 export { Config, loadConfig } from "./config/config.ts";
 export { ConfigError, type ConfigIssue } from "./config/config-error.ts";
 export type {
@@ -11,7 +11,7 @@ export type {
   ConfigOrigin,
   ConfigRejection,
 } from "./config/config-options.ts";
-export { Selection, type SelectionEvents } from "./config/config-slice.ts";
+export { ConfigSlice, type ConfigSliceEvents } from "./config/config-slice.ts";
 export {
   type ClusterKeys,
   type ConfigSource,
@@ -83,24 +83,29 @@ export { type LockInspection, Mutex, type MutexOptions } from "./lock/mutex.ts";
 export { ReadWriteLock, type ReadWriteLockInspection } from "./lock/read-write-lock.ts";
 export { Semaphore, type SemaphoreInspection, type SemaphoreOptions } from "./lock/semaphore.ts";
 export { Consumer, type ConsumerEvents, type ConsumerOptions } from "./queue/consumer.ts";
-export type { PoisonItem, PoisonList } from "./queue/dead-letter-queue.ts";
+export type { DeadLetter, DeadLetterQueue } from "./queue/dead-letter-queue.ts";
 export { QueueItem } from "./queue/item.ts";
 export { type AddOptions, Queue, type QueueInspection, type QueueOptions } from "./queue/queue.ts";
 export {
-  Catalogue,
-  type CatalogueChange,
-  type CatalogueEvents,
-  type CatalogueOptions,
+  Catalog,
+  type CatalogChange,
+  type CatalogEvents,
+  type CatalogOptions,
   type ServicesOptions,
 } from "./registry/catalog.ts";
-export type { InstanceName, OrderResult } from "./registry/drain.ts";
+export type { DrainResult, InstanceRef } from "./registry/drain.ts";
 export type { Endpoint } from "./registry/endpoint.ts";
-export { type Ending, type EndOptions, endOnSignal, type StoppableServer } from "./registry/graceful-shutdown.ts";
+export {
+  gracefulShutdown,
+  type ShutdownHandle,
+  type ShutdownOptions,
+  type StoppableServer,
+} from "./registry/graceful-shutdown.ts";
 export { type GrpcModule, type GrpcResolverOptions, registerGrpcResolver } from "./registry/grpc-resolver.ts";
 export type { HealthCheck } from "./registry/health-probe.ts";
 export type { InstanceInspection } from "./registry/inspection.ts";
-export type { ServiceTouch } from "./registry/instances-by-service.ts";
-export type { Nearness } from "./registry/locality.ts";
+export type { ServiceDelta } from "./registry/instances-by-service.ts";
+export type { Locality } from "./registry/locality.ts";
 export {
   type Candidate,
   type FailureBackoff,
@@ -120,7 +125,7 @@ export {
 } from "./registry/registration.ts";
 export { Registry, type RegistryOptions } from "./registry/registry.ts";
 export {
-  type Pick,
+  type PickResult,
   type ResolutionChange,
   type ResolveOptions,
   Resolver,
@@ -134,7 +139,7 @@ export {
   type ServicesChange,
 } from "./registry/service-list.ts";
 export { openSession, Session, type SessionEvents, type SessionOptions, type SessionState } from "./session/session.ts";
-export { type SessionChoice, SessionSource, sharedSession } from "./session/session-source.ts";
+export { type SessionInit, SessionSource, sharedSession } from "./session/session-source.ts";
 export { collectMetrics, type MetricsOptions, type PrometheusModule } from "./telemetry/metrics.ts";
 export { type OpenTelemetryModule, type TracingOptions, traceSpans } from "./telemetry/tracing.ts";
 export { Topic, type TopicOptions } from "./topic/topic.ts";

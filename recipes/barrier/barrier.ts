@@ -13,14 +13,14 @@ import {
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
-import { type SessionChoice, sessionsOf } from "../session/session-source.ts";
+import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 
 export interface HoldOptions extends WaitOptions {
   /**
    * A session that the barrier lives with: it opens when that ends, because whoever closed it died for instance. Default: it
    * stays closed until somebody opens it.
    */
-  readonly session?: SessionChoice;
+  readonly session?: SessionInit;
 }
 
 /**
@@ -36,7 +36,7 @@ export interface HoldOptions extends WaitOptions {
  * await barrier.release();
  *
  * @example Everywhere else
- * await new Barrier(client, "barriers/import").wait({ wait: "10m" });
+ * await new Barrier(client, "barriers/import").wait({ timeout: "10m" });
  */
 export class Barrier {
   readonly name: string;
@@ -55,7 +55,7 @@ export class Barrier {
       const leaseId =
         session === undefined
           ? 0n
-          : (await sessionsOf(this.#client, session).get(patience.signal, patience.onTrouble)).id;
+          : (await sessionsOf(this.#client, session).get(patience.signal, patience.onError)).id;
       // Tells our own key from another's when an answer was lost and the request is made again.
       const mark = randomUUID();
       const closing = this.#client
@@ -92,7 +92,7 @@ export class Barrier {
    * Waits until the barrier is open; one that nobody holds is. Whoever waited passes with its first opening, though it may be
    * closed again by then.
    *
-   * @throws {WaitTimeoutError} after `wait`; `AbortError` after `signal`.
+   * @throws {WaitTimeoutError} after `timeout`; `AbortError` after `signal`.
    */
   async wait(options: WaitOptions = {}): Promise<void> {
     const untilOpen = async (patience: Patience): Promise<void> => {

@@ -41,7 +41,7 @@ const readyKey = (name: string): string => `${name}/ready`;
  *
  * @example
  * const round = new DoubleBarrier(client, "barriers/round", { count: 3 });
- * const place = await round.enter({ wait: "1m" });
+ * const place = await round.enter({ timeout: "1m" });
  * await work({ signal: place.signal });
  * await place.leave();
  */
@@ -68,7 +68,7 @@ export class DoubleBarrier {
    * Waits until so many have come. Rejects as {@link Lockable.acquire} does, and with code `CONFLICT` when this round is
    * complete without us, or a compaction prevents checking that.
    */
-  async enter(options: WaitOptions = {}): Promise<BarrierPlace> {
+  async enter(options: WaitOptions = {}): Promise<BarrierHandle> {
     const { name } = this;
     const claim: Claim = {
       kind: "barrier",
@@ -85,7 +85,7 @@ export class DoubleBarrier {
       value: () => describeHolder(this.#label),
       complete: (entry, patience) => this.#untilReady(entry, patience),
     };
-    return new BarrierPlace(await acquire(claim, options));
+    return new BarrierHandle(await acquire(claim, options));
   }
 
   /** Tells the revision at which all had come. */
@@ -193,7 +193,7 @@ export class DoubleBarrier {
 }
 
 /** A place in a barrier that all have entered, from {@link DoubleBarrier.enter}. */
-export class BarrierPlace extends Ownership {
+export class BarrierHandle extends Ownership {
   readonly #readyRevision: bigint;
 
   /** @internal */
@@ -206,7 +206,7 @@ export class BarrierPlace extends Ownership {
    * Leaves, and waits until all who entered together have left or died. To leave without waiting for them is
    * {@link release}, which is also what disposing of it does.
    *
-   * @throws {WaitTimeoutError} after `wait`; `AbortError` after `signal`. We have left by then, the others have not.
+   * @throws {WaitTimeoutError} after `timeout`; `AbortError` after `signal`. We have left by then, the others have not.
    */
   async leave(options: WaitOptions = {}): Promise<void> {
     await this.release();

@@ -19,7 +19,7 @@ export interface ConfigOptions<S extends StandardSchema> {
    * Time that the cluster has to answer at the start. After that the program starts with what there is, or, if that is not
    * enough, `loadConfig` rejects. Default: 5 s, and if there is nothing to start with then, as long as it takes.
    */
-  readonly wait?: Duration | undefined;
+  readonly timeout?: Duration | undefined;
   /** Default: warnings of the process for what must not be overlooked. */
   readonly logger?: Logger;
   /** Gives the waiting up. */
@@ -67,5 +67,5 @@ export interface ConfigEvents<T> {
   change: [next: DeepReadonly<T>, previous: DeepReadonly<T>, change: ConfigChange];
   rejected: [rejection: ConfigRejection];
   /** Something that does not touch what is shown failed: the last good state could not be saved, a watch began anew. */
-  trouble: [error: unknown];
+  warning: [error: unknown];
 }

@@ -3,12 +3,12 @@ import { EventEmitter } from "node:events";
 import { isDeepStrictEqual } from "node:util";
 import { surface } from "../internal/safe-emit.ts";
 
-export interface SelectionEvents<Part> {
+export interface ConfigSliceEvents<Part> {
   change: [next: Part, previous: Part];
 }
 
 /** From {@link Config.select}. `current` is always the newest value, so it can be handed to whatever lives long. */
-export class Selection<Part> extends EventEmitter<SelectionEvents<Part>> implements Disposable {
+export class ConfigSlice<Part> extends EventEmitter<ConfigSliceEvents<Part>> implements Disposable {
   readonly #onDispose: () => void;
   #current: Part;
 

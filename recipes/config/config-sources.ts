@@ -33,9 +33,9 @@ export interface LiveSource {
   /** The cluster it lies in; undefined until a member has answered. */
   readonly clusterId: () => bigint | undefined;
   /** Why it has not said anything yet, as far as that is known. */
-  readonly trouble?: () => Error | undefined;
+  readonly lastError?: () => Error | undefined;
   /** States in the order in which they came about: one per revision, except where the store has forgotten some. */
-  readonly follow: (options: FollowOptions) => LiveFeed;
+  readonly watch: (options: FollowOptions) => LiveFeed;
 }
 
 export type ConfigSource = StaticSource | LiveSource;
@@ -44,7 +44,7 @@ export interface FollowOptions {
   /** Called with each state; the next is not read before it has returned. */
   readonly onState: (state: SourceState) => Promise<void>;
   /** Following failed and is begun anew. */
-  readonly onTrouble: (error: unknown) => void;
+  readonly onError: (error: unknown) => void;
 }
 
 export interface LiveFeed {
@@ -163,8 +163,8 @@ export function cluster(client: Client, keys: ClusterKeys): LiveSource {
     kind: "live",
     name: "key" in keys ? `cluster ${keys.key}` : `cluster ${keys.prefix}*`,
     clusterId: () => client.clusterId,
-    trouble: () => disconnection(client),
-    follow: (options) => new ClusterFeed(client, keys, options),
+    lastError: () => disconnection(client),
+    watch: (options) => new ClusterFeed(client, keys, options),
   };
 }
 
@@ -215,7 +215,7 @@ class ClusterFeed implements LiveFeed {
       } catch (error) {
         this.#brokenSinceMs ??= performance.now();
         if (signal.aborted) return;
-        this.#options.onTrouble(error);
+        this.#options.onError(error);
         await sleep(pauseMs(attempt + 3), signal, false);
       }
     }

@@ -84,7 +84,7 @@ export class ConfigJudge<T> {
 }
 
 function silenceOf({ source, trouble }: Slot): string {
-  const cause = trouble ?? (source.kind === "live" ? source.trouble?.() : undefined);
+  const cause = trouble ?? (source.kind === "live" ? source.lastError?.() : undefined);
   return cause === undefined ? source.name : `${source.name} (${reasonOf(cause)})`;
 }
 

@@ -11,7 +11,7 @@ import { surface } from "../internal/safe-emit.ts";
 import { mayPass, Patience, untilAborted, type WaitOptions, whileWaiting } from "../internal/waiting.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";
-import { Selection } from "./config-slice.ts";
+import { ConfigSlice } from "./config-slice.ts";
 import type { LiveFeed, LiveSource, SourceState, StaticSource } from "./config-sources.ts";
 import {
   type DeepReadonly,
@@ -124,8 +124,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
    * const timeout = config.select((c) => c.http.timeoutMs);
    * timeout.on("change", (next) => server.setTimeout(next));
    */
-  select<Part>(selector: (state: DeepReadonly<T>) => Part): Selection<Part> {
-    const selection = new Selection(selector(this.current), () => this.off("change", onChange));
+  select<Part>(selector: (state: DeepReadonly<T>) => Part): ConfigSlice<Part> {
+    const selection = new ConfigSlice(selector(this.current), () => this.off("change", onChange));
     const onChange = (next: DeepReadonly<T>): void => selection.offer(selector(next));
     this.on("change", onChange);
     return selection;
@@ -163,7 +163,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   // --- the start ---
 
   /** @internal */
-  async start(options: Pick<ConfigOptions<StandardSchema>, "wait" | "signal">): Promise<void> {
+  async start(options: Pick<ConfigOptions<StandardSchema>, "timeout" | "signal">): Promise<void> {
     const saved = await this.#readLastGood();
     for (const slot of this.#slots) {
       if (slot.source.kind === "static") slot.state = await readStatic(slot.source);
@@ -171,10 +171,10 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     }
     const live = this.#slots.flatMap((slot) => (slot.source.kind === "live" ? [this.#follow(slot, slot.source)] : []));
     const arrivals = Promise.all(live);
-    const wait = options.wait ?? waitDefault;
+    const timeout = options.timeout ?? waitDefault;
     const { signal } = options;
     try {
-      await this.#arrived(arrivals, { wait, signal });
+      await this.#arrived(arrivals, { timeout, signal });
     } catch (error) {
       // Time is up; what has arrived by now decides.
       if (!(error instanceof WaitTimeoutError)) throw error;
@@ -183,7 +183,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     if (failure === undefined) return;
     // Nothing to start with. Who did not say how long to wait waits for the cluster, unless it will never say anything.
     const isRefused = this.#slots.some(({ state, trouble }) => state === undefined && isRefusal(trouble));
-    if (failure.code !== "CONFIG_UNAVAILABLE" || options.wait !== undefined || isRefused) throw failure;
+    if (failure.code !== "CONFIG_UNAVAILABLE" || options.timeout !== undefined || isRefused) throw failure;
     this.#warn(`configuration: waiting for the cluster: ${failure.message}`);
     await this.#arrived(arrivals, { signal });
     const refusal = await this.#enqueue(() => this.#begin(saved));
@@ -273,13 +273,13 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
         slot.trouble = undefined;
         resolve();
       };
-      const onTrouble = (error: unknown): void => {
+      const onError = (error: unknown): void => {
         slot.trouble = error;
         // Such as a missing permission: nothing to wait for.
         if (isRefusal(error)) resolve();
-        surface(() => this.emit("trouble", error));
+        surface(() => this.emit("warning", error));
       };
-      this.#feeds.push(source.follow({ onState, onTrouble }));
+      this.#feeds.push(source.watch({ onState, onError }));
     });
   }
 
@@ -383,7 +383,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       await saveLastGood(this.#lastGoodPath, sources);
     } catch (error) {
       this.#warn(`configuration: the last good state could not be saved: ${String(error)}`);
-      surface(() => this.emit("trouble", error));
+      surface(() => this.emit("warning", error));
     }
   }
 
@@ -414,7 +414,7 @@ async function readStatic(source: StaticSource): Promise<SourceState> {
  * too, if the schema is content with what the other sources say; {@link Config.origin} tells.
  *
  * @throws {ConfigError} `CONFIG_INVALID`: there is nothing good to start with. `CONFIG_UNAVAILABLE`: a source cannot be
- *   read, or the cluster was silent for as long as `wait` says and is needed.
+ *   read, or the cluster was silent for as long as `timeout` says and is needed.
  *
  * @example
  * const config = await loadConfig({

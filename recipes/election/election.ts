@@ -7,12 +7,12 @@ import { Ownership, type ReleaseResult } from "../internal/ownership/ownership.t
 import { runOwning } from "../internal/ownership/run-owning.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
 import { mayPass, pauseMs, sleep, type WaitOptions } from "../internal/waiting.ts";
-import { type SessionChoice, type Sessions, sessionsOf } from "../session/session-source.ts";
+import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { LeaderWatch } from "./leader-watch.ts";
 
 export interface ElectionOptions {
   /** The session to campaign under. Default: the one that the recipes of the client share. */
-  readonly session?: SessionChoice | undefined;
+  readonly session?: SessionInit | undefined;
 }
 
 /** Who leads. */

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { endOnSignal, Registry, type Resolver } from "quorate/recipes";
+import { gracefulShutdown, Registry, type Resolver } from "quorate/recipes";
 import type { Client } from "quorate/sdk";
 
 /** Answers `METHOD /path` with JSON, and lists this process as an instance of `name` until it is told to end. */
@@ -20,7 +20,7 @@ export async function serve(client: Client, name: string, answer: (route: string
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
   const registration = await new Registry(client).register({ service: name, address: "127.0.0.1", port });
-  endOnSignal({ registrations: [registration], wait: "500ms", servers: [server], release: [client] });
+  gracefulShutdown({ registrations: [registration], drainDelay: "500ms", servers: [server], resources: [client] });
   console.log(`${name} serves at http://127.0.0.1:${port} (process ${process.pid})`);
 }
 

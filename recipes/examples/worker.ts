@@ -1,6 +1,6 @@
 // Ships orders, beside any number of other workers. One of them also counts what was shipped.
 import { setTimeout } from "node:timers/promises";
-import { endOnSignal, Queue, singleton } from "quorate/recipes";
+import { gracefulShutdown, Queue, singleton } from "quorate/recipes";
 import { connect, json, op } from "quorate/sdk";
 import { order } from "./order.ts";
 import { loadSettings } from "./settings.ts";
@@ -26,4 +26,4 @@ const reporting = singleton(client, "shop/jobs/report", async ({ signal, leaders
 });
 
 client.ref(); // nothing else keeps a worker running
-endOnSignal({ wait: 0, servers: [() => shipping.close(), () => reporting.close()], release: [client] });
+gracefulShutdown({ drainDelay: 0, servers: [() => shipping.close(), () => reporting.close()], resources: [client] });

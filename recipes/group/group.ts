@@ -9,7 +9,7 @@ import {
 } from "../../sdk/index.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
-import { type SessionChoice, type Sessions, sessionsOf } from "../session/session-source.ts";
+import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { GroupMemberList } from "./member-list.ts";
 import { type MemberRecord, memberCodec } from "./member-record.ts";
 import { type JoinOptions, Membership } from "./membership.ts";
@@ -21,7 +21,7 @@ export interface GroupOptions<S extends StandardSchema = StandardSchema> {
    * The session to join under: when it ends, the others see the member go. Default: the one that the recipes of the client
    * share.
    */
-  readonly session?: SessionChoice | undefined;
+  readonly session?: SessionInit | undefined;
 }
 
 /**
@@ -55,15 +55,15 @@ export class Group<S extends StandardSchema = StandardSchema> {
   /**
    * Joins the group. Resolves once the others can see it.
    *
-   * @throws {WaitTimeoutError} after `wait`, with what was in the way; without it, it waits as long as it takes.
+   * @throws {WaitTimeoutError} after `timeout`, with what was in the way; without it, it waits as long as it takes.
    *   `SchemaError` for data that the schema refuses.
    */
   async join(options: JoinOptions<SchemaInput<S>> & WaitOptions = {}): Promise<Membership<SchemaInput<S>>> {
-    const { signal, wait, ...rest } = options;
+    const { signal, timeout, ...rest } = options;
     const schema = this.#schema;
     const check = (data: unknown): unknown => (schema === undefined ? undefined : validate(schema, data));
     const membership = new Membership<SchemaInput<S>>(this.#client, this.#sessions, this.name, { ...rest, check });
-    await membership.start({ signal, wait });
+    await membership.start({ signal, timeout });
     return membership;
   }
 

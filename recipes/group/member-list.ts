@@ -35,7 +35,7 @@ export interface GroupEvents<T> {
   /** Something that is no member, or whose data do not fit, was stored. The last good version stays. */
   invalid: [key: string, error: Error];
   /** Following the group failed; it is begun anew. */
-  trouble: [error: ClientError];
+  warning: [error: ClientError];
 }
 
 /**
@@ -57,7 +57,7 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
       prefix: `${group}/`,
       codec,
       onBatch: (batch) => this.#apply(batch),
-      onTrouble: (error) => surface(() => this.emit("trouble", error)),
+      onError: (error) => surface(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
     });
   }

@@ -34,7 +34,7 @@ export type MembershipState = "joining" | "joined" | "suspended" | "replaced" | 
 export interface MembershipEvents {
   state: [state: MembershipState, previous: MembershipState];
   /** Something failed and will be tried again. */
-  trouble: [error: unknown];
+  warning: [error: unknown];
 }
 
 const states = { absent: "joining", present: "joined", suspended: "suspended" } as const;
@@ -75,7 +75,7 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
       farewell: (epoch, version) => encodeMember(undefined, { ...this.#authorAt(epoch, version), isLeaving: true }),
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onChange: () => this.#report(),
-      onTrouble: (error) => surface(() => this.emit("trouble", error)),
+      onError: (error) => surface(() => this.emit("warning", error)),
     });
   }
 

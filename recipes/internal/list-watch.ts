@@ -27,7 +27,7 @@ export interface FollowedRangeOptions<T> {
   /** First the whole, then what changes. */
   readonly onBatch: (batch: WatchBatch<T>) => void;
   /** Following failed; it is begun anew. */
-  readonly onTrouble: (error: ClientError) => void;
+  readonly onError: (error: ClientError) => void;
   /** The client was closed. */
   readonly onEnd: () => void;
 }
@@ -81,7 +81,7 @@ export class FollowedRange<T> {
 
   async #run(): Promise<void> {
     const { signal } = this.#ending;
-    const { prefix, codec, select, onBatch, onTrouble, onEnd } = this.#options;
+    const { prefix, codec, select, onBatch, onError, onEnd } = this.#options;
     const selection = select === undefined ? {} : { select };
     for (let attempt = 1; !signal.aborted; attempt++) {
       const watch = this.#client.watch({ prefix }, { codec, snapshot: true, ref: false, ...selection });
@@ -100,7 +100,7 @@ export class FollowedRange<T> {
         // The watch survives what may pass; this is a permission that was withdrawn, or a member of another cluster.
         this.#brokenSinceMs ??= monotonicMs();
         if (!mayPass(error)) this.#onNever(error as ClientError);
-        onTrouble(error as ClientError);
+        onError(error as ClientError);
         await sleep(pauseMs(attempt + 3), signal, false);
       }
     }

@@ -123,14 +123,14 @@ export async function untilAnswered<T>(
     if (patience.signal.aborted) throw gaveUp(unanswered, patience);
     try {
       const answer = await call(limit);
-      patience.onTrouble(undefined);
+      patience.onError(undefined);
       return answer;
     } catch (error) {
       onFailure?.(error);
       if (error instanceof ClientError && error.outcome === "unknown") unanswered = error;
       if (limit.aborted) throw gaveUp(unanswered, patience);
       if (!mayPass(error)) throw unanswered === undefined ? error : mayHaveHappened(reasonOf(error), unanswered);
-      patience.onTrouble(error);
+      patience.onError(error);
     }
     await sleep(pauseMs(attempt), patience.signal);
   }
@@ -154,7 +154,7 @@ export async function untilTold<T>(
   } catch (error) {
     if (signal.aborted) throw signal.reason;
     if (!mayPass(error)) throw error;
-    patience.onTrouble(error);
+    patience.onError(error);
     await sleep(pauseMs(1), signal);
     return undefined;
   }
@@ -176,7 +176,7 @@ export interface WaitOptions {
    * Time to wait at most; then the call rejects with {@link WaitTimeoutError}. Default: as long as it takes. While the cluster
    * does not answer a warning of the process tells of it.
    */
-  readonly wait?: Duration | undefined;
+  readonly timeout?: Duration | undefined;
 }
 
 /** Time that taking a queue entry out again may take before the call settles with {@link UnconfirmedError}. */
@@ -216,7 +216,7 @@ export class Patience {
     this.#askTrouble = askTrouble;
     this.#missing = missing;
     this.#given = options.signal;
-    this.#waitMs = options.wait === undefined ? Number.POSITIVE_INFINITY : toMs(options.wait, "wait");
+    this.#waitMs = options.timeout === undefined ? Number.POSITIVE_INFINITY : toMs(options.timeout, "timeout");
     this.#warnAfter(silenceMs.first);
     if (options.signal?.aborted) this.#end();
     else options.signal?.addEventListener("abort", this.#onAbort, { once: true });
@@ -259,7 +259,7 @@ export class Patience {
   }
 
   /** Remembers why nothing came of the last try, so that whoever runs out of time hears of it; `undefined`: it worked. */
-  readonly onTrouble = (error: unknown): void => {
+  readonly onError = (error: unknown): void => {
     if (!this.#over.signal.aborted) this.#trouble = error;
   };
 
@@ -313,10 +313,10 @@ export function disconnection(client: Client): Error | undefined {
 export const silenceOf = (client: Client) => (): Error => disconnection(client) ?? new Error("it has not answered yet");
 
 /**
- * How a recipe waits for the cluster: as long as `wait` says, without it as long as it takes. `work` tells its `Patience` what
+ * How a recipe waits for the cluster: as long as `timeout` says, without it as long as it takes. `work` tells its `Patience` what
  * fails; `askTrouble` and `missing` are those of {@link Patience}.
  *
- * @throws {WaitTimeoutError} after `wait`, with the last trouble; `AbortError` after `signal`.
+ * @throws {WaitTimeoutError} after `timeout`, with the last trouble; `AbortError` after `signal`.
  */
 export async function waitForCluster<T>(
   subject: string,

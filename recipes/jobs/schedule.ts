@@ -27,7 +27,7 @@ export interface ScheduleOptions extends SingletonOptions {
    * Whether a slot is begun again whose instance died or was cut off at it. Default `false`: it may have done its work, or
    * still be at it.
    */
-  readonly repeatInterrupted?: boolean;
+  readonly retryInterrupted?: boolean;
 }
 
 /** What a body is given. */
@@ -78,13 +78,13 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     options: ScheduleOptions = {},
   ) {
     super();
-    const { timeZone = "UTC", missed = "latest", repeatInterrupted = false, ...singletonOptions } = options;
+    const { timeZone = "UTC", missed = "latest", retryInterrupted = false, ...singletonOptions } = options;
     this.name = name;
     this.#client = client;
     this.#cron = parsed(pattern, timeZone);
     this.#body = body;
     this.#missed = missed;
-    this.#isRepeated = repeatInterrupted;
+    this.#isRepeated = retryInterrupted;
     this.#singleton = new Singleton(client, name, (context) => this.#lead(context), singletonOptions);
     this.#singleton.on("state", (state, previous) => surface(() => this.emit("state", state, previous)));
     this.#singleton.on("failure", (error) => this.#tellFailure(error, undefined));

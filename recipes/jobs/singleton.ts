@@ -8,15 +8,15 @@ import { describeHolder } from "../internal/ownership/contenders.ts";
 import { surface, tellOrWarn } from "../internal/safe-emit.ts";
 import { monotonicMs, sleep, whileWaiting } from "../internal/waiting.ts";
 import { Session } from "../session/session.ts";
-import type { SessionChoice } from "../session/session-source.ts";
+import type { SessionInit } from "../session/session-source.ts";
 
 /**
  * - `waiting`: another instance runs it, or nobody can be asked;
  * - `running`: it runs here;
- * - `pausing`: it ended here, and others have the first chance to begin it anew;
+ * - `backoff`: it ended here, and others have the first chance to begin it anew;
  * - `closed`: final.
  */
-export type SingletonState = "waiting" | "running" | "pausing" | "closed";
+export type SingletonState = "waiting" | "running" | "backoff" | "closed";
 
 export interface SingletonOptions extends ElectionOptions {
   /** What others read of this instance beside its host and process. */
@@ -54,7 +54,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
   readonly #client: Client;
   readonly #election: Election;
   readonly #body: (context: SingletonContext) => unknown;
-  readonly #session: SessionChoice | undefined;
+  readonly #session: SessionInit | undefined;
   readonly #label: string | undefined;
   readonly #restartDelayMs: number;
   readonly #closing = new AbortController();
@@ -113,7 +113,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
         this.#tellFailure(isFailureOfBody(error) ? error.cause : error);
       }
       if (signal.aborted) break;
-      this.#report("pausing");
+      this.#report("backoff");
       await this.#pause(Math.min(restartDelayMaxMs, this.#restartDelayMs * 2 ** Math.min(failures, 16)));
     }
     this.#report("closed");

@@ -28,7 +28,7 @@ export abstract class Lockable {
    * for the first holder's release, in this process as anywhere else. While the cluster does not answer it waits too, and
    * asks again.
    *
-   * @throws {WaitTimeoutError} after `wait`; `AbortError` after `signal`. The place in the queue is gone by then.
+   * @throws {WaitTimeoutError} after `timeout`; `AbortError` after `signal`. The place in the queue is gone by then.
    * @throws {UnconfirmedError} as those two, but the server could not be asked whether the place is gone.
    * @throws {SessionLostError} The session ended while waiting.
    */
@@ -40,7 +40,7 @@ export abstract class Lockable {
 
   /**
    * Takes it if it is free; `undefined` if somebody is in the way. Waits for nobody but the cluster's answer, at most as long
-   * as `wait` says.
+   * as `timeout` says.
    */
   async tryAcquire(options: WaitOptions = {}): Promise<HeldLock | undefined> {
     const claim = this.claim();

@@ -15,7 +15,7 @@ export interface LocksOptions extends MutexOptions {
  *
  * @example
  * const locks = new Locks(client, { prefix: "locks/" });
- * await using lock = await locks.acquire("orders/42", { wait: "5s" });
+ * await using lock = await locks.acquire("orders/42", { timeout: "5s" });
  * await lock.commit(client.txn().then(op.put("orders/42/state", "shipped")));
  */
 export class Locks {

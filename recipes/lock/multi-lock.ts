@@ -116,13 +116,13 @@ export class HeldLocks implements AsyncDisposable {
 
 /**
  * Takes several locks, all or none: by name, in one order for everybody, so that two who want the same ones never wait for
- * each other. `wait` is for all of them together. While it waits for the next it holds the ones before.
+ * each other. `timeout` is for all of them together. While it waits for the next it holds the ones before.
  *
  * @throws as {@link Lockable.acquire}; nothing stays held then.
  *
  * @example
  * const [from, to] = [new Mutex(client, "locks/accounts/1"), new Mutex(client, "locks/accounts/2")];
- * await using both = await acquireAll([from, to], { wait: "5s" });
+ * await using both = await acquireAll([from, to], { timeout: "5s" });
  * await both.commit(client.txn().then(op.put("accounts/1", "90"), op.put("accounts/2", "110")));
  */
 export async function acquireAll(locks: readonly Lockable[], options: WaitOptions = {}): Promise<HeldLocks> {

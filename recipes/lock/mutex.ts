@@ -9,12 +9,12 @@ import {
   placeOf,
   toLockContender,
 } from "../internal/ownership/contenders.ts";
-import { type SessionChoice, type Sessions, sessionsOf } from "../session/session-source.ts";
+import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 
 export interface MutexOptions {
   /** The session to hold it under. Default: the one that the recipes of the client share. */
-  readonly session?: SessionChoice | undefined;
+  readonly session?: SessionInit | undefined;
   /** What {@link Mutex.inspect} says about the holder beside host and process. */
   readonly label?: string | undefined;
 }
@@ -38,7 +38,7 @@ export interface LockInspection {
  *
  * @example
  * const mutex = new Mutex(client, "locks/orders/42");
- * await using lock = await mutex.acquire({ wait: "5s" });
+ * await using lock = await mutex.acquire({ timeout: "5s" });
  * await lock.commit(client.txn().then(op.put("orders/42/state", "shipped")));
  *
  * @example A resource elsewhere, which must refuse tokens that are smaller than the greatest it has seen

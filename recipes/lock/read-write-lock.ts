@@ -26,7 +26,7 @@ export interface ReadWriteLockInspection {
   /** Who writes now. */
   readonly writer: LockContender | undefined;
   /** Those who wait, in the order in which they came. */
-  readonly waiters: readonly (LockContender & { readonly wants: Side })[];
+  readonly waiters: readonly (LockContender & { readonly mode: Side })[];
 }
 
 /**
@@ -63,9 +63,9 @@ export class ReadWriteLock {
     const { revision, keys } = await listKeys(this.#client, `${this.name}/`, options);
     const contenders = keys.flatMap(({ info, contender }) => {
       const side = sideOf(this.name, info);
-      return side === undefined ? [] : [{ ...contender, wants: side }];
+      return side === undefined ? [] : [{ ...contender, mode: side }];
     });
-    const first = contenders.findIndex(({ wants }) => wants === "write");
+    const first = contenders.findIndex(({ mode }) => mode === "write");
     const readers = first === -1 ? contenders : contenders.slice(0, first);
     const [next, ...others] = contenders.slice(readers.length);
     const writer = readers.length === 0 ? next : undefined;

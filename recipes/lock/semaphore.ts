@@ -63,7 +63,7 @@ const int32: Codec<number> = {
  * const exports = new Semaphore(client, "semaphores/exports", { permits: 3 });
  * await exports.runExclusive(async ({ signal }) => {
  *   await fetch("https://partner.example/export", { signal });
- * }, { wait: "1m" });
+ * }, { timeout: "1m" });
  */
 export class Semaphore extends Lockable {
   readonly permits: number;

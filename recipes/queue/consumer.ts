@@ -15,7 +15,7 @@ export interface ConsumerEvents<T> {
   /** The body threw, or the item was lost to another while it ran. The queue has it, for another delivery or as poison. */
   failure: [error: unknown, item: QueueItem<T>];
   /** No items can be had at the moment. It goes on trying. */
-  trouble: [error: unknown];
+  warning: [error: unknown];
 }
 
 /** Gives the items of a queue to a function, from {@link Queue.consume}. */
@@ -47,7 +47,7 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
   }
 
   /** Items that are worked at now. */
-  get busy(): number {
+  get inFlight(): number {
     return this.#busy;
   }
 
@@ -72,7 +72,7 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
         // Queue or client were closed: there will be nothing to do any more.
         if (signal.aborted || error instanceof ClosedError) return;
         const isEnd = error instanceof SessionLostError;
-        tellOrWarn(this, "trouble", [error], `${this.name}: no items can be had: ${reasonOf(error)}`);
+        tellOrWarn(this, "warning", [error], `${this.name}: no items can be had: ${reasonOf(error)}`);
         // The one session that the queue may use: there will be no other.
         if (isEnd) return;
         await sleep(pauseMs(attempt++ + 3), signal, false);

@@ -4,7 +4,7 @@ import { lenientText } from "../internal/ownership/contenders.ts";
 import { mayPass, pauseMs, sleep } from "../internal/waiting.ts";
 import { dueAtOnce, type QueueLayout } from "./layout.ts";
 
-export interface PoisonItem<T> {
+export interface DeadLetter<T> {
   readonly id: string;
   /** `undefined` where the value itself cannot be read. */
   readonly value: T | undefined;
@@ -14,7 +14,7 @@ export interface PoisonItem<T> {
   readonly reason: string;
 }
 
-export class PoisonList<T> {
+export class DeadLetterQueue<T> {
   readonly #client: Client;
   readonly #layout: QueueLayout;
   readonly #codec: Codec<T>;
@@ -29,7 +29,7 @@ export class PoisonList<T> {
   /** The items, `limit` at most (default 100). */
   async list(
     options: { readonly limit?: number; readonly signal?: AbortSignal } = {},
-  ): Promise<readonly PoisonItem<T>[]> {
+  ): Promise<readonly DeadLetter<T>[]> {
     const { limit = 100, signal } = options;
     const { items } = await this.#client.kv.list({ prefix: this.#layout.poison }, { limit, codec: bytes, signal });
     return Promise.all(

@@ -183,7 +183,7 @@ export class Feeder {
   async #serve(serving: AbortSignal): Promise<number> {
     const patience = new Patience(this.#home.name, { signal: serving });
     try {
-      const session = await this.#sessions.get(patience.signal, patience.onTrouble);
+      const session = await this.#sessions.get(patience.signal, patience.onError);
       while (this.#takers.size > 0) {
         const present = [...this.#takers];
         const { candidates, napMs } = await this.#look(patience);
@@ -397,7 +397,7 @@ export class Feeder {
       const item = await this.#client.kv.get(key, { codec: bytes, signal });
       if (item?.modRevision !== modRevision) continue;
       const failed = { ...record, failures: record.failures + 1 };
-      const isPoison = failed.failures >= this.#home.attemptsMax;
+      const isPoison = failed.failures >= this.#home.maxAttempts;
       const next = isPoison ? poison + recordText(failed) : this.#layout.delayedKey(dueAtOnce, failed);
       await this.#client
         .txn()

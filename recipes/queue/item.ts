@@ -11,7 +11,7 @@ export interface ItemHome {
   readonly client: Client;
   readonly layout: QueueLayout;
   /** Deliveries after which an item counts as poison. */
-  readonly attemptsMax: number;
+  readonly maxAttempts: number;
   /** Milliseconds until the next delivery after so many failures. */
   readonly retryMs: (failures: number) => number;
 }
@@ -86,12 +86,12 @@ export class QueueItem<T = string> implements AsyncDisposable {
    * @throws {LockLostError} It is not ours any more.
    */
   async fail(reason: unknown, options: { readonly delayMs?: number } = {}): Promise<void> {
-    const { attemptsMax, retryMs } = this.#home;
+    const { maxAttempts, retryMs } = this.#home;
     const delayMs = options.delayMs ?? retryMs(this.attempt);
     if (!(delayMs >= 0 && delayMs <= delayMaxMs)) {
       throw new RangeError(`delayMs: expected a number from 0 to ${delayMaxMs}, found ${delayMs}`);
     }
-    await this.#putBack(reason, this.attempt >= attemptsMax ? undefined : Math.round(Date.now() + delayMs));
+    await this.#putBack(reason, this.attempt >= maxAttempts ? undefined : Math.round(Date.now() + delayMs));
   }
 
   /** @internal Puts the item aside as poison at once: another delivery would not make it any better. */

@@ -21,9 +21,9 @@ import {
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
-import { type SessionChoice, sessionsOf } from "../session/session-source.ts";
+import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";
-import { PoisonList } from "./dead-letter-queue.ts";
+import { DeadLetterQueue } from "./dead-letter-queue.ts";
 import { Feeder } from "./fetcher.ts";
 import { type Claimed, type ItemHome, QueueItem } from "./item.ts";
 import { priorityDefault, priorityMax, QueueLayout } from "./layout.ts";
@@ -33,14 +33,14 @@ export interface QueueOptions<T> {
   /** How values are stored. Default: as text. */
   readonly codec?: Codec<T>;
   /** Deliveries after which an item is put aside as poison. Default 5. */
-  readonly attemptsMax?: number;
+  readonly maxAttempts?: number;
   /** Time until an item that failed is delivered again; doubled with each further failure, up to an hour. Default 1 s. */
   readonly retryDelay?: Duration;
   /**
    * The session to take items under: when it ends, others get what was taken. Default: the one that the recipes of the client
    * share.
    */
-  readonly session?: SessionChoice | undefined;
+  readonly session?: SessionInit | undefined;
 }
 
 export interface AddOptions {
@@ -57,7 +57,7 @@ export interface QueueInspection {
   readonly delayed: number;
   /** Somebody works at them. */
   readonly claimed: number;
-  readonly poison: number;
+  readonly deadLetters: number;
 }
 
 const retryDelayMaxMs = 3_600_000;
@@ -85,7 +85,7 @@ const valueBytesMax = 2 ** 20;
 export class Queue<T = string> implements AsyncDisposable {
   readonly name: string;
   /** Items that failed too often: to look at, try again or throw away. */
-  readonly poison: PoisonList<T>;
+  readonly deadLetters: DeadLetterQueue<T>;
   readonly #client: Client;
   readonly #codec: Codec<T>;
   readonly #layout: QueueLayout;
@@ -95,9 +95,9 @@ export class Queue<T = string> implements AsyncDisposable {
 
   /** Nothing is sent before the first call. */
   constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
-    const { attemptsMax = 5, retryDelay = "1s" } = options;
-    if (!Number.isInteger(attemptsMax) || attemptsMax < 1) {
-      throw new RangeError(`attemptsMax: expected a whole number from 1 on, found ${attemptsMax}`);
+    const { maxAttempts = 5, retryDelay = "1s" } = options;
+    if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
+      throw new RangeError(`maxAttempts: expected a whole number from 1 on, found ${maxAttempts}`);
     }
     this.name = checkedName(name);
     this.#client = client;
@@ -106,11 +106,11 @@ export class Queue<T = string> implements AsyncDisposable {
     this.#layout = layout;
     const firstMs = toMs(retryDelay, "retryDelay");
     const retryMs = (failures: number): number => Math.min(retryDelayMaxMs, firstMs * 2 ** Math.min(failures - 1, 30));
-    this.#home = { name, client, layout, attemptsMax, retryMs };
+    this.#home = { name, client, layout, maxAttempts, retryMs };
     const sessions = sessionsOf(client, options.session);
     this.#producer = new Producer(client, name, layout, sessions);
     this.#feeder = new Feeder(this.#home, sessions);
-    this.poison = new PoisonList(client, layout, this.#codec);
+    this.deadLetters = new DeadLetterQueue(client, layout, this.#codec);
   }
 
   /**
@@ -135,10 +135,10 @@ export class Queue<T = string> implements AsyncDisposable {
   }
 
   /**
-   * Takes the next item, and waits for one if there is none. Say how it went: see {@link QueueItem}. With `wait: 0` it takes what
+   * Takes the next item, and waits for one if there is none. Say how it went: see {@link QueueItem}. With `timeout: 0` it takes what
    * is there.
    *
-   * @throws {WaitTimeoutError} after `wait`; `AbortError` after `signal`.
+   * @throws {WaitTimeoutError} after `timeout`; `AbortError` after `signal`.
    */
   async take(options: WaitOptions = {}): Promise<QueueItem<T>> {
     const next = async (patience: Patience): Promise<QueueItem<T>> => {
@@ -161,20 +161,20 @@ export class Queue<T = string> implements AsyncDisposable {
 
   /** How many items there are. */
   async inspect(options: WaitOptions = {}): Promise<QueueInspection> {
-    const { ready, delayed, claimed, poison } = this.#layout;
+    const { ready, delayed, claimed, poison: deadLetters } = this.#layout;
     const look = this.#client
       .txn()
       .then(
         op.count(ready),
         op.count({ prefix: delayed }),
         op.count({ prefix: claimed }),
-        op.count({ prefix: poison }),
+        op.count({ prefix: deadLetters }),
       );
     const { responses } = await waitForCluster(this.name, options, silenceOf(this.#client), (patience) =>
       untilRead(patience, (signal) => look.commit({ signal })),
     );
     const [readyCount = 0, delayedCount = 0, claimedCount = 0, poisonCount = 0] = responses;
-    return { ready: readyCount, delayed: delayedCount, claimed: claimedCount, poison: poisonCount };
+    return { ready: readyCount, delayed: delayedCount, claimed: claimedCount, deadLetters: poisonCount };
   }
 
   /** Stops looking for items. What was taken stays taken. */

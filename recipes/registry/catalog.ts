@@ -7,7 +7,7 @@ import { surface } from "../internal/safe-emit.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "./endpoint.ts";
 import { type EndpointRecord, mayBeEndpoint, maybeEndpoint } from "./endpoint-record.ts";
-import { InstancesByService, type ServiceTouch } from "./instances-by-service.ts";
+import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts";
 
 export interface ServicesOptions {
   /**
@@ -17,24 +17,24 @@ export interface ServicesOptions {
   readonly prefix?: string;
 }
 
-export interface CatalogueOptions extends ServicesOptions {
+export interface CatalogOptions extends ServicesOptions {
   /**
    * Also the service whose instances lie right below the prefix, such as `shop` for `shop/`: for those who may read that much of
    * the store and no more. Default `false`.
    */
-  readonly withParent?: boolean;
+  readonly includeParent?: boolean;
 }
 
-export interface CatalogueChange {
+export interface CatalogChange {
   readonly revision: bigint;
   /** The services that the change concerns. */
-  readonly services: ReadonlyMap<string, ServiceTouch>;
+  readonly services: ReadonlyMap<string, ServiceDelta>;
 }
 
-export interface CatalogueEvents {
-  change: [change: CatalogueChange];
+export interface CatalogEvents {
+  change: [change: CatalogChange];
   /** Following the store failed; it is begun anew. */
-  trouble: [error: ClientError];
+  warning: [error: ClientError];
   /** The client was closed, or the catalogue itself. */
   close: [];
 }
@@ -48,7 +48,7 @@ export interface CatalogueEvents {
  * for (const name of shop.services) console.log(name, shop.endpoints(name).map(({ address }) => address));
  * shop.on("change", ({ services }) => console.log("changed:", [...services.keys()]));
  */
-export class Catalogue extends EventEmitter<CatalogueEvents> implements AsyncDisposable {
+export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposable {
   readonly prefix: string;
   readonly #range: FollowedRange<EndpointRecord | undefined>;
   readonly #instances: InstancesByService;
@@ -58,18 +58,18 @@ export class Catalogue extends EventEmitter<CatalogueEvents> implements AsyncDis
   #isClosed = false;
 
   /** @internal Use {@link Registry.catalogue}. */
-  constructor(client: Client, { prefix = "", withParent = false }: CatalogueOptions = {}) {
+  constructor(client: Client, { prefix = "", includeParent = false }: CatalogOptions = {}) {
     super();
     this.prefix = prefix;
     this.#instances = new InstancesByService(
-      (service) => service.startsWith(prefix) || (withParent && `${service}/` === prefix),
+      (service) => service.startsWith(prefix) || (includeParent && `${service}/` === prefix),
     );
     this.#range = new FollowedRange(client, {
       prefix,
       codec: maybeEndpoint,
       select: mayBeEndpoint,
       onBatch: (batch) => this.#apply(batch),
-      onTrouble: (error) => surface(() => this.emit("trouble", error)),
+      onError: (error) => surface(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
     });
   }

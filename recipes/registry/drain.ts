@@ -15,10 +15,10 @@ import type { InstanceInspection } from "./inspection.ts";
  *   until that registers it again;
  * - `gone`: there is no such instance.
  */
-export type OrderResult = "done" | "unanswered" | "removed" | "gone";
+export type DrainResult = "done" | "unconfirmed" | "removed" | "notFound";
 
 /** Which instance: what an inspection says of it. */
-export type InstanceName = Pick<InstanceInspection, "key" | "address" | "instanceId">;
+export type InstanceRef = Pick<InstanceInspection, "key" | "address" | "instanceId">;
 
 /** The wish to come back lies where the instance was, but not for long. */
 const messageTtl = "10s";
@@ -26,13 +26,13 @@ const messageTtl = "10s";
 /** Has an instance taken off its list. */
 export async function askToDrain(
   client: Client,
-  { key, instanceId }: InstanceName,
+  { key, instanceId }: InstanceRef,
   options: WaitOptions,
-): Promise<OrderResult> {
+): Promise<DrainResult> {
   for (;;) {
     const stored = await client.kv.get(key, { codec: bytes, signal: options.signal });
     const record = stored === undefined ? undefined : readEndpoint(stored.value);
-    if (stored === undefined || record === undefined || record.instance?.id !== instanceId) return "gone";
+    if (stored === undefined || record === undefined || record.instance?.id !== instanceId) return "notFound";
     const revision = await replace(client, stored, wish(record, "drain"), options);
     // Somebody was faster: perhaps its process, which has something new to say.
     if (revision === undefined) continue;
@@ -44,9 +44,9 @@ export async function askToDrain(
 }
 
 /** Has an instance put back that was drained. */
-export async function askToResume(client: Client, name: InstanceName, options: WaitOptions): Promise<OrderResult> {
+export async function askToResume(client: Client, name: InstanceRef, options: WaitOptions): Promise<DrainResult> {
   const { key, instanceId } = name;
-  if (instanceId === undefined) return "gone";
+  if (instanceId === undefined) return "notFound";
   for (;;) {
     const stored = await client.kv.get(key, { codec: bytes, signal: options.signal });
     const result =
@@ -61,9 +61,9 @@ export async function askToResume(client: Client, name: InstanceName, options: W
 /** Writes to the process of an instance that is off its list. `undefined`: its key is there again. */
 async function callBack(
   client: Client,
-  { key, address, instanceId }: InstanceName & { readonly instanceId: string },
+  { key, address, instanceId }: InstanceRef & { readonly instanceId: string },
   options: WaitOptions,
-): Promise<OrderResult | undefined> {
+): Promise<DrainResult | undefined> {
   const { signal } = options;
   const lease = await client.lease.grant({ ttl: messageTtl, signal });
   const instance = { id: instanceId, epoch: 0, version: 0, weight: 0, place: undefined, since: undefined } as const;
@@ -81,9 +81,9 @@ async function relist(
   stored: KeyValue<Uint8Array>,
   instanceId: string,
   options: WaitOptions,
-): Promise<OrderResult | undefined> {
+): Promise<DrainResult | undefined> {
   const record = readEndpoint(stored.value);
-  if (record?.instance?.id !== instanceId) return "gone";
+  if (record?.instance?.id !== instanceId) return "notFound";
   if (record.instance.state === "listed") return "done";
   return (await replace(client, stored, wish(record, "resume"), options)) === undefined ? undefined : "done";
 }
@@ -113,16 +113,16 @@ async function untilAnswered(
   key: string,
   revision: bigint,
   answer: "put" | "delete",
-  { signal, wait }: WaitOptions,
-): Promise<OrderResult> {
-  const limit = timeLimit(wait === undefined ? settleMs : toMs(wait, "wait"));
+  { signal, timeout }: WaitOptions,
+): Promise<DrainResult> {
+  const limit = timeLimit(timeout === undefined ? settleMs : toMs(timeout, "timeout"));
   const patience = followSignals(limit.signal, signal);
   try {
     const watch = client.watch(key, { codec: bytes, startRevision: revision + 1n, signal: patience.signal });
     for await (const { events } of watch) if (events.some(({ type }) => type === answer)) return "done";
-    return "unanswered";
+    return "unconfirmed";
   } catch (error) {
-    if (limit.signal.aborted && signal?.aborted !== true) return "unanswered";
+    if (limit.signal.aborted && signal?.aborted !== true) return "unconfirmed";
     throw error;
   } finally {
     patience.stop();

@@ -132,7 +132,7 @@ export class ListFile<M> {
     if (this.#isFailing) return;
     this.#isFailing = true;
     const reason = reasonOf(error);
-    process.emitWarning(`${this.#service}: its list cannot be kept on disk: ${reason}`, "QuorateSavedListWarning");
+    process.emitWarning(`${this.#service}: its list cannot be kept on disk: ${reason}`, "QuorateEndpointCacheWarning");
   }
 }
 

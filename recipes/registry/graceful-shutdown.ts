@@ -15,32 +15,32 @@ export interface StoppableServer {
   close(onClosed: (error?: Error) => void): unknown;
 }
 
-export interface EndOptions {
+export interface ShutdownOptions {
   /** Taken off their lists first. */
   readonly registrations?: readonly Registration[];
   /** Time from then on until the servers stop, for clients to notice that the instance has gone. Default 2 s. */
-  readonly wait?: Duration;
+  readonly drainDelay?: Duration;
   /**
    * Stopped then: they take no new connections and finish what has begun. A function for any other server, such as one of
    * gRPC: `() => promisify(server.tryShutdown.bind(server))()`.
    */
   readonly servers?: readonly (StoppableServer | (() => unknown))[];
   /** Closed at last, in this order: a pool of a database, the client. */
-  readonly release?: readonly (AsyncDisposable | (() => unknown))[];
+  readonly resources?: readonly (AsyncDisposable | (() => unknown))[];
   /** Time for all of that; then the process ends all the same. Default 25 s: Kubernetes kills after 30 s. */
-  readonly limit?: Duration;
+  readonly gracePeriod?: Duration;
   /** Default: `SIGTERM` and `SIGINT`. */
   readonly signals?: readonly NodeJS.Signals[];
   /** Called at the end, with 0 if all went well. Default: `process.exit`. */
   readonly exit?: (code: number) => void;
 }
 
-/** From {@link endOnSignal}. Disposing of it stops listening to signals. */
-export interface Ending extends Disposable {
+/** From {@link gracefulShutdown}. Disposing of it stops listening to signals. */
+export interface ShutdownHandle extends Disposable {
   /** Aborts when the end begins, for loops that should come to theirs. */
   readonly signal: AbortSignal;
   /** Begins the end without a signal. Resolves with the exit code, once `exit` has been called. */
-  begin(): Promise<number>;
+  shutdown(): Promise<number>;
 }
 
 /**
@@ -51,12 +51,12 @@ export interface Ending extends Disposable {
  * import { createServer } from "node:http";
  * const server = createServer(handle).listen(8443);
  * const registration = await registry.register({ service: "billing", address: "10.0.0.7", port: 8443 });
- * endOnSignal({ registrations: [registration], servers: [server], release: [client] });
+ * gracefulShutdown({ registrations: [registration], servers: [server], resources: [client] });
  */
-export function endOnSignal(options: EndOptions): Ending {
+export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
   const { signals = ["SIGTERM", "SIGINT"], exit = (code) => process.exit(code) } = options;
-  const waitMs = toMs(options.wait ?? "2s", "wait");
-  const limitMs = toMs(options.limit ?? "25s", "limit");
+  const waitMs = toMs(options.drainDelay ?? "2s", "drainDelay");
+  const limitMs = toMs(options.gracePeriod ?? "25s", "gracePeriod");
   const begun = new AbortController();
   let ending: Promise<number> | undefined;
   const end = async (): Promise<number> => {
@@ -71,21 +71,21 @@ export function endOnSignal(options: EndOptions): Ending {
     exit(code);
     return code;
   };
-  const begin = (): Promise<number> => (ending ??= end());
+  const shutdown = (): Promise<number> => (ending ??= end());
   // Whoever asks again does not want to wait.
-  const onSignal = (): void => (ending === undefined ? void begin() : exit(1));
+  const onSignal = (): void => (ending === undefined ? void shutdown() : exit(1));
   for (const name of signals) process.on(name, onSignal);
   return {
     signal: begun.signal,
-    begin,
+    shutdown,
     [Symbol.dispose]: () => {
       for (const name of signals) process.off(name, onSignal);
     },
   };
 }
 
-async function endInOrder(options: EndOptions, waitMs: number): Promise<number> {
-  const { registrations = [], servers = [], release = [] } = options;
+async function endInOrder(options: ShutdownOptions, waitMs: number): Promise<number> {
+  const { registrations = [], servers = [], resources = [] } = options;
   let code = 0;
   const step = async (what: string, work: () => unknown): Promise<void> => {
     try {
@@ -96,7 +96,7 @@ async function endInOrder(options: EndOptions, waitMs: number): Promise<number> 
     }
   };
   for (const server of servers) if (typeof server !== "function") letConnectionsEnd(server);
-  const removals = await Promise.all(registrations.map((registration) => registration.drain({ wait: waitMs })));
+  const removals = await Promise.all(registrations.map((registration) => registration.drain({ drainDelay: waitMs })));
   for (const removal of removals) if (!removal.removed) warn(removal.error.message);
   // What is not confirmed is still being tried, and not waited for again.
   const removed = registrations.filter((_, index) => removals[index]!.removed);
@@ -104,7 +104,7 @@ async function endInOrder(options: EndOptions, waitMs: number): Promise<number> 
     servers.map((server) => step("a server", typeof server === "function" ? server : () => closed(server))),
   );
   await Promise.all(removed.map((registration) => registration.close()));
-  for (const last of release) {
+  for (const last of resources) {
     await step("something", typeof last === "function" ? last : () => last[Symbol.asyncDispose]());
   }
   return code;
@@ -133,4 +133,4 @@ async function closed(server: StoppableServer): Promise<void> {
   }
 }
 
-const warn = (text: string): void => process.emitWarning(text, "QuorateEndWarning");
+const warn = (text: string): void => process.emitWarning(text, "QuorateShutdownWarning");

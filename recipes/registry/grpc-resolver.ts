@@ -7,7 +7,7 @@
 import { disconnection } from "../internal/waiting.ts";
 import type { Endpoint } from "./endpoint.ts";
 import { repeatByWeight } from "./grpc-weights.ts";
-import { byNearness, type Nearness } from "./locality.ts";
+import { byNearness, type Locality } from "./locality.ts";
 import type { Registry } from "./registry.ts";
 import { type ResolveOptions, type Resolver, savedAfterMs } from "./resolver.ts";
 
@@ -250,7 +250,7 @@ class Following {
     void resolver?.close();
   }
 
-  #show(resolver: Resolver, serviceConfig: object, near: Nearness | undefined): void {
+  #show(resolver: Resolver, serviceConfig: object, near: Locality | undefined): void {
     const groups = byNearness(resolver.list.flatMap(toGrpcEndpoint), near);
     const endpoints = (isPickFirst(serviceConfig) ? groups : groups.slice(0, 1)).flatMap(repeatByWeight);
     const text = JSON.stringify(endpoints);

@@ -10,7 +10,7 @@ export interface HealthCheck {
   /** Time that one answer may take; later counts as failed. Default 2 s. */
   readonly timeout?: Duration;
   /** Failures in a row after which the instance is taken off the list. Default 2. */
-  readonly failuresMax?: number;
+  readonly failureThreshold?: number;
 }
 
 /** Runs a check until it is closed. `onChange` hears `true` at the first success and whenever the answer turns. */
@@ -20,7 +20,7 @@ export class HealthProbe {
   readonly #ending = new AbortController();
   readonly #intervalMs: number;
   readonly #timeoutMs: number;
-  readonly #failuresMax: number;
+  readonly #failureThreshold: number;
   #isHealthy = false;
   #failure: unknown;
 
@@ -29,7 +29,7 @@ export class HealthProbe {
     this.#onChange = onChange;
     this.#intervalMs = toMs(check.interval ?? "5s", "check.interval");
     this.#timeoutMs = toMs(check.timeout ?? "2s", "check.timeout");
-    this.#failuresMax = check.failuresMax ?? 2;
+    this.#failureThreshold = check.failureThreshold ?? 2;
   }
 
   /** Why the last answer was no, as far as the check has said. */
@@ -52,7 +52,7 @@ export class HealthProbe {
       const isPassed = this.#failure === undefined;
       if (signal.aborted) return;
       failures = isPassed ? 0 : failures + 1;
-      const isHealthy = isPassed || (this.#isHealthy && failures < this.#failuresMax);
+      const isHealthy = isPassed || (this.#isHealthy && failures < this.#failureThreshold);
       if (isHealthy !== this.#isHealthy) {
         this.#isHealthy = isHealthy;
         this.#onChange(isHealthy);

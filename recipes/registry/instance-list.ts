@@ -39,7 +39,7 @@ export interface InstanceListOptions<M> {
   /** Something that is no endpoint was stored, or one that the codec refuses. Its last good version stays. */
   readonly onInvalid: (key: string, error: Error) => void;
   /** Following failed; it is begun anew. */
-  readonly onTrouble: (error: ClientError) => void;
+  readonly onError: (error: ClientError) => void;
   /** The client was closed. */
   readonly onEnd: () => void;
 }
@@ -53,14 +53,14 @@ export class InstanceList<M> {
   readonly range: FollowedRange<EndpointRecord<M>>;
 
   constructor(client: Client, options: InstanceListOptions<M>) {
-    const { codec, onTrouble, onEnd } = options;
+    const { codec, onError, onEnd } = options;
     this.#options = options;
     this.#prefix = servicePrefix(options.service);
     this.range = new FollowedRange(client, {
       prefix: this.#prefix,
       codec,
       onBatch: (batch) => this.#apply(batch),
-      onTrouble,
+      onError,
       onEnd,
     });
   }

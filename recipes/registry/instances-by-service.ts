@@ -5,7 +5,7 @@ import { type EndpointRecord, placeKeyOf, serviceOf } from "./endpoint-record.ts
 import type { StoredInstance } from "./instance-list.ts";
 
 /** What a change did to one service. */
-export interface ServiceTouch {
+export interface ServiceDelta {
   /** Revision of its last change. */
   readonly revision: bigint;
   /** Keys of places whose last process has gone without a farewell. */
@@ -42,7 +42,7 @@ export class InstancesByService {
   }
 
   /** Takes over what the store says, and returns the services that it concerns. */
-  apply(batch: WatchBatch<EndpointRecord | undefined>): ReadonlyMap<string, ServiceTouch> {
+  apply(batch: WatchBatch<EndpointRecord | undefined>): ReadonlyMap<string, ServiceDelta> {
     const touched = new Map<string, Touching>();
     const touch = (service: string, revision: bigint): Touching => {
       const touching = touched.get(service) ?? { revision: 0n, vanished: new Set(), removed: new Set() };

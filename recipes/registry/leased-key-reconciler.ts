@@ -52,7 +52,7 @@ export interface KeptKeyOptions<C> {
   /** Somebody else has written the key. It is left to them, for good. */
   readonly onReplaced: () => void;
   /** Something failed; it will be tried again. */
-  readonly onTrouble: (error: unknown) => void;
+  readonly onError: (error: unknown) => void;
   /** Something failed that trying again will not mend. Nothing more will happen. */
   readonly onFailed: (error: unknown) => void;
 }
@@ -228,7 +228,7 @@ export class KeptKey<C> {
           this.#options.onFailed(error);
         }
         if (this.#failure !== undefined) return;
-        this.#options.onTrouble(error);
+        this.#options.onError(error);
         await this.#pause(pauseMs(attempt++));
       }
     }
@@ -270,7 +270,7 @@ export class KeptKey<C> {
       const instead = isFinal(error) ? this.#statements.withdraw(content) : "none";
       if (instead === "none") throw error;
       this.#refused = { version, error };
-      this.#options.onTrouble(error);
+      this.#options.onError(error);
       this.#renew();
       // It is still there, unless the session is another one.
       const isThere = instead === "accepted" && this.#written?.session === session;
@@ -280,7 +280,7 @@ export class KeptKey<C> {
 
   async #session(): Promise<Session> {
     try {
-      return await this.#options.sessions.get(this.#ending.signal, this.#options.onTrouble);
+      return await this.#options.sessions.get(this.#ending.signal, this.#options.onError);
     } catch (error) {
       // The one session that it may use, and there will be no other.
       if (error instanceof SessionLostError) throw new RecipeError("SESSION_LOST", error.message, { cause: error });
@@ -405,7 +405,7 @@ export class KeptKey<C> {
         throwIfNoLease(session, error);
         session.throwIfLost();
         if (!mayPass(error)) throw error;
-        this.#options.onTrouble(error);
+        this.#options.onError(error);
         await sleep(pauseMs(attempt), session.signal, false);
       }
     }
@@ -444,7 +444,7 @@ export class KeptKey<C> {
     } catch (error) {
       if (this.#ending.signal.aborted) return;
       // Without it a removal by another hand goes unnoticed: it is begun anew in a moment.
-      this.#options.onTrouble(error);
+      this.#options.onError(error);
       void sleep(pauseMs(10), this.#ending.signal, false).then(() => this.#tell());
     } finally {
       this.#watch = undefined;

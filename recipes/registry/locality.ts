@@ -1,7 +1,7 @@
 // Which instances a caller prefers because they are close to it.
 
 /** Where the caller is. */
-export interface Nearness {
+export interface Locality {
   /** Its zone, or several, the nearest first. */
   readonly zone: string | readonly string[];
 }
@@ -11,13 +11,13 @@ interface Located {
   readonly weight: number;
 }
 
-export const zonesOf = ({ zone }: Nearness): readonly string[] => (typeof zone === "string" ? [zone] : zone);
+export const zonesOf = ({ zone }: Locality): readonly string[] => (typeof zone === "string" ? [zone] : zone);
 
 /**
  * Those of the nearest zone that has somebody left; where none has, all. An instance of weight 0 wants no calls, so it alone
  * does not hold a caller in its zone.
  */
-export function nearest<T extends Located>(instances: readonly T[], near: Nearness | undefined): readonly T[] {
+export function nearest<T extends Located>(instances: readonly T[], near: Locality | undefined): readonly T[] {
   for (const name of near === undefined ? [] : zonesOf(near)) {
     const there = instances.filter(({ zone }) => zone === name);
     if (there.some(({ weight }) => weight > 0)) return there;
@@ -28,7 +28,7 @@ export function nearest<T extends Located>(instances: readonly T[], near: Nearne
 /** All of them in groups, the nearest first; those of no named zone come last. */
 export function byNearness<T extends Located>(
   instances: readonly T[],
-  near: Nearness | undefined,
+  near: Locality | undefined,
 ): readonly (readonly T[])[] {
   const groups: (readonly T[])[] = [];
   let rest = instances;

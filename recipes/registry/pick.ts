@@ -101,7 +101,7 @@ export function sticky(): PickStrategy {
 
 export interface FailureBackoff {
   /** Time for which an endpoint is passed over after its first failure; doubled with each further one in a row. Default 500 ms. */
-  readonly firstMs?: number;
+  readonly initialMs?: number;
   /** Longest such time. Default 30 s. */
   readonly maxMs?: number;
 }
@@ -112,8 +112,8 @@ export class FailureLedger {
   readonly #maxMs: number;
   readonly #failures = new Map<string, { count: number; untilMs: number }>();
 
-  constructor({ firstMs = 500, maxMs = 30_000 }: FailureBackoff = {}) {
-    this.#firstMs = firstMs;
+  constructor({ initialMs = 500, maxMs = 30_000 }: FailureBackoff = {}) {
+    this.#firstMs = initialMs;
     this.#maxMs = maxMs;
   }
 

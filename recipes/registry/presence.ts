@@ -31,7 +31,7 @@ export interface PresenceOptions<C> extends Layout<C> {
   /** `state` or `end` may have changed; with the error that ended it. */
   readonly onChange: (error: unknown) => void;
   /** Something failed and will be tried again, or a change of what it says was refused. */
-  readonly onTrouble: (error: unknown) => void;
+  readonly onError: (error: unknown) => void;
 }
 
 export class Presence<C> {
@@ -58,7 +58,7 @@ export class Presence<C> {
       },
       onAddressed: (value) => options.onAddressed?.(value),
       onReplaced: () => this.finish("replaced", undefined),
-      onTrouble: (error) => this.#onTrouble(error),
+      onError: (error) => this.#onError(error),
       onFailed: (error) => this.finish("failed", error),
     });
   }
@@ -138,10 +138,10 @@ export class Presence<C> {
     this.#options.onChange(undefined);
   }
 
-  #onTrouble(error: unknown): void {
+  #onError(error: unknown): void {
     this.#trouble = error;
     if (this.#isMissing) this.#isListed = false;
     this.#options.onChange(undefined);
-    this.#options.onTrouble(error);
+    this.#options.onError(error);
   }
 }

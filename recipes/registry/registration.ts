@@ -83,7 +83,7 @@ export type RegistrationState =
 export interface RegistrationEvents {
   state: [state: RegistrationState, previous: RegistrationState];
   /** Something failed and will be tried again. */
-  trouble: [error: unknown];
+  warning: [error: unknown];
 }
 
 /** What can be changed of an instance. */
@@ -146,7 +146,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onAddressed: (value) => this.#follow(readEndpoint(value)?.instance?.ask),
       onChange: (error) => this.#report(error),
-      onTrouble: (error) => surface(() => this.emit("trouble", error)),
+      onError: (error) => surface(() => this.emit("warning", error)),
     });
     this.#probe = options.check === undefined ? undefined : new HealthProbe(options.check, (ok) => this.#onHealth(ok));
   }
@@ -188,7 +188,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
 
   /**
    * Changes what is said about the instance. Resolves once that is stored, or will be when the instance is listed again. What
-   * is left out stays, and so does the zone. If it is refused, what was said before stays. When `wait` is over because the
+   * is left out stays, and so does the zone. If it is refused, what was said before stays. When `timeout` is over because the
    * cluster is away, the change is still made later.
    *
    * @throws {ClosedError} after `close`.
@@ -206,19 +206,19 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
 
   /**
    * Takes the instance off the list while it goes on serving, so that nothing new comes while what has begun is
-   * finished. Resolves once the store has confirmed it, or has not done so for 3 s, and `wait` has passed, which is for
+   * finished. Resolves once the store has confirmed it, or has not done so for 3 s, and `timeout` has passed, which is for
    * clients to notice and for calls to end. It never rejects: a service must be able to end while the cluster is away.
    *
-   * See {@link endOnSignal} for all that belongs to an orderly end.
+   * See {@link gracefulShutdown} for all that belongs to an orderly end.
    *
    * @example
-   * const { removed } = await registration.drain({ wait: "2s" });
+   * const { removed } = await registration.drain({ drainDelay: "2s" });
    * if (!removed) console.warn("clients may not know yet");
    */
   async drain(
-    options: { readonly wait?: Duration | undefined; readonly signal?: AbortSignal | undefined } = {},
+    options: { readonly drainDelay?: Duration | undefined; readonly signal?: AbortSignal | undefined } = {},
   ): Promise<RemovalResult> {
-    const waitMs = toMs(options.wait ?? 0, "wait");
+    const waitMs = toMs(options.drainDelay ?? 0, "drainDelay");
     this.#isDrained = true;
     this.#presence.hide();
     this.#report(undefined);
@@ -276,7 +276,12 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       );
     } catch (error) {
       if (!(error instanceof WaitTimeoutError) || this.#isHealthy) throw error;
-      throw new WaitTimeoutError(subject, toMs(options.wait!, "wait"), this.#probe?.failure, "its check did not pass");
+      throw new WaitTimeoutError(
+        subject,
+        toMs(options.timeout!, "timeout"),
+        this.#probe?.failure,
+        "its check did not pass",
+      );
     }
   }
 

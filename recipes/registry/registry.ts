@@ -2,9 +2,9 @@
 // gRPC resolver sees what we register and we see what Go registers.
 import type { Client, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
-import { type SessionChoice, type Sessions, sessionsOf } from "../session/session-source.ts";
-import { Catalogue, type CatalogueOptions, type ServicesOptions } from "./catalog.ts";
-import { askToDrain, askToResume, type InstanceName, type OrderResult } from "./drain.ts";
+import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
+import { Catalog, type CatalogOptions, type ServicesOptions } from "./catalog.ts";
+import { askToDrain, askToResume, type DrainResult, type InstanceRef } from "./drain.ts";
 import { type InstanceInspection, inspectInstances } from "./inspection.ts";
 import { type RegisterOptions, Registration } from "./registration.ts";
 import { type ResolveOptions, Resolver } from "./resolver.ts";
@@ -12,14 +12,14 @@ import { ServiceList } from "./service-list.ts";
 
 export interface RegistryOptions {
   /** The session to register under. Default: the one that the recipes of the client share. */
-  readonly session?: SessionChoice | undefined;
+  readonly session?: SessionInit | undefined;
   /**
    * Folder that keeps the last list of each service that was resolved, for programs that start while the cluster is away: then
-   * `resolve` takes it from there after 5 s, or what `wait` says, with a warning; `savedAt` and `staleForMs()` tell its age.
+   * `resolve` takes it from there after 5 s, or what `timeout` says, with a warning; `savedAt` and `staleForMs()` tell its age.
    * Give each cluster, and each namespace, a folder of its own, and connect the client with `lazy: true`, or it does not start
    * without the cluster. Default: none.
    */
-  readonly cacheFolder?: string | undefined;
+  readonly cacheDir?: string | undefined;
 }
 
 /**
@@ -36,37 +36,37 @@ export interface RegistryOptions {
 export class Registry {
   readonly client: Client;
   readonly #sessions: Sessions;
-  readonly #cacheFolder: string | undefined;
+  readonly #cacheDir: string | undefined;
 
   constructor(client: Client, options: RegistryOptions = {}) {
     this.client = client;
     this.#sessions = sessionsOf(client, options.session);
-    this.#cacheFolder = options.cacheFolder;
+    this.#cacheDir = options.cacheDir;
   }
 
   /** @internal A resolver that may have no list yet. */
   createResolver(service: string, options: ResolveOptions): Resolver {
-    return new Resolver(this.client, service, options, this.#cacheFolder);
+    return new Resolver(this.client, service, options, this.#cacheDir);
   }
 
   /**
    * Lists an instance. Resolves once it is listed, with a `check` once that has passed for the first time. What was
    * registered under the same id before is replaced.
    *
-   * @throws {WaitTimeoutError} after `wait`, with what was in the way; without it, it waits as long as it takes. Nothing
+   * @throws {WaitTimeoutError} after `timeout`, with what was in the way; without it, it waits as long as it takes. Nothing
    *   stays listed.
    */
   async register(options: RegisterOptions & WaitOptions): Promise<Registration> {
-    const { signal, wait, ...rest } = options;
+    const { signal, timeout, ...rest } = options;
     const registration = new Registration(this.client, this.#sessions, rest);
-    await registration.start({ signal, wait });
+    await registration.start({ signal, timeout });
     return registration;
   }
 
   /**
    * A live list of a service's instances. Resolves with the first list, be it empty.
    *
-   * @throws {WaitTimeoutError} after `wait`, with what was in the way; without it, it waits for the cluster as long as it
+   * @throws {WaitTimeoutError} after `timeout`, with what was in the way; without it, it waits for the cluster as long as it
    *   takes.
    */
   async resolve<S extends StandardSchema>(
@@ -75,8 +75,8 @@ export class Registry {
   ): Promise<Resolver<SchemaOutput<S>>>;
   async resolve(service: string, options?: Omit<ResolveOptions, "metadata"> & WaitOptions): Promise<Resolver>;
   async resolve(service: string, options: ResolveOptions & WaitOptions = {}): Promise<Resolver> {
-    const { signal, wait, ...rest } = options;
-    return started(this.createResolver(service, rest), { signal, wait });
+    const { signal, timeout, ...rest } = options;
+    return started(this.createResolver(service, rest), { signal, timeout });
   }
 
   /**
@@ -89,7 +89,7 @@ export class Registry {
 
   /**
    * Has an instance taken off its list from outside, while its process goes on serving: for people who look after a program
-   * that is not theirs. `instance` comes from {@link inspect}. Waits for the answer of its process, for 3 s or what `wait` says.
+   * that is not theirs. `instance` comes from {@link inspect}. Waits for the answer of its process, for 3 s or what `timeout` says.
    *
    * It stays off the list until {@link resume}, or until the program registers anew, as it does when it is started again.
    *
@@ -97,12 +97,12 @@ export class Registry {
    * const [first] = await registry.inspect("billing");
    * if (first !== undefined) console.log(await registry.drain(first));
    */
-  async drain(instance: InstanceName, options: WaitOptions = {}): Promise<OrderResult> {
+  async drain(instance: InstanceRef, options: WaitOptions = {}): Promise<DrainResult> {
     return askToDrain(this.client, instance, options);
   }
 
   /** Has an instance put back that {@link drain} took off its list. `instance` is what was given there. */
-  async resume(instance: InstanceName, options: WaitOptions = {}): Promise<OrderResult> {
+  async resume(instance: InstanceRef, options: WaitOptions = {}): Promise<DrainResult> {
     return askToResume(this.client, instance, options);
   }
 
@@ -121,8 +121,8 @@ export class Registry {
    *
    * @throws {WaitTimeoutError} as {@link resolve}.
    */
-  async catalogue(options: CatalogueOptions & WaitOptions = {}): Promise<Catalogue> {
-    return started(new Catalogue(this.client, options), options);
+  async catalog(options: CatalogOptions & WaitOptions = {}): Promise<Catalog> {
+    return started(new Catalog(this.client, options), options);
   }
 }
 

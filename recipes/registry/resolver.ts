@@ -19,7 +19,7 @@ import { type Endpoint, toEndpoints } from "./endpoint.ts";
 import { ListFile } from "./endpoint-cache.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "./endpoint-record.ts";
 import { InstanceList, type InstanceState } from "./instance-list.ts";
-import { type Nearness, nearest } from "./locality.ts";
+import { type Locality, nearest } from "./locality.ts";
 import { type Candidate, type FailureBackoff, FailureLedger, type PickStrategy, roundRobin } from "./pick.ts";
 
 /**
@@ -49,9 +49,9 @@ export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
    * calls (`weight` above 0) and has not failed lately, see `backoff`; then any. With several zones they are tried in their
    * order. The list shows all instances.
    */
-  readonly near?: Nearness | undefined;
+  readonly near?: Locality | undefined;
   /** Age from which on `pick` refuses a list that is not kept up to date any more. Default: never. */
-  readonly staleMax?: Duration;
+  readonly maxStale?: Duration;
   /** How `pick` chooses. Default: {@link roundRobin}. */
   readonly strategy?: PickStrategy;
   /** How long `pick` passes over instances that have failed. */
@@ -71,11 +71,11 @@ export interface ResolverEvents<M> {
   /** Something that is no endpoint, or whose metadata does not fit, was stored. It is passed over. */
   invalid: [key: string, error: Error];
   /** Following the list failed; it is begun anew. */
-  trouble: [error: ClientError];
+  warning: [error: ClientError];
 }
 
 /** A pick that is under way. Say how it ended; disposing of it without a word counts as neither good nor bad. */
-export interface Pick<M = unknown> extends Disposable {
+export interface PickResult<M = unknown> extends Disposable {
   readonly endpoint: Endpoint<M>;
   /** The call worked: earlier failures are forgotten. */
   succeed(): void;
@@ -147,7 +147,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   readonly #isEmptyAnError: boolean;
   readonly #staleMaxMs: number;
   readonly #strategy: PickStrategy;
-  readonly #near: Nearness | undefined;
+  readonly #near: Locality | undefined;
   readonly #filter: ((endpoint: Endpoint<M>) => boolean) | undefined;
   readonly #ledger: FailureLedger;
   readonly #list = new LiveValue<readonly Endpoint<M>[]>([]);
@@ -165,14 +165,14 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   #keepTimer: NodeJS.Timeout | undefined;
 
   /** @internal Use {@link Registry.resolve}. */
-  constructor(client: Client, service: string, options: ResolveOptions = {}, cacheFolder?: string) {
+  constructor(client: Client, service: string, options: ResolveOptions = {}, cacheDir?: string) {
     super();
     this.service = checkedService(service);
     this.#client = client;
     const whenEmpty = options.whenEmpty ?? keepLastDefault;
     this.#keepLastMs = typeof whenEmpty === "object" ? toMs(whenEmpty.keepLast, "whenEmpty.keepLast") : 0;
     this.#isEmptyAnError = whenEmpty === "error";
-    this.#staleMaxMs = toMs(options.staleMax ?? Number.POSITIVE_INFINITY, "staleMax");
+    this.#staleMaxMs = toMs(options.maxStale ?? Number.POSITIVE_INFINITY, "maxStale");
     this.#strategy = options.strategy ?? roundRobin();
     this.#near = options.near;
     this.#filter = options.filter?.bind(options);
@@ -182,9 +182,9 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
       never
     >;
     const nested = options.nested ?? false;
-    if (cacheFolder !== undefined) {
+    if (cacheDir !== undefined) {
       const isTrue = (): boolean => this.#stored !== undefined && this.staleForMs() === 0;
-      this.#file = new ListFile(cacheFolder, service, nested, codec, isTrue);
+      this.#file = new ListFile(cacheDir, service, nested, codec, isTrue);
     }
     this.#instances = new InstanceList(client, {
       service,
@@ -192,7 +192,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
       nested,
       onChange: (state) => this.#onList(state),
       onInvalid: (key, error) => surface(() => this.emit("invalid", key, error)),
-      onTrouble: (error) => surface(() => this.emit("trouble", error)),
+      onError: (error) => surface(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
     });
   }
@@ -208,11 +208,11 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     const subject = `resolution of ${this.service}`;
     if (this.#file === undefined) return range.untilFirst(subject, options);
     try {
-      await range.untilFirst(subject, { ...options, wait: options.wait ?? savedAfterMs });
+      await range.untilFirst(subject, { ...options, timeout: options.timeout ?? savedAfterMs });
     } catch (error) {
       if (!(error instanceof WaitTimeoutError)) throw error;
       if (await this.useSaved()) return;
-      if (options.wait !== undefined) throw error;
+      if (options.timeout !== undefined) throw error;
       await range.untilFirst(subject, options);
     }
   }
@@ -276,7 +276,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   /**
    * Chooses an instance for one call. `affinity` is what the strategy `sticky` keeps together, such as a customer's name.
    *
-   * @throws {RecipeError} `NO_ENDPOINTS` when there is none, `STALE` when the list is older than `staleMax`.
+   * @throws {RecipeError} `NO_ENDPOINTS` when there is none, `STALE` when the list is older than `maxStale`.
    *
    * @example
    * using pick = billing.pick();
@@ -284,11 +284,11 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
    * if (response.status < 500) pick.succeed();
    * else pick.fail();
    */
-  pick(options: { readonly affinity?: string } = {}): Pick<M> {
+  pick(options: { readonly affinity?: string } = {}): PickResult<M> {
     const staleMs = this.staleForMs();
     if (staleMs > this.#staleMaxMs) {
       const cause = disconnection(this.#client);
-      const text = `${this.service}: the list is ${Math.round(staleMs)} ms old, more than \`staleMax\` allows`;
+      const text = `${this.service}: the list is ${Math.round(staleMs)} ms old, more than \`maxStale\` allows`;
       throw new RecipeError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });
     }
     const nowMs = monotonicMs();
@@ -434,7 +434,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   #warn(text: string): void {
-    process.emitWarning(`${this.service}: ${text}`, "QuorateSavedListWarning");
+    process.emitWarning(`${this.service}: ${text}`, "QuorateEndpointCacheWarning");
   }
 
   #publish(event: ResolutionDiagnostics["event"]): void {

@@ -4,7 +4,7 @@ import type { Client, ClientError } from "../../sdk/index.ts";
 import { LiveValue } from "../internal/live-value.ts";
 import { surface } from "../internal/safe-emit.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
-import { Catalogue, type CatalogueChange, type ServicesOptions } from "./catalog.ts";
+import { Catalog, type CatalogChange, type ServicesOptions } from "./catalog.ts";
 
 /** A service that has instances. */
 export interface ServiceSummary {
@@ -26,7 +26,7 @@ export interface ServicesChange {
 export interface ServiceListEvents {
   change: [change: ServicesChange];
   /** Following the list failed; it is begun anew. */
-  trouble: [error: ClientError];
+  warning: [error: ClientError];
 }
 
 /**
@@ -40,7 +40,7 @@ export interface ServiceListEvents {
  */
 export class ServiceList extends EventEmitter<ServiceListEvents> implements AsyncDisposable {
   readonly prefix: string;
-  readonly #catalogue: Catalogue;
+  readonly #catalogue: Catalog;
   readonly #list = new LiveValue<readonly ServiceSummary[]>([]);
   #summaries: ReadonlyMap<string, ServiceSummary> = new Map();
 
@@ -48,9 +48,9 @@ export class ServiceList extends EventEmitter<ServiceListEvents> implements Asyn
   constructor(client: Client, { prefix = "" }: ServicesOptions = {}) {
     super();
     this.prefix = prefix;
-    this.#catalogue = new Catalogue(client, { prefix });
+    this.#catalogue = new Catalog(client, { prefix });
     this.#catalogue.on("change", (change) => this.#show(change));
-    this.#catalogue.on("trouble", (error) => surface(() => this.emit("trouble", error)));
+    this.#catalogue.on("warning", (error) => surface(() => this.emit("warning", error)));
     this.#catalogue.on("close", () => void this.close());
   }
 
@@ -89,7 +89,7 @@ export class ServiceList extends EventEmitter<ServiceListEvents> implements Asyn
     await this.#catalogue.start(options);
   }
 
-  #show({ revision: shownRevision, services: touched }: CatalogueChange): void {
+  #show({ revision: shownRevision, services: touched }: CatalogChange): void {
     const summaries = new Map(this.#summaries);
     const [added, removed, updated]: [ServiceSummary[], ServiceSummary[], ServiceSummary[]] = [[], [], []];
     for (const [name, { revision }] of touched) {

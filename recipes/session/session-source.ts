@@ -10,10 +10,10 @@ type OnTrouble = (error: unknown) => void;
 /** What a recipe needs of wherever its session comes from. */
 export interface Sessions {
   /**
-   * The session to build on. While the cluster cannot be reached this waits, until `signal` aborts; `onTrouble` hears why
+   * The session to build on. While the cluster cannot be reached this waits, until `signal` aborts; `onError` hears why
    * each try failed.
    */
-  get(signal?: AbortSignal, onTrouble?: OnTrouble): Promise<Session>;
+  get(signal?: AbortSignal, onError?: OnTrouble): Promise<Session>;
 }
 
 /**
@@ -22,7 +22,7 @@ export interface Sessions {
  * - {@link SessionSource}: whatever that has open;
  * - left out: the one of 15 s that most of them share, see {@link sharedSession}.
  */
-export type SessionChoice = Session | SessionOptions | SessionSource;
+export type SessionInit = Session | SessionOptions | SessionSource;
 
 /** Opens a session when one is needed, and another when that is lost: one at a time, for any number of users. */
 export class SessionSource implements Sessions {
@@ -44,10 +44,10 @@ export class SessionSource implements Sessions {
   }
 
   /** The open session, or a new one. `signal` ends the waiting only: others may wait for the same session. */
-  async get(signal?: AbortSignal, onTrouble?: OnTrouble): Promise<Session> {
+  async get(signal?: AbortSignal, onError?: OnTrouble): Promise<Session> {
     const { current } = this;
     if (current !== undefined) return current;
-    const waiter: OnTrouble = (error) => onTrouble?.(error);
+    const waiter: OnTrouble = (error) => onError?.(error);
     this.#waiting.add(waiter);
     try {
       this.#opening ??= this.#open();
@@ -103,7 +103,7 @@ export const sharedSession = (client: Client, options: { readonly signal?: Abort
   sharedSource(client).get(options.signal);
 
 /** Where a recipe's sessions come from. */
-export function sessionsOf(client: Client, choice: SessionChoice | undefined): Sessions {
+export function sessionsOf(client: Client, choice: SessionInit | undefined): Sessions {
   if (typeof (client as Partial<Client> | undefined)?.txn !== "function") {
     throw new InvalidArgumentError(`client: expected what \`connect\` returns, found ${inspect(client, { depth: 0 })}`);
   }

@@ -94,7 +94,7 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
 
   const onCall = counter("calls_total", "Calls, by method and code of the error or OK", "method", "code");
   const onCallEnd = histogram("call_duration_seconds", "Time of a call with its repetitions", callSeconds, "method");
-  const onRepetition = counter("call_repetitions_total", "Requests that were sent again", "method");
+  const onRepetition = counter("call_retries_total", "Requests that were sent again", "method");
   const onUnknown = counter("unknown_outcomes_total", "Writes of which it is not known whether they were applied");
   const connections = level("connections", "Open connections");
   const onConnection = counter("connection_events_total", "Connections opened, closed, failed and refused", "event");
@@ -102,7 +102,7 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
   const onWatch = counter("watch_events_total", "Watches started, paused, resumed, resynchronized and ended", "event");
   const leases = level("leases", "Leases kept alive");
   const onRenewal = counter("lease_renewals_total", "Keepalives that were answered");
-  const onLate = counter("leases_late_total", "Times that a lease's keepalive was overdue");
+  const onLate = counter("lease_renewals_late_total", "Times that a lease's keepalive was overdue");
   const onLoss = counter("leases_lost_total", "Leases lost, but for those that were given up", "reason");
   const onStall = histogram("event_loop_stall_seconds", "Times that the event loop stood still", stallSeconds);
   const waitLabels = ["kind", "result", ...grouped];
@@ -159,12 +159,12 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
     },
     ownership: ({ kind, event, name, ms }) => {
       const labels = { kind, ...groupLabel(name) };
-      if (event === "held" || event === "given-up") onWaited({ ...labels, result: event }, ms);
+      if (event === "held" || event === "failed") onWaited({ ...labels, result: event }, ms);
       else onHeld(labels, ms);
       if (event === "held") {
         locks(1, labels);
         onLockLoss(labels, 0);
-      } else if (event !== "given-up") locks(-1, labels);
+      } else if (event !== "failed") locks(-1, labels);
       if (event === "lost") onLockLoss(labels);
     },
     registration: ({ service, key, state }) => {

@@ -37,7 +37,7 @@ export interface TracingOptions {
    * `true`: no spans for what the SDK and the recipes do by themselves, such as looking whether a lock is still there; only
    * within a span of the program's own. Default `false`.
    */
-  readonly onlyWithParent?: boolean;
+  readonly requireParentSpan?: boolean;
 }
 
 /** Names of gRPC's status codes, by number. */
@@ -67,7 +67,7 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
   const start = (name: string, kind: number, startTime: number, attributes: Attributes): Span | undefined => {
     // Messages are published where the work was asked for, so this is the span that it belongs to.
     const parent = context.active() as never;
-    if (options.onlyWithParent === true && trace.getSpan(parent) === undefined) return undefined;
+    if (options.requireParentSpan === true && trace.getSpan(parent) === undefined) return undefined;
     return tracer.startSpan(name, { kind, startTime, attributes }, parent);
   };
   const fail = (span: Span | undefined, error: unknown): void => {
@@ -86,15 +86,15 @@ export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingO
     const nowMs = Date.now();
     const attributes = { "quorate.kind": kind, "quorate.name": name, "quorate.token": String(token) };
     const id = `${kind} ${token} ${name}`;
-    if (event === "held" || event === "given-up") {
+    if (event === "held" || event === "failed") {
       const waiting = start(`wait for ${kind}`, SpanKind.INTERNAL, nowMs - ms, attributes);
-      if (event === "given-up") fail(waiting, error);
+      if (event === "failed") fail(waiting, error);
       waiting?.end(nowMs);
     }
     if (event === "held") {
       const holding = start(`hold ${kind}`, SpanKind.INTERNAL, nowMs, attributes);
       if (holding !== undefined) held.set(id, holding);
-    } else if (event !== "given-up") {
+    } else if (event !== "failed") {
       const holding = held.get(id);
       held.delete(id);
       if (event === "lost") fail(holding, error);

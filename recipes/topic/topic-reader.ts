@@ -10,18 +10,18 @@ export interface ReadOptions {
    * Name of the reader: how far it has come is kept in the store, and it goes on there. One process at a time should use it: two
    * would both get every message. Default: none, the reader begins anew each time.
    */
-  readonly as?: string;
+  readonly name?: string;
   /** Where to begin when there is no position yet: with what comes from now on (default), or with the oldest that is kept. */
   readonly from?: "now" | "oldest";
   /** Ends the reading. */
   readonly signal?: AbortSignal;
   /** Hears of messages that the codec refuses. They are passed over. Default: a warning of the process. */
-  readonly onInvalid?: (error: unknown, place: bigint) => void;
+  readonly onInvalid?: (error: unknown, position: bigint) => void;
 }
 
 export interface TopicMessage<T = string> {
   /** Place in the topic: greater than that of every message before. */
-  readonly place: bigint;
+  readonly position: bigint;
   readonly value: T;
 }
 
@@ -123,23 +123,26 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       }
       this.#position = kv.createRevision;
       try {
-        return { done: false, value: { place: kv.createRevision, value: await this.#codec.decode(kv.value) } };
+        return { done: false, value: { position: kv.createRevision, value: await this.#codec.decode(kv.value) } };
       } catch (error) {
         this.#tellInvalid(error, kv.createRevision);
       }
     }
   }
 
-  #tellInvalid(error: unknown, place: bigint): void {
+  #tellInvalid(error: unknown, position: bigint): void {
     const { onInvalid } = this.#options;
-    if (onInvalid !== undefined) onInvalid(error, place);
+    if (onInvalid !== undefined) onInvalid(error, position);
     else
-      process.emitWarning(`${this.#name}: message ${place} cannot be read: ${reasonOf(error)}`, "QuorateTopicWarning");
+      process.emitWarning(
+        `${this.#name}: message ${position} cannot be read: ${reasonOf(error)}`,
+        "QuorateTopicWarning",
+      );
   }
 
   get #readerKey(): string | undefined {
-    const { as } = this.#options;
-    return as === undefined ? undefined : `${this.#name}/readers/${as}`;
+    const { name } = this.#options;
+    return name === undefined ? undefined : `${this.#name}/readers/${name}`;
   }
 
   async #begin(): Promise<bigint> {

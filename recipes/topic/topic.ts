@@ -38,7 +38,7 @@ export interface TopicOptions<T> {
  *
  * @example A reader with a name goes on where it was when it is started again
  * const changes = new Topic(client, "topics/prices");
- * for await (const message of changes.read({ as: "search-index" })) await updateIndex(message.value);
+ * for await (const message of changes.read({ name: "search-index" })) await updateIndex(message.value);
  */
 export class Topic<T = string> {
   readonly name: string;
@@ -62,7 +62,7 @@ export class Topic<T = string> {
   /**
    * Publishes a message, exactly once though answers are lost. Returns its place in the topic, which grows with every message.
    *
-   * @throws {WaitTimeoutError} after `wait`, `AbortError` after `signal`: it was not published.
+   * @throws {WaitTimeoutError} after `timeout`, `AbortError` after `signal`: it was not published.
    * @throws {UnconfirmedError} The cluster was away for so long that nobody can say whether it was published.
    */
   async publish(value: T, options: WaitOptions = {}): Promise<bigint> {

@@ -1,12 +1,12 @@
 // A number that many count up and down.
 import { type Client, CodecError } from "../../sdk/index.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
-import { type SessionChoice, sessionsOf } from "../session/session-source.ts";
+import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { ExactCell } from "./atomic-value.ts";
 
 export interface ValueOptions {
   /** The session under which changes leave their traces. Default: the one that the recipes of the client share. */
-  readonly session?: SessionChoice | undefined;
+  readonly session?: SessionInit | undefined;
 }
 
 interface Addition {

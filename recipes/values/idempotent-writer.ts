@@ -49,7 +49,7 @@ export class ExactWriter {
    * @throws {ClientError} Refused for good, for want of a permission for instance.
    */
   async write<Else extends Ops>(wanted: ExactWrite<Else>, patience: Patience): Promise<ExactResult<Else>> {
-    const session = await this.#sessions.get(patience.signal, patience.onTrouble);
+    const session = await this.#sessions.get(patience.signal, patience.onError);
     const receipts = takeReceipts(session, this.#place);
     try {
       return await this.#commit(wanted, receipts, patience);
@@ -84,7 +84,7 @@ export class ExactWriter {
       if (error.outcome === "unknown") return this.#settle(id, receipts, patience, error);
       if (error.code === "LEASE_NOT_FOUND") session.disown(error.message, error);
       else if (!mayPass(error)) throw error;
-      else patience.onTrouble(error);
+      else patience.onError(error);
       return { kind: "nothing" };
     }
   }

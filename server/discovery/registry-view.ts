@@ -1,5 +1,5 @@
 // What is known of all services, for everybody who asks. It stays while the store is away, and knows its age.
-import { type Catalogue, type CatalogueChange, type Endpoint, Registry } from "../../recipes/index.ts";
+import { type Catalog, type CatalogChange, type Endpoint, Registry } from "../../recipes/index.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -56,7 +56,7 @@ export class RegistryView {
   readonly #services = new Map<string, readonly Instance[]>();
   /** Of services whose instances have changed since the view was begun, by {@link indexName}. */
   readonly #indexes = new Map<string, number>();
-  #catalogue: Catalogue | undefined;
+  #catalogue: Catalog | undefined;
   /** Index of the first list. Nobody knows what changed before. */
   #firstIndex = 0;
   #lastIndex = 0;
@@ -157,9 +157,9 @@ export class RegistryView {
 
   async #start(client: Client, prefix: string): Promise<void> {
     const { signal } = this.#ending;
-    let catalogue: Catalogue;
+    let catalogue: Catalog;
     try {
-      catalogue = await new Registry(client).catalogue({ prefix, signal });
+      catalogue = await new Registry(client).catalog({ prefix, signal });
     } catch (error) {
       if (!signal.aborted) this.#onRefused(error as Error, () => this.#start(client, prefix));
       throw error;
@@ -167,7 +167,7 @@ export class RegistryView {
     if (signal.aborted) return catalogue.close();
     this.#refusal = undefined;
     this.#catalogue = catalogue;
-    catalogue.on("trouble", (error) => {
+    catalogue.on("warning", (error) => {
       if (!(error instanceof AuthError)) return this.#onTrouble(error);
       void catalogue.close();
       this.#onDenied(error, () => this.#start(client, prefix));
@@ -216,7 +216,7 @@ export class RegistryView {
     this.#logger.log("warn", "cannot follow the registry; what is known stays", { error });
   }
 
-  #onChange(catalogue: Catalogue, { services }: CatalogueChange): void {
+  #onChange(catalogue: Catalog, { services }: CatalogChange): void {
     const nowMs = this.#clock.nowMs();
     for (const [name, { vanished, removed }] of services) {
       const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
@@ -228,7 +228,7 @@ export class RegistryView {
   }
 
   /** Shows these services as they are now, and those of which something is kept from now on, or no longer. */
-  #show(catalogue: Catalogue, names: Iterable<string>): void {
+  #show(catalogue: Catalog, names: Iterable<string>): void {
     const nowMs = this.#clock.nowMs();
     const count = (name?: string): number =>
       name === undefined
@@ -255,7 +255,7 @@ export class RegistryView {
     for (const listener of this.#listeners) listener(changed);
   }
 
-  #setTimer(catalogue: Catalogue, nowMs: number): void {
+  #setTimer(catalogue: Catalog, nowMs: number): void {
     this.#timer?.cancel();
     const { nextAtMs } = this.#guard;
     if (nextAtMs === undefined || this.#ending.signal.aborted) return;
@@ -277,7 +277,7 @@ const indexName = (name: string): string => name.toLowerCase();
 /** An instance that has not changed is the same object as before, and so is all that others have made of it. */
 const known = new WeakMap<Endpoint, Instance | undefined>();
 
-const instancesOf = (catalogue: Catalogue, name: string): readonly Instance[] =>
+const instancesOf = (catalogue: Catalog, name: string): readonly Instance[] =>
   catalogue.endpoints(name).flatMap((endpoint) => {
     const instance = known.has(endpoint) ? known.get(endpoint) : toInstance(name, endpoint);
     known.set(endpoint, instance);

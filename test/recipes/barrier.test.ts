@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   Barrier,
-  type BarrierPlace,
+  type BarrierHandle,
   DoubleBarrier,
   openSession,
   RecipeError,
@@ -27,7 +27,7 @@ eachTarget((world) => {
     const waiting = [barrier.wait(), new Barrier(await world.connect(), name).wait()];
     await sleep(50);
     for (const one of waiting) assert(!(await isSettled(one)));
-    assert((await rejection(barrier.wait({ wait: 50 }))) instanceof WaitTimeoutError);
+    assert((await rejection(barrier.wait({ timeout: 50 }))) instanceof WaitTimeoutError);
     assert.equal(await barrier.release(), true);
     // Closed again at once: whoever waited has passed.
     await barrier.hold();
@@ -54,10 +54,10 @@ eachTarget((world) => {
     await using cut = await connectThroughProxy(world);
     const barrier = new Barrier(cut.client, `${world.prefix()}import`);
     cut.proxy.cutNext("toClient");
-    assert.equal(await barrier.hold({ wait: "30s" }), true);
+    assert.equal(await barrier.hold({ timeout: "30s" }), true);
     assert.equal(await barrier.hold(), false);
     cut.proxy.cutNext("toClient");
-    assert.equal(await barrier.release({ wait: "30s" }), true);
+    assert.equal(await barrier.release({ timeout: "30s" }), true);
     assert.equal(await barrier.isHeld(), false);
   });
 
@@ -72,12 +72,12 @@ eachTarget((world) => {
         const barrier = new DoubleBarrier(client, name, { count: clients.length });
         for (let round = 0; round < rounds; round++) {
           begun += 1;
-          const place = await barrier.enter({ wait: "60s" });
+          const place = await barrier.enter({ timeout: "60s" });
           // Nobody is inside before all have come, and nobody is in the next round before all have left this one.
           assert.equal(begun, (round + 1) * clients.length);
           inside.add(index);
           if (index === 0) await sleep(10);
-          await place.leave({ wait: "60s" });
+          await place.leave({ timeout: "60s" });
         }
       }),
     );
@@ -91,8 +91,8 @@ eachTarget((world) => {
     const barrier = new DoubleBarrier(client, name, { count: 2 });
     const session = await openSession(client, { ttl: "60s" });
     const mortal = new DoubleBarrier(client, name, { count: 2, session });
-    const [survivor, victim] = (await Promise.all([barrier.enter(), mortal.enter()])) as [BarrierPlace, BarrierPlace];
-    const leaving = survivor.leave({ wait: "60s" });
+    const [survivor, victim] = (await Promise.all([barrier.enter(), mortal.enter()])) as [BarrierHandle, BarrierHandle];
+    const leaving = survivor.leave({ timeout: "60s" });
     await sleep(50);
     assert(!(await isSettled(leaving)));
     await session.close();
@@ -100,7 +100,7 @@ eachTarget((world) => {
     assert(victim.signal.aborted);
     // Alone in a new round one waits, also while an older round's sign is still there.
     await client.kv.put(`${name}/ready`, "");
-    assert((await rejection(barrier.enter({ wait: 100 }))) instanceof WaitTimeoutError);
+    assert((await rejection(barrier.enter({ timeout: 100 }))) instanceof WaitTimeoutError);
     const one = new DoubleBarrier(client, `${name}2`, { count: 1 });
     await client.kv.put(`${name}2/ready`, "");
     const place = await one.enter();
@@ -131,7 +131,7 @@ eachTarget((world) => {
     const barrier = new Barrier(cut.client, `${world.prefix()}import`);
     await barrier.isHeld();
     cut.proxy.blackhole("toClient");
-    assert((await rejection(barrier.hold({ wait: 100 }))) instanceof UnconfirmedError);
+    assert((await rejection(barrier.hold({ timeout: 100 }))) instanceof UnconfirmedError);
     cut.proxy.heal();
     await barrier.release();
     await barrier.wait();

@@ -64,7 +64,7 @@ eachTarget((world) => {
     await waitFor("the others see it go", () => seen.at(-1) === "lost a");
     assert.equal(ids(own.members), "a", "whoever is cut off keeps the last list");
     assert(own.staleForMs() > 0);
-    const waiting = await rejection(group.join({ id: "late", wait: 100 }));
+    const waiting = await rejection(group.join({ id: "late", timeout: 100 }));
     assert(waiting instanceof WaitTimeoutError, String(waiting));
     assert.match(waiting.message, /membership late of .*: the cluster gave no answer within 100 ms: .*127\.0\.0\.1/);
     await cut.proxy.accept();

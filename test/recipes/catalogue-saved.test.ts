@@ -23,9 +23,9 @@ const addresses = ({ endpoints }: Resolver): string => endpoints.map(({ address 
 
 eachTarget((world) => {
   /** A service with two instances whose list is on disk, and a client that cannot reach the cluster. */
-  async function savedAndCut(service: string, cacheFolder: string) {
+  async function savedAndCut(service: string, cacheDir: string) {
     const direct = await world.connect();
-    const registry = new Registry(direct, { cacheFolder });
+    const registry = new Registry(direct, { cacheDir });
     const registrations = await Promise.all(["a:1", "b:1"].map((address) => registry.register({ service, address })));
     await (await registry.resolve(service)).close();
     const cut = await connectThroughProxy(world);
@@ -35,16 +35,16 @@ eachTarget((world) => {
   }
 
   test("a client that starts while the cluster is away has the last list, says so, and takes up what is new later", async () => {
-    const cacheFolder = folderFor();
+    const cacheDir = folderFor();
     const service = `${world.prefix()}shop/billing`;
-    const { direct, registrations, cut } = await savedAndCut(service, cacheFolder);
-    const file = join(cacheFolder, `${encodeURIComponent(service)}.json`);
-    assert.deepEqual(readdirSync(cacheFolder), [file.slice(cacheFolder.length + 1)]);
+    const { direct, registrations, cut } = await savedAndCut(service, cacheDir);
+    const file = join(cacheDir, `${encodeURIComponent(service)}.json`);
+    assert.deepEqual(readdirSync(cacheDir), [file.slice(cacheDir.length + 1)]);
     assert.equal(statSync(file).mode & 0o777, 0o600);
     const savedAt = new Date(Date.now() - 3_600_000);
     utimesSync(file, savedAt, savedAt);
-    const registry = new Registry(cut.client, { cacheFolder });
-    await using resolver = await registry.resolve(service, { wait: 100, staleMax: "30m" });
+    const registry = new Registry(cut.client, { cacheDir });
+    await using resolver = await registry.resolve(service, { timeout: 100, maxStale: "30m" });
     assert.equal(addresses(resolver), "a:1 b:1");
     assert.equal(resolver.savedAt?.getTime(), savedAt.getTime());
     assert(resolver.staleForMs() >= 3_600_000);
@@ -69,12 +69,12 @@ eachTarget((world) => {
   });
 
   test("instances that are all gone when the cluster is back are shown for a while, as after any outage", async () => {
-    const cacheFolder = folderFor();
+    const cacheDir = folderFor();
     const service = `${world.prefix()}s`;
-    const { direct, registrations, cut } = await savedAndCut(service, cacheFolder);
-    const registry = new Registry(cut.client, { cacheFolder });
-    await using believing = await registry.resolve(service, { wait: 100 });
-    await using doubting = await registry.resolve(service, { wait: 100, whenEmpty: "empty" });
+    const { direct, registrations, cut } = await savedAndCut(service, cacheDir);
+    const registry = new Registry(cut.client, { cacheDir });
+    await using believing = await registry.resolve(service, { timeout: 100 });
+    await using doubting = await registry.resolve(service, { timeout: 100, whenEmpty: "empty" });
     assert.deepEqual([addresses(believing), addresses(doubting)], ["a:1 b:1", "a:1 b:1"]);
     await Promise.all(registrations.map((registration) => registration.close()));
     assert.equal(await direct.kv.count({ prefix: service }), 0);
@@ -86,14 +86,14 @@ eachTarget((world) => {
   });
 
   test("without a list that can be used it waits for the cluster, and says what is wrong with the file", async () => {
-    const cacheFolder = folderFor();
+    const cacheDir = folderFor();
     const service = `${world.prefix()}s`;
-    const { registrations, cut } = await savedAndCut(service, cacheFolder);
-    const registry = new Registry(cut.client, { cacheFolder });
-    assert((await rejection(registry.resolve("unknown", { wait: 100 }))) instanceof WaitTimeoutError);
-    const file = join(cacheFolder, `${encodeURIComponent(service)}.json`);
+    const { registrations, cut } = await savedAndCut(service, cacheDir);
+    const registry = new Registry(cut.client, { cacheDir });
+    assert((await rejection(registry.resolve("unknown", { timeout: 100 }))) instanceof WaitTimeoutError);
+    const file = join(cacheDir, `${encodeURIComponent(service)}.json`);
     writeFileSync(file, readFileSync(file, "utf8").slice(0, -10));
-    assert((await rejection(registry.resolve(service, { wait: 100 }))) instanceof WaitTimeoutError);
+    assert((await rejection(registry.resolve(service, { timeout: 100 }))) instanceof WaitTimeoutError);
     await waitFor("it is told", () =>
       warnings.some((text) => text.startsWith(`${service}: the list in ${file} cannot be used`)),
     );
@@ -108,7 +108,7 @@ eachTarget((world) => {
     const notFolder = join(folderFor(), "file");
     writeFileSync(notFolder, "");
     const service = `${world.prefix()}s`;
-    const registry = new Registry(await world.connect(), { cacheFolder: notFolder });
+    const registry = new Registry(await world.connect(), { cacheDir: notFolder });
     const registration = await registry.register({ service, address: "a:1" });
     await using resolver = await registry.resolve(service);
     assert.equal(addresses(resolver), "a:1");
@@ -123,16 +123,16 @@ eachTarget((world) => {
   });
 
   test("a gRPC channel is given the last list, too", async () => {
-    const cacheFolder = folderFor();
+    const cacheDir = folderFor();
     const service = `${world.prefix()}s`;
-    const { registrations, cut } = await savedAndCut(service, cacheFolder);
+    const { registrations, cut } = await savedAndCut(service, cacheDir);
     const told: string[] = [];
     type ResolverClass = new (target: object, listener: object) => { updateResolution(): void; destroy(): void };
     let ResolverOf: ResolverClass | undefined;
     const registerResolver = (_: string, given: unknown): void => {
       ResolverOf = given as ResolverClass;
     };
-    const registry = new Registry(cut.client, { cacheFolder });
+    const registry = new Registry(cut.client, { cacheDir });
     registerGrpcResolver({ experimental: { registerResolver }, Metadata: grpc.Metadata }, registry);
     const resolver = new ResolverOf!(
       { path: service },

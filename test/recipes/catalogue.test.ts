@@ -97,7 +97,7 @@ eachTarget((world) => {
     await one!.close();
     const three = await direct.register({ service: `${prefix}c`, address: "a:1" });
     assert.equal(shown(list), "a:1 b:1");
-    const error = await rejection(new Registry(cut.client).services({ prefix, wait: 100 }));
+    const error = await rejection(new Registry(cut.client).services({ prefix, timeout: 100 }));
     assert(error instanceof WaitTimeoutError, String(error));
     await cut.proxy.accept();
     await waitFor("it has caught up", () => shown(list) === "b:1 c:1");
@@ -109,8 +109,8 @@ eachTarget((world) => {
     const prefix = world.prefix();
     const registry = new Registry(client);
     for (const name of ["user", "user/admin", "users"]) await client.kv.put(`${prefix}${name}/x`, goValue("a:1"));
-    await using below = await registry.catalogue({ prefix: `${prefix}user/` });
-    await using both = await registry.catalogue({ prefix: `${prefix}user/`, withParent: true });
+    await using below = await registry.catalog({ prefix: `${prefix}user/` });
+    await using both = await registry.catalog({ prefix: `${prefix}user/`, includeParent: true });
     assert.deepEqual(
       [below.services, both.services],
       [[`${prefix}user/admin`], [`${prefix}user`, `${prefix}user/admin`]],

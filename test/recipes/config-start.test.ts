@@ -37,7 +37,7 @@ eachTarget((world) => {
       sources: [defaults({ port: 80 }), cluster(cut.client, { prefix })],
       lastGood,
       logger,
-      wait: "300ms",
+      timeout: "300ms",
     });
     assert.deepEqual(config.current, { port: 80, mode: "safe" });
     assert(config.origin.kind === "incomplete", config.origin.kind);
@@ -62,7 +62,7 @@ eachTarget((world) => {
     await cut.proxy.refuse();
     const logger = memoryLogger();
     const options = { schema, sources: [cluster(cut.client, { prefix })], logger };
-    const error = await rejection(loadConfig({ ...options, wait: "300ms" }));
+    const error = await rejection(loadConfig({ ...options, timeout: "300ms" }));
     assert(error instanceof ConfigError && error.code === "CONFIG_UNAVAILABLE", String(error));
     assert.match(error.message, /no answer from cluster .*127\.0\.0\.1.*not enough: port/);
     const giveUp = new AbortController();

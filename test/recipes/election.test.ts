@@ -208,7 +208,7 @@ eachTarget((world) => {
     const elections = new Elections(client, { prefix: world.prefix() });
     const leadership = await elections.campaign("e", "one");
     const other = new Elections(await world.connect(), { prefix: leadership.name.slice(0, -1) });
-    assert((await rejection(other.campaign("e", "two", { wait: 50 }))) instanceof WaitTimeoutError);
+    assert((await rejection(other.campaign("e", "two", { timeout: 50 }))) instanceof WaitTimeoutError);
     const { leader, candidates } = await other.election("e").inspect();
     assert.equal(leader?.value, "one");
     assert.deepEqual(candidates, []);

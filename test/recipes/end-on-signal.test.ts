@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
-import { endOnSignal } from "../../recipes/index.ts";
+import { gracefulShutdown } from "../../recipes/index.ts";
 import { repositoryRoot } from "../support/paths.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { waitFor } from "../support/wait.ts";
@@ -57,7 +57,7 @@ test("the end begins once, names what fails, goes on with the rest, and does not
   const exit = (code: number): void => void codes.push(code);
   const warnings: string[] = [];
   const onWarning = ({ name, message }: Error): void => {
-    if (name === "QuorateEndWarning") warnings.push(message);
+    if (name === "QuorateShutdownWarning") warnings.push(message);
   };
   process.on("warning", onWarning);
   try {
@@ -66,13 +66,13 @@ test("the end begins once, names what fails, goes on with the rest, and does not
     const failing = (): never => {
       throw new Error("stuck");
     };
-    using ending = endOnSignal({ servers: [server, failing], release: [() => done.push("released")], exit });
-    const first = ending.begin();
+    using ending = gracefulShutdown({ servers: [server, failing], resources: [() => done.push("released")], exit });
+    const first = ending.shutdown();
     assert(ending.signal.aborted);
-    assert.deepEqual([await first, await ending.begin()], [1, 1]);
+    assert.deepEqual([await first, await ending.shutdown()], [1, 1]);
     assert.deepEqual([codes, done, server.listening], [[1], ["released"], false]);
-    using endless = endOnSignal({ servers: [() => new Promise(() => undefined)], limit: 20, exit });
-    assert.equal(await endless.begin(), 1);
+    using endless = gracefulShutdown({ servers: [() => new Promise(() => undefined)], gracePeriod: 20, exit });
+    assert.equal(await endless.shutdown(), 1);
     await waitFor("both are told", () => warnings.length === 2);
     assert.match(warnings.join("\n"), /a server failed to end: stuck\nnot everything has ended within 20 ms/);
   } finally {

@@ -125,7 +125,7 @@ eachTarget((world) => {
     });
     const working = once(client, name, () => ended);
     await waitFor("it has begun", async () => (await client.kv.keys({ prefix: `${name}/` })).length > 0);
-    const error = await rejection(once(client, name, () => undefined, { wait: 50 }));
+    const error = await rejection(once(client, name, () => undefined, { timeout: 50 }));
     assert(error instanceof WaitTimeoutError);
     end();
     assert.equal(await working, true);
@@ -168,7 +168,7 @@ eachTarget((world) => {
       const runs: number[] = [];
       await using job = schedule(client, prefix + name, "0 0 * * *", ({ slot }) => runs.push(slot.getTime()), options);
       await waitFor("it is ready", () => job.state === "running");
-      const expected = { all: 3, latest: 1, none: 0 }[options.missed ?? "latest"] + (options.repeatInterrupted ? 1 : 0);
+      const expected = { all: 3, latest: 1, none: 0 }[options.missed ?? "latest"] + (options.retryInterrupted ? 1 : 0);
       await waitFor("it has run", () => runs.length >= expected);
       await sleep(50);
       return runs.map((slot) => (slot - today) / dayMs);
@@ -177,7 +177,7 @@ eachTarget((world) => {
     assert.deepEqual(await runsOf("b", "done", {}), [0]);
     assert.deepEqual(await runsOf("c", "done", { missed: "none" }), []);
     assert.deepEqual(await runsOf("d", "running", { missed: "none" }), []);
-    assert.deepEqual(await runsOf("e", "running", { missed: "none", repeatInterrupted: true }), [-3]);
+    assert.deepEqual(await runsOf("e", "running", { missed: "none", retryInterrupted: true }), [-3]);
   });
 
   test("a run that fails is told and written down, and the next one comes; a bad pattern is refused at once", async () => {

@@ -61,7 +61,7 @@ eachTarget(
       proxy.heal();
       await waitFor("the proxy is in use again", () => passes(proxy));
       await sleep(200);
-      assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, poison: 0 });
+      assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 });
     });
   },
   { isAlone: true },

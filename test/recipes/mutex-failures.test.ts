@@ -15,13 +15,13 @@ eachTarget((world) => {
       const name = `${world.prefix()}lock`;
       const session = await openSession(cut.client, { ttl: "60s" });
       cut.proxy.cutNext("toClient");
-      const lock = await new Mutex(cut.client, name, { session }).acquire({ wait: "30s" });
+      const lock = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
       assert.deepEqual(await keysBelow(direct, `${name}/`), [lock.key]);
       assert.equal((await direct.kv.get(lock.key))?.createRevision, lock.token);
       assert.equal(session.state, "held");
       // The next turn of the same key must not be disturbed by what was unclear about this one.
       await lock.release();
-      const again = await new Mutex(cut.client, name, { session }).acquire({ wait: "30s" });
+      const again = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
       assert(again.token > lock.token);
       await sleep(100);
       assert.equal(again.state, "held");
@@ -59,7 +59,7 @@ eachTarget((world) => {
     assert.equal(session.state, "held");
     assert(revision > 0n);
     // And the name can be locked, by this session as by others.
-    const lock = await new Mutex(cut.client, name, { session }).acquire({ wait: "30s" });
+    const lock = await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" });
     await sleep(100);
     assert.equal(lock.state, "held");
     await lock.release();
@@ -72,7 +72,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}lock`;
     const session = await openSession(client, { ttl: "60s" });
     proxy.blackhole("toServer");
-    const lock = await new Mutex(client, name, { session }).acquire({ wait: "30s" });
+    const lock = await new Mutex(client, name, { session }).acquire({ timeout: "30s" });
     await lock.release();
     assert.deepEqual(await keysBelow(direct, `${name}/`), []);
     const other = await new Mutex(direct, name).acquire();
@@ -92,7 +92,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}lock`;
     const session = await openSession(cut.client, { ttl: "60s" });
     cut.proxy.cutNext("toClient");
-    await (await new Mutex(cut.client, name, { session }).acquire({ wait: "30s" })).release();
+    await (await new Mutex(cut.client, name, { session }).acquire({ timeout: "30s" })).release();
     // What a request does that was thought to be lost: it makes the key when nobody wants it any more.
     const key = `${name}/${formatLeaseId(session.id)}`;
     const ghost = await direct.kv.put(key, "late", { leaseId: session.id });

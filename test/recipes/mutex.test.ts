@@ -237,7 +237,7 @@ eachTarget((world) => {
     const nested: HeldLock[] = [];
     // More than are looked at in one step.
     for (let index = 0; index < 20; index++) nested.push(await new Mutex(one!, `${name}/${index}`).acquire());
-    const outer = await new Mutex(other!, name).acquire({ wait: "30s" });
+    const outer = await new Mutex(other!, name).acquire({ timeout: "30s" });
     const queued = new Mutex(one!, name).acquire();
     await waitFor("it waits", async () => (await new Mutex(one!, name).inspect()).waiters.length === 1);
     assert.equal(await new Mutex(await world.connect(), name).tryAcquire(), undefined);
@@ -267,13 +267,13 @@ eachTarget((world) => {
     const [one, other] = await connectMany(2);
     const name = `${world.prefix()}lock`;
     const held = await new Mutex(one!, name).acquire();
-    const error = await rejection(new Mutex(other!, name).acquire({ wait: 50 }));
+    const error = await rejection(new Mutex(other!, name).acquire({ timeout: 50 }));
     assert(error instanceof WaitTimeoutError && error.code === "WAIT_TIMEOUT" && error.outcome === "notApplied");
     assert.deepEqual(await keysBelow(one!, `${name}/`), [held.key]);
     // Also for those who wait inside this process.
-    assert((await rejection(new Mutex(one!, name).acquire({ wait: 50 }))) instanceof WaitTimeoutError);
+    assert((await rejection(new Mutex(one!, name).acquire({ timeout: 50 }))) instanceof WaitTimeoutError);
     await held.release();
-    await (await new Mutex(one!, name).acquire({ wait: "30s" })).release();
+    await (await new Mutex(one!, name).acquire({ timeout: "30s" })).release();
   });
 
   test("giving up rejects with the reason, and nothing is left in the queue", async () => {

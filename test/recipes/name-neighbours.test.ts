@@ -19,20 +19,20 @@ eachTarget((world) => {
     await queue.add("later", { delay: 1 });
     const seen: string[] = [];
     for (let count = 0; count < 3; count++) {
-      const item = await queue.take({ wait: "30s" });
+      const item = await queue.take({ timeout: "30s" });
       seen.push(item.value);
       await item.done();
     }
     assert.deepEqual(seen.sort(), ["a", "b", "later"]);
-    await assert.rejects(queue.take({ wait: 0 }), /an item of .* was not there within 0 ms/);
+    await assert.rejects(queue.take({ timeout: 0 }), /an item of .* was not there within 0 ms/);
     const { ready, ...rest } = await queue.inspect();
-    assert.deepEqual(rest, { delayed: 0, claimed: 0, poison: 0 });
-    assert.deepEqual(await queue.poison.list(), []);
+    assert.deepEqual(rest, { delayed: 0, claimed: 0, deadLetters: 0 });
+    assert.deepEqual(await queue.deadLetters.list(), []);
     assert.equal(await total.get(), 41n);
     assert.equal((await lock.release()).released, true);
     for (const other of others) {
       await other.add("more");
-      assert.deepEqual(await other.inspect(), { ready: 3, delayed: 0, claimed: 0, poison: 0 });
+      assert.deepEqual(await other.inspect(), { ready: 3, delayed: 0, claimed: 0, deadLetters: 0 });
       await (await other.take()).done();
       await other.close();
     }
@@ -52,7 +52,7 @@ eachTarget((world) => {
     await using queue = new Queue(client, name);
     await queue.add("a", { priority: 99_999 });
     await queue.inspect();
-    const calls = await countCalls(proxy.endpoint, async () => (await queue.take({ wait: 0 })).done());
+    const calls = await countCalls(proxy.endpoint, async () => (await queue.take({ timeout: 0 })).done());
     assert(calls < 20, `${calls} calls`);
   });
 
@@ -67,7 +67,7 @@ eachTarget((world) => {
     await new Counter(client, `${name}/writes`).add();
     await using member = await new Group(client, `${name}/readers`).join({ id: "1" });
     const lock = new ReadWriteLock(client, name);
-    for (const side of [lock.read, lock.write]) await (await side.acquire({ wait: "30s" })).release();
+    for (const side of [lock.read, lock.write]) await (await side.acquire({ timeout: "30s" })).release();
     assert.equal(member.state, "joined");
     for (const other of locks) await other.release();
   });

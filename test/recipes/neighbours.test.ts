@@ -19,7 +19,7 @@ eachTarget((world) => {
     const leased = await client.lease.grant({ ttl: "60s" });
     // Under a lease, and named like one: but not like its own.
     await client.kv.put(`${name}/${formatLeaseId(leased.id + 1n)}`, "here", { leaseId: leased.id });
-    const lock = await new Mutex(client, name).acquire({ wait: "20s" });
+    const lock = await new Mutex(client, name).acquire({ timeout: "20s" });
     const text = new RegExp(`${name}/(42|cafe) lies where the queue for ${name} is`);
     await waitFor("the user is warned", () => warnings.some(({ message }) => text.test(message)));
     process.off("warning", onWarning);
@@ -38,7 +38,7 @@ eachTarget((world) => {
     const election = new Election(client, name);
     const observation = election.observe();
     assert.equal((await observation.next()).value?.leader, undefined);
-    const leadership = await election.campaign("node-1", { wait: "20s" });
+    const leadership = await election.campaign("node-1", { timeout: "20s" });
     assert.equal((await observation.next()).value?.leader?.value, "node-1");
     assert.equal((await election.leader())?.key, leadership.key);
     await observation.close();
@@ -55,7 +55,7 @@ eachTarget((world) => {
     await direct.lease.adopt(session.id);
     cut.proxy.blackhole("toClient");
     await waitFor("it is lost", () => lock.signal.aborted);
-    const next = new Mutex(direct, name).acquire({ wait: "60s" });
+    const next = new Mutex(direct, name).acquire({ timeout: "60s" });
     cut.proxy.heal();
     const successor = await next;
     assert(successor.token > lock.token);
@@ -82,7 +82,7 @@ eachTarget((world) => {
     await cut.proxy.refuse();
     await waitFor("it is noticed", () => cut.client.status !== "connected");
     const mutex = new Mutex(cut.client, name);
-    await assert.rejects(mutex.acquire({ wait: "1s" }), (error: Error) => {
+    await assert.rejects(mutex.acquire({ timeout: "1s" }), (error: Error) => {
       assert.match(error.message, /the cluster gave no answer within 1000 ms: .*(connect|reach|unavailable)/i);
       return error.cause instanceof Error;
     });

@@ -27,7 +27,7 @@ eachTarget((world) => {
     assert.deepEqual([registration.state, await keysBelow(other, service)], ["drained", []]);
     // What it says of itself changes, but that does not bring it back.
     await registration.update({ metadata: { version: 2 } });
-    assert.equal(await registry.drain(instance!), "gone");
+    assert.equal(await registry.drain(instance!), "notFound");
     assert.deepEqual(await keysBelow(other, service), []);
 
     assert.equal(await registry.resume(instance!), "done");
@@ -47,7 +47,7 @@ eachTarget((world) => {
     await client.kv.put(`${service}/x`, JSON.stringify({ Op: 0, Addr: "a:1", Metadata: { v: 1 }, Instance: silent }));
     const [instance] = await registry.inspect(service);
     await using resolver = await registry.resolve(service);
-    assert.equal(await registry.drain(instance!, { wait: 50 }), "unanswered");
+    assert.equal(await registry.drain(instance!, { timeout: 50 }), "unconfirmed");
     await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
     const [after] = await registry.inspect(service);
     assert.deepEqual([after?.state, after?.metadata], ["leaving", { v: 1 }]);
@@ -55,7 +55,7 @@ eachTarget((world) => {
     await waitFor("resolvers have it again", () => resolver.endpoints[0]?.address === "a:1");
 
     await client.kv.delete(`${service}/x`);
-    assert.equal(await registry.resume(instance!, { wait: 50 }), "unanswered");
+    assert.equal(await registry.resume(instance!, { timeout: 50 }), "unconfirmed");
     assert.deepEqual(await keysBelow(client, service), [], "the wish is taken back");
   });
 
@@ -68,6 +68,6 @@ eachTarget((world) => {
     await using resolver = await registry.resolve(service);
     assert.equal(await registry.drain(instance!), "removed");
     await waitFor("resolvers have left it", () => resolver.endpoints.length === 0);
-    assert.deepEqual([await registry.drain(instance!), await registry.resume(instance!)], ["gone", "gone"]);
+    assert.deepEqual([await registry.drain(instance!), await registry.resume(instance!)], ["notFound", "notFound"]);
   });
 });

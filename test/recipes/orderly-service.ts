@@ -1,7 +1,7 @@
 // A service as its main program would have it: it answers each request when its parent says so, and ends on SIGTERM.
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import { endOnSignal, Registry } from "../../recipes/index.ts";
+import { gracefulShutdown, Registry } from "../../recipes/index.ts";
 import { connect } from "../../sdk/index.ts";
 
 const [endpoint, service] = process.argv.slice(2);
@@ -14,7 +14,7 @@ const server = createServer((_, response) => {
 await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
 const { port } = server.address() as AddressInfo;
 const registration = await new Registry(client).register({ service: service!, address: "127.0.0.1", port });
-endOnSignal({ registrations: [registration], wait: "50ms", servers: [server], release: [client] });
+gracefulShutdown({ registrations: [registration], drainDelay: "50ms", servers: [server], resources: [client] });
 process.on("message", () => {
   for (const response of open.splice(0)) response.end("answered");
 });

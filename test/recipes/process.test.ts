@@ -26,7 +26,7 @@ eachTarget((world) => {
       const never = schedule(client, "never", "0 0 1 1 *", () => undefined);
       const queue = new Queue(client, "jobs");
       queue.consume(() => undefined);
-      await new Promise((resolve) => paused.on("state", (state) => state === "pausing" && resolve()));
+      await new Promise((resolve) => paused.on("state", (state) => state === "backoff" && resolve()));
       await queue.add("x");
       await client.close();
       console.log("closed");`;

@@ -23,25 +23,25 @@ eachTarget((world) => {
     await queue.addAll(["a", "b", "c"]);
     await queue.add("urgent", { priority: 1 });
     await queue.add("later", { priority: 0, delay: 300 });
-    assert.deepEqual(await queue.inspect(), { ready: 4, delayed: 1, claimed: 0, poison: 0 });
+    assert.deepEqual(await queue.inspect(), { ready: 4, delayed: 1, claimed: 0, deadLetters: 0 });
     const taken: string[] = [];
     const items: QueueItem[] = [];
     for (let i = 0; i < 4; i++) {
-      const item = await queue.take({ wait: "30s" });
+      const item = await queue.take({ timeout: "30s" });
       // On a slow machine the delayed one may be due by now, and then it is first.
       if (item.value !== "later") taken.push(item.value);
       items.push(item);
     }
     if (items.every(({ value }) => value !== "later")) {
-      const late = await queue.take({ wait: "30s" });
+      const late = await queue.take({ timeout: "30s" });
       assert.equal(late.value, "later");
       await late.done();
-    } else items.push(await queue.take({ wait: "30s" }));
+    } else items.push(await queue.take({ timeout: "30s" }));
     assert.deepEqual(taken.slice(0, 3), ["urgent", "a", "b"]);
     assert.equal((await queue.inspect()).claimed, items.length);
     for (const item of items) await item.done();
-    assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, poison: 0 });
-    assert((await rejection(queue.take({ wait: 50 }))) instanceof WaitTimeoutError);
+    assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 });
+    assert((await rejection(queue.take({ timeout: 50 }))) instanceof WaitTimeoutError);
   });
 
   test("what is ready lies as Go's priority queue has it, and what that client adds is taken", async () => {
@@ -79,7 +79,7 @@ eachTarget((world) => {
     await waitFor("all are done", () => done.length >= expected.length);
     await Promise.all(consumers.map((consumer) => consumer.close()));
     assert.deepEqual([...done].sort(), [...expected].sort());
-    assert.deepEqual(await queues[0]!.inspect(), { ready: 0, delayed: 0, claimed: 0, poison: 0 });
+    assert.deepEqual(await queues[0]!.inspect(), { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 });
     await Promise.all(queues.map((queue) => queue.close()));
   });
 
@@ -91,7 +91,7 @@ eachTarget((world) => {
     await using living = new Queue(other, `${prefix}mails`);
     await dying.add("a");
     const item = await dying.take();
-    const waiting = living.take({ wait: "60s" });
+    const waiting = living.take({ timeout: "60s" });
     await sleep(50);
     assert(!(await isSettled(waiting)));
     await other.lease.revoke(session.id);
@@ -107,7 +107,7 @@ eachTarget((world) => {
   test("an item that fails comes again and is poison in the end; from there it is tried again or thrown away", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { attemptsMax: 3, retryDelay: 10 });
+    await using queue = new Queue(client, name, { maxAttempts: 3, retryDelay: 10 });
     await queue.addAll(["bad", "good"]);
     const attempts: number[] = [];
     let isMended = false;
@@ -118,16 +118,16 @@ eachTarget((world) => {
     });
     const failures: unknown[] = [];
     consumer.on("failure", (error) => failures.push(error));
-    await waitFor("it is put aside", async () => (await queue.inspect()).poison === 1);
+    await waitFor("it is put aside", async () => (await queue.inspect()).deadLetters === 1);
     assert.deepEqual(attempts, [1, 2, 3]);
-    const [poison] = await queue.poison.list();
+    const [poison] = await queue.deadLetters.list();
     assert.deepEqual([poison?.value, poison?.failures, poison?.reason], ["bad", 3, "Error: no such address"]);
     isMended = true;
-    assert.equal(await queue.poison.retry(poison!.id), true);
+    assert.equal(await queue.deadLetters.retry(poison!.id), true);
     await waitFor("it was tried again", () => attempts.length === 4);
     await consumer.close();
     assert.equal(attempts[3], 1);
-    assert.equal(await queue.poison.discard(poison!.id), false);
+    assert.equal(await queue.deadLetters.discard(poison!.id), false);
     assert.equal(failures.length, 3);
     assert.deepEqual(await keysBelow(client, `__${name}//reasons/`), []);
   });
@@ -166,12 +166,12 @@ eachTarget((world) => {
     const values: string[] = [];
     for (let i = 0; i < 4; i++) {
       cut.proxy.cutNext("toClient");
-      const item = await queue.take({ wait: "60s" });
+      const item = await queue.take({ timeout: "60s" });
       values.push(item.value);
       await item.done();
     }
     assert.deepEqual(values, ["first", "a", "b", "c"]);
-    assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, poison: 0 });
+    assert.deepEqual(await queue.inspect(), { ready: 0, delayed: 0, claimed: 0, deadLetters: 0 });
   });
 
   test("an item that is held up on its way, and was added again and done, does not come back", async () => {
@@ -187,24 +187,24 @@ eachTarget((world) => {
     proxy.heal();
     await waitFor("the proxy is in use again", () => passes(proxy));
     await sleep(200);
-    assert.deepEqual(await new Queue(direct, name).inspect(), { ready: 0, delayed: 1, claimed: 0, poison: 0 });
+    assert.deepEqual(await new Queue(direct, name).inspect(), { ready: 0, delayed: 1, claimed: 0, deadLetters: 0 });
   });
 
   test("a value that does not fit is refused when it is added, and put aside when it comes from elsewhere", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     const codec = json(z.object({ to: z.string() }));
-    await using queue = new Queue(client, name, { codec, attemptsMax: 1 });
+    await using queue = new Queue(client, name, { codec, maxAttempts: 1 });
     await client.kv.put(`${name}/00100/0000000000000000`, "not json");
-    const taking = queue.take({ wait: "30s" });
-    await waitFor("it is put aside", async () => (await queue.inspect()).poison === 1);
+    const taking = queue.take({ timeout: "30s" });
+    await waitFor("it is put aside", async () => (await queue.inspect()).deadLetters === 1);
     await queue.add({ to: "somebody" });
     const item = await taking;
     assert.equal(item.value.to, "somebody");
-    const [poison] = await queue.poison.list();
+    const [poison] = await queue.deadLetters.list();
     assert.equal(poison?.value, undefined);
     assert.match(poison?.reason ?? "", /JSON/);
-    assert.equal(await queue.poison.discard(poison!.id), true);
+    assert.equal(await queue.deadLetters.discard(poison!.id), true);
     await item.release();
     const again = await queue.take();
     assert.deepEqual([again.id, again.attempt], [item.id, 1]);
@@ -216,7 +216,7 @@ eachTarget((world) => {
   test("what the server refuses leaves the item ours, and one refused item holds up nobody", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { attemptsMax: 1 });
+    await using queue = new Queue(client, name, { maxAttempts: 1 });
     await queue.add("a");
     const item = await queue.take();
     const tooMany = Array.from({ length: 200 }, (_, index) => op.put(`${name}-x/${index}`, ""));
@@ -224,10 +224,10 @@ eachTarget((world) => {
     assert.equal(item.isSettled, false);
     await assert.rejects(item.fail("late", { delayMs: Number.NaN }), RangeError);
     await item.fail("cannot be done");
-    assert.equal((await queue.inspect()).poison, 1);
+    assert.equal((await queue.inspect()).deadLetters, 1);
     const other = new Queue(client, `${name}/of-others`);
     await other.add("theirs");
-    assert((await rejection(queue.take({ wait: 100 }))) instanceof WaitTimeoutError);
+    assert((await rejection(queue.take({ timeout: 100 }))) instanceof WaitTimeoutError);
     const waiting = queue.take();
     await queue.close();
     await assert.rejects(waiting, /closed/);
@@ -252,7 +252,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const queue = new Queue(client, `${world.prefix()}mails`);
     const troubles: unknown[] = [];
-    const consumer = queue.consume(() => undefined).on("trouble", (error) => troubles.push(error));
+    const consumer = queue.consume(() => undefined).on("warning", (error) => troubles.push(error));
     const waiting = rejection(queue.take());
     await queue.inspect();
     await client.close();
@@ -266,8 +266,8 @@ eachTarget((world) => {
     const name = `${world.prefix()}mails`;
     await using queue = new Queue(client, name, { session: { ttl: "59s" } });
     await queue.add("a");
-    const item = await queue.take({ wait: 0 });
-    const waiting = queue.take({ wait: "60s" });
+    const item = await queue.take({ timeout: 0 });
+    const waiting = queue.take({ timeout: "60s" });
     await waitFor("it waits", () => client.inspect().watches.length >= 3);
     await client.lease.revoke((await client.kv.list({ prefix: `__${name}//claims/` })).items[0]!.leaseId);
     const again = await waiting;

@@ -28,7 +28,7 @@ eachTarget((world) => {
     );
     await cut.proxy.refuse();
     const updating = drained!.update({ metadata: "never stored" });
-    const results = await Promise.all([drained!.drain({ wait: 10 }), closed!.close()]);
+    const results = await Promise.all([drained!.drain({ drainDelay: 10 }), closed!.close()]);
     for (const result of results) {
       assert(!result.removed);
       assert.match(result.error.message, /not confirmed that it is off the list; still trying: .*127\.0\.0\.1/);
@@ -47,13 +47,13 @@ eachTarget((world) => {
     const registry = new Registry(cut.client);
     await cut.proxy.refuse();
     await waitFor("it is cut off", () => cut.client.status !== "connected");
-    const registering = await rejection(registry.register({ service, address: "a:1", wait: "300ms" }));
+    const registering = await rejection(registry.register({ service, address: "a:1", timeout: "300ms" }));
     assert(registering instanceof WaitTimeoutError, String(registering));
     assert.match(
       registering.message,
       /registration of .* at a:1: the cluster gave no answer within 300 ms: .*127\.0\.0\.1/,
     );
-    const resolving = await rejection(registry.resolve(service, { wait: "300ms" }));
+    const resolving = await rejection(registry.resolve(service, { timeout: "300ms" }));
     assert(resolving instanceof WaitTimeoutError, String(resolving));
     assert.match(resolving.message, /resolution of .*: the cluster gave no answer within 300 ms: .*127\.0\.0\.1/);
   });
@@ -89,7 +89,7 @@ eachTarget((world) => {
     const run = (): never => {
       throw new Error("no database");
     };
-    const options = { service: `${world.prefix()}s`, address: "a:1", check: { run, interval: 10 }, wait: 100 };
+    const options = { service: `${world.prefix()}s`, address: "a:1", check: { run, interval: 10 }, timeout: 100 };
     const error = await rejection(new Registry(client).register(options));
     assert(error instanceof WaitTimeoutError, String(error));
     assert.match(error.message, /its check did not pass within 100 ms: no database/);

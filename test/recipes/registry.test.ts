@@ -243,7 +243,7 @@ eachTarget((world) => {
     const service = `${world.prefix()}s`;
     const registration = await new Registry(client).register({ service, address: "a:1" });
     const states = statesOf(registration);
-    await registration.drain({ wait: 10 });
+    await registration.drain({ drainDelay: 10 });
     assert.equal(await client.kv.get(registration.key), undefined);
     await registration.update({ metadata: "changed meanwhile" });
     assert.equal(await client.kv.get(registration.key), undefined);
@@ -258,7 +258,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     let answer: () => unknown = () => false;
-    const check = { run: () => answer(), interval: 10, timeout: 50, failuresMax: 2 };
+    const check = { run: () => answer(), interval: 10, timeout: 50, failureThreshold: 2 };
     const registering = new Registry(client).register({ service, address: "a:1", check });
     registering.catch(() => undefined);
     await sleep(100);
@@ -277,7 +277,7 @@ eachTarget((world) => {
     assert.deepEqual(states, ["unhealthy", "registering", "registered", "unhealthy", "registering", "registered"]);
     await registration.close();
     answer = () => false;
-    const sick = new Registry(client).register({ service, address: "b:1", check, wait: 100 });
+    const sick = new Registry(client).register({ service, address: "b:1", check, timeout: 100 });
     assert((await rejection(sick)) instanceof WaitTimeoutError);
     assert.deepEqual(await keysBelow(client, `${service}/`), []);
   });

@@ -140,7 +140,7 @@ eachTarget((world) => {
     const direct = await world.connect();
     const service = `${world.prefix()}s`;
     const [one, two] = await register(direct, service, "a:1", "b:1");
-    await using resolver = await new Registry(cut.client).resolve(service, { staleMax: "5s", whenEmpty: "empty" });
+    await using resolver = await new Registry(cut.client).resolve(service, { maxStale: "5s", whenEmpty: "empty" });
     const seen = record(resolver);
     await waitFor("it is connected", () => resolver.staleForMs() === 0);
     await cut.proxy.refuse();
@@ -232,7 +232,9 @@ eachTarget((world) => {
     const client = await world.connect();
     const service = `${world.prefix()}s`;
     const [a, b] = await register(client, service, "a:1", "b:1");
-    await using resolver = await new Registry(client).resolve(service, { backoff: { firstMs: 60_000, maxMs: 60_000 } });
+    await using resolver = await new Registry(client).resolve(service, {
+      backoff: { initialMs: 60_000, maxMs: 60_000 },
+    });
     const called: string[] = [];
     const call = async ({ address }: Endpoint): Promise<string> => {
       called.push(address);

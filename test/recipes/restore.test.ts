@@ -17,7 +17,7 @@ const bump = ["--bump-revision=1000000", "--mark-compacted"];
 const credentials = { name: "root", password: "secret" };
 const schema: StandardSchema = { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } };
 const configOf = (client: Client) =>
-  loadConfig({ schema, sources: [cluster(client, { prefix: "config/" })], wait: "1m" });
+  loadConfig({ schema, sources: [cluster(client, { prefix: "config/" })], timeout: "1m" });
 const shows = (config: object, color: string) => () => JSON.stringify(config) === JSON.stringify({ color });
 
 async function setUp(t: TestContext, target: Target, { hasAuth = false } = {}) {

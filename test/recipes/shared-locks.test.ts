@@ -129,7 +129,7 @@ eachTarget((world) => {
     const name = `${world.prefix()}exports`;
     const semaphore = new Semaphore(client, name, { permits: 1 });
     const held = await semaphore.acquire();
-    assert((await rejection(semaphore.acquire({ wait: 100 }))) instanceof WaitTimeoutError);
+    assert((await rejection(semaphore.acquire({ timeout: 100 }))) instanceof WaitTimeoutError);
     const giveUp = new AbortController();
     const waiting = semaphore.acquire({ signal: giveUp.signal });
     giveUp.abort();
@@ -145,7 +145,7 @@ eachTarget((world) => {
     const semaphore = new Semaphore(cut.client, name, { permits: 3, session: { ttl: "60s" } });
     await (await semaphore.acquire()).release();
     cut.proxy.cutNext("toClient");
-    const permit = await semaphore.acquire({ wait: "30s" });
+    const permit = await semaphore.acquire({ timeout: "30s" });
     assert.deepEqual(await keysBelow(direct, `${name}/holders/`), [permit.key]);
     await permit.release();
   });
@@ -162,7 +162,7 @@ eachTarget((world) => {
     const seen = await lock.inspect();
     assert.deepEqual([seen.readers.length, seen.writer], [2, undefined]);
     assert.deepEqual(
-      seen.waiters.map(({ wants }) => wants),
+      seen.waiters.map(({ mode }) => mode),
       ["write", "read", "write"],
     );
     assert.equal(await lock.read.tryAcquire(), undefined);
@@ -226,7 +226,7 @@ eachTarget((world) => {
     // One of them is not to be had: nothing is held in the end.
     const taken = await new Mutex(other, `${prefix}b`).acquire();
     const locks = new Locks(mine, { prefix });
-    assert((await rejection(locks.acquireAll(["a", "b", "a"], { wait: 200 }))) instanceof WaitTimeoutError);
+    assert((await rejection(locks.acquireAll(["a", "b", "a"], { timeout: 200 }))) instanceof WaitTimeoutError);
     assert.deepEqual(await keysBelow(mine, `${prefix}a/`), []);
     await taken.release();
     await assert.rejects(acquireAll([new Mutex(mine, `${prefix}a`), new Mutex(mine, `${prefix}a`)]), /asked for twice/);

@@ -157,7 +157,7 @@ eachTarget(
 
     test("spans of calls and locks belong to the span in which they were asked for", async () => {
       exporter.reset();
-      const stop = traceSpans(openTelemetry, { onlyWithParent: true });
+      const stop = traceSpans(openTelemetry, { requireParentSpan: true });
       await using client = await connect(world.server.endpoint);
       const name = `${world.prefix()}lock`;
       const request = openTelemetry.trace.getTracer("test").startSpan("request");

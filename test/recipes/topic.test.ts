@@ -41,7 +41,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const topic = new Topic(client, `${world.prefix()}prices`);
     await topic.publish("too early");
-    const first = topic.read({ as: "index" });
+    const first = topic.read({ name: "index" });
     const begun = first.next();
     await waitFor("it has begun", () =>
       client.inspect().watches.some(({ keys }) => keys.startsWith(`${topic.name}/m`)),
@@ -52,7 +52,7 @@ eachTarget((world) => {
     await first.close();
     await topic.publish("d");
     // What it had in hand when it ended comes again.
-    const second = topic.read({ as: "index" });
+    const second = topic.read({ name: "index" });
     assert.deepEqual(await take(second, 1), ["b"]);
     assert.deepEqual(await take(second, 2), ["c", "d"]);
     await second.close();

@@ -112,7 +112,7 @@ eachTarget((world) => {
     await cut.proxy.refuse();
     await waitFor("it is noticed", () => cut.client.status !== "connected");
     const patient = value.set("b");
-    const impatient = [value.get({ wait: 200 }), value.set("c", { wait: 200 })].map(rejection);
+    const impatient = [value.get({ timeout: 200 }), value.set("c", { timeout: 200 })].map(rejection);
     for (const error of await Promise.all(impatient)) assert.equal(error.name, "WaitTimeoutError");
     await cut.proxy.accept();
     await patient;

@@ -44,7 +44,7 @@ async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
   const patience = new Patience(claim.name, options);
   let entry: QueueEntry | undefined;
   try {
-    const session = await claim.sessions.get(patience.signal, patience.onTrouble);
+    const session = await claim.sessions.get(patience.signal, patience.onError);
     claim.check?.(session);
     const scope = followSignals(session.signal, patience.signal);
     const place = claim.place(session.id);
@@ -56,7 +56,7 @@ async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
     publish(claim, "held", entry.token, startMs, undefined);
     return { entry, revision };
   } catch (error) {
-    publish(claim, "given-up", entry?.token ?? 0n, startMs, error);
+    publish(claim, "failed", entry?.token ?? 0n, startMs, error);
     throw error;
   } finally {
     patience.dispose();
@@ -93,7 +93,7 @@ async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired 
   const startMs = monotonicMs();
   const patience = new Patience(claim.name, options);
   try {
-    const session = await claim.sessions.get(patience.signal, patience.onTrouble);
+    const session = await claim.sessions.get(patience.signal, patience.onError);
     claim.check?.(session);
     const place = claim.place(session.id);
     const turn = await takeTurnNow(session, place.key, claim.seats);
@@ -109,7 +109,7 @@ async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired 
   }
 }
 
-function publish(claim: Claim, event: "held" | "given-up", token: bigint, startMs: number, error: unknown): void {
+function publish(claim: Claim, event: "held" | "failed", token: bigint, startMs: number, error: unknown): void {
   if (!ownershipChannel.hasSubscribers) return;
   const { kind, name } = claim;
   ownershipChannel.publish({ kind, event, name, token, ms: monotonicMs() - startMs, error });

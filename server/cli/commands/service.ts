@@ -17,8 +17,8 @@ export const list = {
     context.expectAtMost(1, "service list takes at most a prefix");
     const [prefix = ""] = context.args;
     const registry = new Registry(await context.client());
-    const wait = context.flags.durationMs("command-timeout");
-    await using services = await registry.services({ prefix, wait }).catch(advise("read", prefix));
+    const timeout = context.flags.durationMs("command-timeout");
+    await using services = await registry.services({ prefix, timeout }).catch(advise("read", prefix));
     await print(context, { kind: "service-list", services: services.services });
   },
 };
@@ -30,9 +30,9 @@ export const show = {
       throw badArguments("service show takes a name: type quorate service list to see what there is");
     context.expectAtMost(1, "service show takes one name");
     const registry = new Registry(await context.client());
-    const wait = context.flags.durationMs("command-timeout");
+    const timeout = context.flags.durationMs("command-timeout");
     const service = checked(() => checkedService(name));
-    const instances = await registry.inspect(service, { wait }).catch(advise("read", `${service}/`));
+    const instances = await registry.inspect(service, { timeout }).catch(advise("read", `${service}/`));
     if (instances.length === 0) {
       throw new CommandError(`${name} has no instances: type quorate service list to see which services have some`);
     }
@@ -116,7 +116,7 @@ export const run = {
     if (!over.signal.aborted) {
       if (registration !== undefined) {
         const signal = AbortSignal.any([over.signal, orders.hurry]);
-        const result = await registration.drain({ wait: drainMs, signal });
+        const result = await registration.drain({ drainDelay: drainMs, signal });
         if (!result.removed) context.warn(result.error.message);
       }
       orders.passAllTo(program);

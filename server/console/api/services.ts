@@ -1,5 +1,5 @@
 // Which services there are, and who stands behind one: both live.
-import type { Endpoint, InstanceInspection, InstanceName } from "../../../recipes/index.ts";
+import type { Endpoint, InstanceInspection, InstanceRef } from "../../../recipes/index.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { pause } from "../../lib/sleep.ts";
@@ -97,7 +97,7 @@ function order(path: string, work: "drain" | "resume"): Route {
   };
 }
 
-function readOrder(body: unknown): InstanceName & { readonly service: string } {
+function readOrder(body: unknown): InstanceRef & { readonly service: string } {
   const { service, key, address, instanceId } = (body ?? {}) as { readonly [field: string]: unknown };
   const isWhole = typeof service === "string" && typeof key === "string" && typeof address === "string";
   if (!isWhole || !key.startsWith(`${service}/`) || (instanceId !== undefined && typeof instanceId !== "string")) {

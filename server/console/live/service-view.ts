@@ -1,12 +1,12 @@
 // All services as the console has seen them: what the store has, followed live, and what it does not tell, which is when something
 // changed and who has gone.
 import {
-  type Catalogue,
-  type CatalogueChange,
+  type Catalog,
+  type CatalogChange,
+  type DrainResult,
   type Endpoint,
   type InstanceInspection,
-  type InstanceName,
-  type OrderResult,
+  type InstanceRef,
   Registry,
 } from "../../../recipes/index.ts";
 import type { Client } from "../../../sdk/index.ts";
@@ -27,7 +27,7 @@ export interface SeenDeparture {
 
 /** An instance that was taken off its list from here. */
 export interface DrainedInstance {
-  readonly instance: InstanceName;
+  readonly instance: InstanceRef;
   readonly atMs: number;
 }
 
@@ -41,7 +41,7 @@ const firstWordMs = 5_000;
 const awayMs = 1_000;
 
 export class ServiceView implements Shareable {
-  readonly catalogue: Catalogue;
+  readonly catalogue: Catalog;
   /** When it began to look. */
   readonly sinceMs: number;
   readonly #registry: Registry;
@@ -59,7 +59,7 @@ export class ServiceView implements Shareable {
   /** By key. There is no list of them in the store: each process knows for itself. */
   readonly #drained = new Map<string, DrainedInstance & { readonly service: string }>();
 
-  private constructor(registry: Registry, catalogue: Catalogue, clock: Clock) {
+  private constructor(registry: Registry, catalogue: Catalog, clock: Clock) {
     this.#registry = registry;
     this.catalogue = catalogue;
     this.#clock = clock;
@@ -70,7 +70,7 @@ export class ServiceView implements Shareable {
 
   static async start(client: Client, prefix: string, clock: Clock): Promise<ServiceView> {
     const registry = new Registry(client);
-    const catalogue = await registry.catalogue({ prefix, withParent: true, wait: firstWordMs });
+    const catalogue = await registry.catalog({ prefix, includeParent: true, timeout: firstWordMs });
     return new ServiceView(registry, catalogue, clock);
   }
 
@@ -96,7 +96,7 @@ export class ServiceView implements Shareable {
     const nowMs = this.#clock.nowMs();
     if (known !== undefined && nowMs - known.atMs < freshMs) return known.answer;
     // Not bound to whoever asks first: others wait for the same answer.
-    const answer = this.#registry.inspect(service, { wait: firstWordMs });
+    const answer = this.#registry.inspect(service, { timeout: firstWordMs });
     answer.then(
       // Whoever is listed again is not drained any more, however that came.
       (instances) => {
@@ -115,7 +115,7 @@ export class ServiceView implements Shareable {
   }
 
   /** Asks the process of an instance to take it off the list. */
-  async drain(service: string, instance: InstanceName): Promise<OrderResult> {
+  async drain(service: string, instance: InstanceRef): Promise<DrainResult> {
     const result = await this.#registry.drain(instance);
     this.#inspections.delete(service);
     if (result !== "done" || instance.instanceId === undefined) return result;
@@ -127,7 +127,7 @@ export class ServiceView implements Shareable {
   }
 
   /** Asks for the opposite. Whoever does not answer has ended, or will register anew. */
-  async resume(service: string, instance: InstanceName): Promise<OrderResult> {
+  async resume(service: string, instance: InstanceRef): Promise<DrainResult> {
     const result = await this.#registry.resume(instance);
     this.#drained.delete(instance.key);
     this.#tell([service]);
@@ -143,7 +143,7 @@ export class ServiceView implements Shareable {
     for (const listener of this.#listeners) listener.add(names);
   }
 
-  #onChange({ services }: CatalogueChange): void {
+  #onChange({ services }: CatalogChange): void {
     const nowMs = this.#clock.nowMs();
     for (const [name, { vanished, revision }] of services) {
       this.#inspections.delete(name);

@@ -49,7 +49,7 @@ export interface QueueRow {
   /** Given to somebody who works at them. */
   readonly claimed: number;
   /** Put aside because they failed too often. */
-  readonly poison: number;
+  readonly deadLetters: number;
 }
 
 export interface Coordination {

@@ -86,11 +86,11 @@ export type InstanceOrder = Pick<InstanceRow, "key" | "address" | "instanceId">;
 export interface OrderAnswer {
   /**
    * - `done`: its process has done it;
-   * - `unanswered`: its process did not answer; one that was to leave is passed over until it writes its key again;
+   * - `unconfirmed`: its process did not answer; one that was to leave is passed over until it writes its key again;
    * - `removed`: another language's client had registered it, and its key is deleted;
-   * - `gone`: there is no such instance any more.
+   * - `notFound`: there is no such instance any more.
    */
-  readonly result: "done" | "unanswered" | "removed" | "gone";
+  readonly result: "done" | "unconfirmed" | "removed" | "notFound";
 }
 
 /** An instance that is gone. */

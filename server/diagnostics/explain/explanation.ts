@@ -21,7 +21,7 @@ export interface Explanation {
     readonly ready: number;
     readonly claimed: number;
     readonly delayed: number;
-    readonly poison: number;
+    readonly deadLetters: number;
   };
   /** Of a key. */
   readonly history?: KeyHistory;

@@ -12,8 +12,8 @@ const waitMs = 10_000;
 export async function explainQueue(look: Look): Promise<Explanation | undefined> {
   const { client, name, signal, nowMs } = look;
   const queue = new Queue(client, name);
-  const items = await queue.inspect({ signal, wait: waitMs });
-  const { ready, claimed, delayed, poison } = items;
+  const items = await queue.inspect({ signal, timeout: waitMs });
+  const { ready, claimed, delayed, deadLetters: poison } = items;
   if (ready + claimed + delayed + poison === 0) return undefined;
   const layout = new QueueLayout(name);
   const claims = await client.kv.list({ prefix: layout.claims }, { limit: toldMax, codec: bytes, signal });
@@ -22,7 +22,7 @@ export async function explainQueue(look: Look): Promise<Explanation | undefined>
     const { label: _, ...info } = holderOf(value) ?? { host: undefined };
     return partyOf("present", { key, leaseId, token, info: info.host === undefined ? undefined : info });
   });
-  const failed = await queue.poison.list({ limit: toldMax, ...(signal === undefined ? {} : { signal }) });
+  const failed = await queue.deadLetters.list({ limit: toldMax, ...(signal === undefined ? {} : { signal }) });
   const [next] = await client.kv.keys({ prefix: layout.delayed }, { limit: 1, signal });
   const dueSeconds = next === undefined ? undefined : Math.max(0, layout.dueMsOf(next.key) - nowMs) / 1000;
   const findings = [

@@ -13,7 +13,7 @@ const instancesToldMax = 20;
 export async function explainService(look: Look): Promise<Explanation | undefined> {
   const { client, name, signal, nowMs } = look;
   const prefix = `${name}/`;
-  const instances = await new Registry(client).inspect(name, { signal, wait: waitMs });
+  const instances = await new Registry(client).inspect(name, { signal, timeout: waitMs });
   const { departures, remarks } = await readPast(look, prefix);
   const gone = departures.flatMap(({ key, revision, last }) => {
     const record = last === undefined ? undefined : readEndpoint(last.value);

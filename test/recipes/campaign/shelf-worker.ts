@@ -36,7 +36,7 @@ export interface ShelfUser {
 type Use = (user: ShelfUser, random: Random) => Promise<void>;
 
 const names = 2;
-const patience = ({ signal }: ShelfUser) => ({ signal, wait: "5s" }) as const;
+const patience = ({ signal }: ShelfUser) => ({ signal, timeout: "5s" }) as const;
 
 /** Time between looking and writing, so that stops meet it there. */
 const dwell = ({ isGuarded, onInside }: ShelfUser, random: Random): Promise<void> => {
@@ -99,14 +99,14 @@ const uses: readonly Use[] = [
     }
   },
   async function queue(user, random) {
-    await using queue = new Queue(user.client, shelfName("queue", 0), { session: user.sessions, attemptsMax: 1000 });
+    await using queue = new Queue(user.client, shelfName("queue", 0), { session: user.sessions, maxAttempts: 1000 });
     if (random.below(2) === 0) {
       const id = randomUUID();
       await queue.add(id, { priority: random.below(3) });
       user.say({ recipe: "queue", value: id });
       return;
     }
-    await using item = await queue.take({ signal: user.signal, wait: "1s" });
+    await using item = await queue.take({ signal: user.signal, timeout: "1s" });
     await dwell(user, random);
     const put = user.client.txn().then(op.put(shelfKey("queue", item.value), "1"));
     if (!user.isGuarded) await put.commit();
@@ -127,8 +127,8 @@ const uses: readonly Use[] = [
   },
   async function doubleBarrier(user) {
     const barrier = new DoubleBarrier(user.client, shelfName("barrier", 0), { count: 2, session: user.sessions });
-    const place = await barrier.enter({ signal: user.signal, wait: "1s" });
-    await place.leave({ signal: user.signal, wait: "1s" });
+    const place = await barrier.enter({ signal: user.signal, timeout: "1s" });
+    await place.leave({ signal: user.signal, timeout: "1s" });
   },
   async function topic(user) {
     const text = randomUUID();

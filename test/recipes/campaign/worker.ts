@@ -84,7 +84,7 @@ async function rule(client: Client, leadership: Leadership, random: Random): Pro
 
 async function section(client: Client, sessions: SessionSource, name: string, random: Random): Promise<SectionOutcome> {
   const session = { session: sessions };
-  const patience = { signal: ending.signal, wait: "5s" } as const;
+  const patience = { signal: ending.signal, timeout: "5s" } as const;
   if (order.mode === "election") {
     const leadership = await new Election(client, name, session).campaign(order.name, patience);
     say({ kind: "enter", name });

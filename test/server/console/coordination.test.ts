@@ -76,7 +76,7 @@ testEachStore("everything that is held is found, with who holds it and who waits
   assert.equal(owned[0]?.holders[0]?.value, "10.0.0.1:80");
   const { host, processId, label } = owned[1]!.holders[0]!;
   assert.deepEqual([typeof host, processId, label], ["string", process.pid, "nightly"]);
-  assert.deepEqual(queues, [{ name: "q/mails", ready: 2, delayed: 0, claimed: 1, poison: 0 }]);
+  assert.deepEqual(queues, [{ name: "q/mails", ready: 2, delayed: 0, claimed: 1, deadLetters: 0 }]);
   assert.deepEqual([isCut, isHidden], [false, false]);
 });
 

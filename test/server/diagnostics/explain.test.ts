@@ -100,7 +100,7 @@ eachServer((world) => {
   test("a queue: its items, who works, what failed", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
-    await using queue = new Queue(client, name, { attemptsMax: 1 });
+    await using queue = new Queue(client, name, { maxAttempts: 1 });
     await queue.addAll(["bad", "slow", "later"]);
     const bad = await queue.take();
     await bad.fail(new Error("no such recipient"));
@@ -109,7 +109,7 @@ eachServer((world) => {
     assert.match(idle.findings[2]!.text, /no such recipient/);
     const slow = await queue.take();
     const busy = await explain(client, "queue", name);
-    assert.deepEqual(busy.items, { ready: 1, claimed: 1, delayed: 0, poison: 1 });
+    assert.deepEqual(busy.items, { ready: 1, claimed: 1, delayed: 0, deadLetters: 1 });
     assert.equal(busy.parties[0]?.pid, process.pid);
     await slow.done();
   });

@@ -201,12 +201,12 @@ function QueueTable({ rows }: { readonly rows: readonly QueueRow[] }): JSX.Eleme
           {
             title: t.poison,
             isNumber: true,
-            cell: ({ poison }) =>
-              poison === 0 ? (
+            cell: ({ deadLetters }) =>
+              deadLetters === 0 ? (
                 "0"
               ) : (
                 <span title={t.poisonHint}>
-                  <Badge level="warning">{count(poison)}</Badge>
+                  <Badge level="warning">{count(deadLetters)}</Badge>
                 </span>
               ),
           },

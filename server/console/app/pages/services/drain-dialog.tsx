@@ -22,9 +22,9 @@ const text = texts({
     close: "Close",
     done: (address: string) => `${address} is off the list`,
     results: {
-      unanswered:
+      unconfirmed:
         "Its process did not answer: it stands still, or uses a version of the library that does not know how to drain. Callers pass it over all the same, until the process writes its key again. To be sure, stop it.",
-      gone: "It has left already.",
+      notFound: "It has left already.",
     },
   },
   zh: {
@@ -39,9 +39,9 @@ const text = texts({
     close: "关闭",
     done: (address) => `${address} 已从列表中移除`,
     results: {
-      unanswered:
+      unconfirmed:
         "其进程没有响应：可能已停滞，或者使用的客户端库版本不支持摘除。在该进程重新写入它的键之前，调用方仍会跳过它。如需确保，请停止该进程。",
-      gone: "该实例已经离开。",
+      notFound: "该实例已经离开。",
     },
   },
 });
@@ -55,7 +55,9 @@ export interface DrainDialogProps {
 
 export function DrainDialog({ service, instance, isLast, onClose }: DrainDialogProps): JSX.Element {
   const { key, address, instanceId } = instance;
-  const [state, setState] = useState<{ readonly result?: "unanswered" | "gone"; readonly error?: RequestError }>({});
+  const [state, setState] = useState<{ readonly result?: "unconfirmed" | "notFound"; readonly error?: RequestError }>(
+    {},
+  );
   const [isBusy, setBusy] = useState(false);
   const t = text();
   const drain = async (): Promise<void> => {
@@ -64,7 +66,7 @@ export function DrainDialog({ service, instance, isLast, onClose }: DrainDialogP
     try {
       const order: InstanceOrder = { key, address, ...(instanceId === undefined ? {} : { instanceId }) };
       const { result } = await post<OrderAnswer>("/service-orders/drain", { service, ...order });
-      if (result === "unanswered" || result === "gone") setState({ result });
+      if (result === "unconfirmed" || result === "notFound") setState({ result });
       else {
         toast(t.done(address.slice(0, 100)));
         onClose();

@@ -10,13 +10,14 @@ const text = texts({
     resume: "Put back",
     resumeOf: (address: string) => `Put ${address} back`,
     done: (address: string) => `${address} is on the list again`,
-    unanswered: (address: string) => `${address} does not answer: it has ended, or registers itself when it is started`,
+    unconfirmed: (address: string) =>
+      `${address} does not answer: it has ended, or registers itself when it is started`,
   },
   zh: {
     resume: "恢复",
     resumeOf: (address) => `恢复 ${address}`,
     done: (address) => `${address} 已重新加入列表`,
-    unanswered: (address) => `${address} 没有响应：进程可能已结束，重新启动后会自动注册`,
+    unconfirmed: (address) => `${address} 没有响应：进程可能已结束，重新启动后会自动注册`,
   },
 });
 
@@ -34,7 +35,7 @@ export function PutBackButton({ service, instance }: PutBackButtonProps): JSX.El
     const shown = address.slice(0, 100);
     try {
       const { result } = await post<OrderAnswer>("/service-orders/resume", { service, key, address, instanceId });
-      toast(result === "done" ? text().done(shown) : text().unanswered(shown));
+      toast(result === "done" ? text().done(shown) : text().unconfirmed(shown));
     } catch (reason) {
       toast(reason instanceof Error ? reason.message : String(reason));
     } finally {
