@@ -3,7 +3,7 @@ import { DamagedFileError, type EtcdFileReader, type FileRow } from "../bbolt/fi
 import { compactRevisionOf, decodeChangeKey, decodeLease, decodeNumber, readCompaction } from "../bbolt/rows.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
-import { decodeRole, decodeUser } from "../state/auth/account-codec.ts";
+import { decodeRole, decodeUser } from "../state/auth/user-role-codec.ts";
 import { AuthStore } from "../state/auth/auth-store.ts";
 import { LeaseStore } from "../state/lease/lease-store.ts";
 import { initialAuthPosition, writeAuthPosition, writePosition } from "../state/meta.ts";

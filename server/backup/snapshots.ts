@@ -10,7 +10,7 @@ import { ReplicaError } from "../replica/errors.ts";
 import { StateError } from "../state/errors.ts";
 import { StorageError, type TableDump } from "../storage/backend.ts";
 import type { TableName } from "../storage/tables.ts";
-import { PackerError, PackerThread } from "./packer-thread.ts";
+import { PackerError, PackerThread } from "./export-thread.ts";
 import { packedTables } from "./snapshot-export.ts";
 
 export interface SnapshotsOptions {

@@ -10,7 +10,7 @@ import {
   type TlsOptions,
   type TlsSource,
 } from "../../sdk/index.ts";
-import { fetchWholePage } from "../lib/system-fetch-page.ts";
+import { fetchWholePage } from "../lib/system-http-get.ts";
 import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
 import { connectFailureOf } from "./port.ts";
 

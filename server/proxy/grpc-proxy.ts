@@ -3,7 +3,7 @@ import { WatchRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { PageTls } from "../lib/system-fetch-page.ts";
+import type { PageTls } from "../lib/system-http-get.ts";
 import { PrometheusMetrics } from "../services/metrics.ts";
 import { FrontDoor } from "../transport/connection-mux.ts";
 import { createCallMetrics } from "../transport/grpc/call-metrics.ts";

@@ -20,7 +20,7 @@ import {
 import { assert } from "../lib/assert.ts";
 import { byteStringFrom, writeByteString } from "../lib/byte-string.ts";
 import { WireReader } from "../lib/wire-reader.ts";
-import { decodeAuthCommand, encodeAuthCommand } from "./auth/account-command-codec.ts";
+import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.ts";
 import { type AuthCommand, type Author, authCommandKinds } from "./auth/auth-command.ts";
 import type { AlarmType, Command } from "./command.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeTxn } from "./request-codec.ts";

@@ -1,6 +1,6 @@
 // Reads one number from a member's /metrics, over the connection settings of the other calls.
 import type { TlsOptions } from "../../../sdk/index.ts";
-import { fetchPage } from "../../lib/system-fetch-page.ts";
+import { fetchPage } from "../../lib/system-http-get.ts";
 
 /** The value of a metric without labels; undefined where the member does not tell. */
 export async function readMetric(

@@ -1,7 +1,7 @@
 // What the proxy answers over plain HTTP: its own health and metrics below /proxy/, the cluster's beside them.
 import type { Client } from "../../../sdk/index.ts";
 import { ClientError } from "../../../sdk/index.ts";
-import { fetchPage, type PageTls } from "../../lib/system-fetch-page.ts";
+import { fetchPage, type PageTls } from "../../lib/system-http-get.ts";
 import type { PrometheusMetrics } from "../../services/metrics.ts";
 import { type HttpHandler, type HttpResponse, readBody, textResponse } from "../../transport/http/http-handler.ts";
 

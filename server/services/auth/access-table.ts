@@ -8,7 +8,7 @@ import {
   type LeaseRevokeRequest,
   type LeaseTimeToLiveRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { nameOfText } from "../../state/auth/account-codec.ts";
+import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import type { AccessRequest } from "../../state/auth/authorize.ts";
 import type { RpcPath } from "./rpc-path.ts";
 

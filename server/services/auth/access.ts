@@ -1,7 +1,7 @@
 // Who calls, and whether it is let in: asked by the guard around every RPC. With accounts off that is one look at a boolean.
 import type { CallContext } from "nice-grpc-common";
 import type { Clock } from "../../lib/clock.ts";
-import { nameOfText } from "../../state/auth/account-codec.ts";
+import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import type { Author } from "../../state/auth/auth-command.ts";
 import type { AccountState } from "../../state/auth/authorize.ts";
 import { StateError } from "../../state/errors.ts";

@@ -3,7 +3,7 @@
 import { createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import { jwtVerify, SignJWT } from "jose";
 import type { Clock } from "../../lib/clock.ts";
-import { nameOfText, textOfName, type User } from "../../state/auth/account-codec.ts";
+import { nameOfText, textOfName, type User } from "../../state/auth/user-role-codec.ts";
 import type { AccountState } from "../../state/auth/authorize.ts";
 import { AccessError } from "./access-error.ts";
 import { type Caller, KnownUser } from "./caller.ts";

@@ -4,7 +4,7 @@ import { createHash, randomInt } from "node:crypto";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { Login } from "../../replica/simple-token-table.ts";
-import type { User } from "../../state/auth/account-codec.ts";
+import type { User } from "../../state/auth/user-role-codec.ts";
 import { byMembers } from "../../state/auth/auth-command.ts";
 import { AccessError } from "./access-error.ts";
 import { type Caller, KnownUser } from "./caller.ts";

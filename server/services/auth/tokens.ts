@@ -1,5 +1,5 @@
 // What a user gets for its password, and shows with every call.
-import type { User } from "../../state/auth/account-codec.ts";
+import type { User } from "../../state/auth/user-role-codec.ts";
 import type { Caller } from "./caller.ts";
 
 export interface Tokens {

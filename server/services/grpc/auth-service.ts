@@ -10,7 +10,7 @@ import {
   permissionTypeOf,
   textOfName,
   toPermissionMessage,
-} from "../../state/auth/account-codec.ts";
+} from "../../state/auth/user-role-codec.ts";
 import type { AuthCommand } from "../../state/auth/auth-command.ts";
 import { rootName } from "../../state/auth/auth-store.ts";
 import { StateError } from "../../state/errors.ts";

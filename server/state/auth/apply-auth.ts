@@ -3,7 +3,7 @@
 import type { ByteString } from "../../lib/byte-string.ts";
 import { StateError } from "../errors.ts";
 import { type KeyRange, rangeEndOf } from "../key-range.ts";
-import { comparePermissions, type Permission, type Role, type User } from "./account-codec.ts";
+import { comparePermissions, type Permission, type Role, type User } from "./user-role-codec.ts";
 import type { AuthCommand } from "./auth-command.ts";
 import { type AuthStore, rootName } from "./auth-store.ts";
 

@@ -2,9 +2,9 @@
 // keeps commands for long, and travels.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { KeyRange } from "../key-range.ts";
-import type { Permission } from "./account-codec.ts";
+import type { Permission } from "./user-role-codec.ts";
 
-/** What a user is known by, see account-codec.ts. */
+/** What a user is known by, see user-role-codec.ts. */
 export interface Credentials {
   readonly passwordHash: string;
   readonly hasNoPassword: boolean;

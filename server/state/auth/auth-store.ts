@@ -5,7 +5,7 @@ import { OrderedMap } from "../../lib/ordered-map.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import { type AuthPosition, initialAuthPosition, readAuthPosition, writeAuthPosition } from "../meta.ts";
-import { decodeRole, decodeUser, encodeRole, encodeUser, type Role, type User } from "./account-codec.ts";
+import { decodeRole, decodeUser, encodeRole, encodeUser, type Role, type User } from "./user-role-codec.ts";
 import type { Author } from "./auth-command.ts";
 import { GrantedRanges } from "./granted-ranges.ts";
 

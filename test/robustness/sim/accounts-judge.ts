@@ -1,7 +1,7 @@
 // A plain judge of who might write what: it follows the accounts in the log, and says of simple writes whether their author had
 // the right where they stand in it. Every member, in every life, must have decided the same.
 import type { ByteString } from "../../../server/lib/byte-string.ts";
-import type { Permission } from "../../../server/state/auth/account-codec.ts";
+import type { Permission } from "../../../server/state/auth/user-role-codec.ts";
 import type { Author } from "../../../server/state/auth/auth-command.ts";
 import { rootName } from "../../../server/state/auth/auth-store.ts";
 import type { Command } from "../../../server/state/command.ts";

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
 import { keyValueHashOf } from "../../../server/bbolt/hashes.ts";
-import { textOfName } from "../../../server/state/auth/account-codec.ts";
+import { textOfName } from "../../../server/state/auth/user-role-codec.ts";
 import { rangeEndOf } from "../../../server/state/key-range.ts";
 import { decodeKeyValue, type KeyValue } from "../../../server/state/mvcc/key-value.ts";
 import type { StateMachine } from "../../../server/state/state-machine.ts";

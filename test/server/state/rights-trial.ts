@@ -3,7 +3,7 @@
 // both must refuse what the reference refuses.
 import assert from "node:assert/strict";
 import type { Random } from "../../../server/lib/random.ts";
-import type { Permission } from "../../../server/state/auth/account-codec.ts";
+import type { Permission } from "../../../server/state/auth/user-role-codec.ts";
 import { byMembers } from "../../../server/state/auth/auth-command.ts";
 import { type AccessRequest, allows } from "../../../server/state/auth/authorize.ts";
 import type { Command, Compare, Operation, PutOperation, RangeOperation } from "../../../server/state/command.ts";

@@ -8,7 +8,7 @@ import { type ConnectionOptions, connect as connectTls, createServer } from "nod
 import { connect } from "../../../sdk/index.ts";
 import { readCertificate } from "../../../server/diagnostics/doctor/certificates.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
-import { fetchPage } from "../../../server/lib/system-fetch-page.ts";
+import { fetchPage } from "../../../server/lib/system-http-get.ts";
 import { dial } from "../../../server/peers/dial.ts";
 import { encodeHello, encodeRefusal, type Hello } from "../../../server/peers/hello.ts";
 import { peerClientTls } from "../../../server/peers/peer-tls.ts";

@@ -1,5 +1,5 @@
 // The thread that packs a snapshot into a file and reads it back for sending, or sums up what the file would hold. It decides nothing: what comes when, and what a
-// failure means, belongs to its caller (packer-thread.ts).
+// failure means, belongs to its caller (export-thread.ts).
 import { createHash } from "node:crypto";
 import { closeSync, openSync, readSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { dirname } from "node:path";

@@ -3,7 +3,7 @@ import type { Permission_Type } from "../../../proto/gen/authpb/auth.ts";
 import { AccountCommand } from "../../../proto/gen/quoratepb/command.ts";
 import { byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import { keyRangeOf } from "../key-range.ts";
-import { permissionTypeOf, toPermissionMessage } from "./account-codec.ts";
+import { permissionTypeOf, toPermissionMessage } from "./user-role-codec.ts";
 import type { AuthCommand } from "./auth-command.ts";
 
 export function encodeAuthCommand(command: AuthCommand): Uint8Array {

@@ -2,7 +2,7 @@
 import type { Worker } from "node:worker_threads";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { startThread } from "../lib/system-thread.ts";
-import type { PackerAnswer, PackerFailure, PackerRequest, PackerWorkerData } from "./packer-worker.ts";
+import type { PackerAnswer, PackerFailure, PackerRequest, PackerWorkerData } from "./export-worker.ts";
 
 type AnswerTo<Kind extends PackerAnswer["kind"]> = Extract<PackerAnswer, { readonly kind: Kind }>;
 
