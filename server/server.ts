@@ -10,10 +10,10 @@ import { emptiedError, type Identity, loadIdentity, recordFeatureVersion, StartE
 import { onBrokenInvariant } from "./lib/assert.ts";
 import type { Clock } from "./lib/clock.ts";
 import { createDeferred } from "./lib/deferred.ts";
-import { type Logger, LogLevelDial } from "./lib/logger.ts";
+import { type Logger, MutableLogLevel } from "./lib/logger.ts";
 import { createRandom } from "./lib/random.ts";
-import { createCalmLogger } from "./lib/sampled-logger.ts";
-import { stayAlive, systemClock } from "./lib/system-clock.ts";
+import { createSampledLogger } from "./lib/sampled-logger.ts";
+import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, descriptorsMax } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
 import { certificatesOf } from "./member/certificates.ts";
@@ -45,7 +45,7 @@ import { ServingState } from "./services/grpc/health-service.ts";
 import { createServices, grpcOverheadBytes } from "./services/grpc/register.ts";
 import { createHttpRoutes } from "./services/http/routes.ts";
 import { PrometheusMetrics } from "./services/metrics.ts";
-import { byMembers } from "./state/auth/auth-command.ts";
+import { systemUser } from "./state/auth/auth-command.ts";
 import { acceptedFeatureVersions } from "./state/feature-version.ts";
 import { FrontDoor } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
@@ -56,7 +56,7 @@ import { TlsContext } from "./transport/tls/tls-context.ts";
 export interface StartOptions {
   readonly logger: Logger;
   /** Lets whoever is at the member's machine change how much is logged. Default: nobody can. */
-  readonly logLevel?: LogLevelDial;
+  readonly logLevel?: MutableLogLevel;
   /**
    * Called once when the member cannot go on, or when a start that failed cannot be undone. What it holds on disk is
    * safe. The process should end at once, without waiting for anything: a thread of it may never end by itself.
@@ -115,7 +115,7 @@ export async function startMemberOn(ground: Ground, config: MemberConfig, option
   const failed = createDeferred<never>();
   failed.promise.catch(() => undefined);
   // One that joins asks others before it opens anything, and may have to wait for them.
-  const endWait = stayAlive();
+  const endWait = keepProcessAlive();
   let isStarted = false;
   let wasRemoved = false;
   const onFailed = (error: unknown): void => {
@@ -129,7 +129,7 @@ export async function startMemberOn(ground: Ground, config: MemberConfig, option
     if (isStarted) options.onRemoved?.();
     else failed.reject(new StartError(`${removedText}. Add a new member and start it with ${freshStart}.`));
   };
-  const logLevel = new LogLevelDial("info");
+  const logLevel = new MutableLogLevel("info");
   const building = buildMember(ground, config, { logLevel, ...options, onFailed, onRemoved }, parts).then((member) => {
     isStarted = true;
     return member;
@@ -154,7 +154,7 @@ async function buildMember(
   parts: OpenParts,
 ): Promise<OpenMember> {
   const { clock, disk } = ground;
-  const logger = createCalmLogger(everyLine, clock);
+  const logger = createSampledLogger(everyLine, clock);
   const random = createRandom(randomInt(2 ** 32));
   const metrics = new PrometheusMetrics({ hasOwnProcess: ground.hasOwnProcess });
   parts.add(() => metrics.close());
@@ -261,7 +261,7 @@ async function buildMember(
 
   const snapshots = new Snapshots({
     openDump: (tables) => replica.snapshotter.openDump(tables),
-    folder: folders.spoolFolder,
+    dir: folders.spoolFolder,
     clock,
     logger: logger.child("backup/snapshots"),
   });
@@ -399,7 +399,7 @@ async function buildMember(
       isLeader: () => replica.roleState.role === "leader",
       currentRevision: () => replica.machine.mvcc.currentRevision,
       compactRevision: () => replica.machine.mvcc.compactRevision,
-      compact: (command, request) => replica.propose(command, request, byMembers),
+      compact: (command, request) => replica.propose(command, request, systemUser),
     });
     parts.add(() => compactor.close());
   }

@@ -2,44 +2,44 @@
 import type { Worker } from "node:worker_threads";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { startThread } from "../lib/system-thread.ts";
-import type { PackerAnswer, PackerFailure, PackerRequest, PackerWorkerData } from "./export-worker.ts";
+import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } from "./export-worker.ts";
 
-type AnswerTo<Kind extends PackerAnswer["kind"]> = Extract<PackerAnswer, { readonly kind: Kind }>;
+type ResponseOf<Kind extends ExportResponse["kind"]> = Extract<ExportResponse, { readonly kind: Kind }>;
 
 /** `gone`: the thread was ended, or ended by itself. */
-export class PackerError extends Error {
-  override readonly name = "PackerError";
-  readonly code: PackerFailure | "gone";
+export class ExportError extends Error {
+  override readonly name = "ExportError";
+  readonly code: ExportFailure | "gone";
 
-  constructor(code: PackerFailure | "gone", message: string, options?: { readonly cause?: unknown }) {
+  constructor(code: ExportFailure | "gone", message: string, options?: { readonly cause?: unknown }) {
     super(message, options);
     this.code = code;
   }
 }
 
-export class PackerThread {
+export class ExportThread {
   readonly #worker: Worker;
-  readonly #waiting: Deferred<PackerAnswer>[] = [];
+  readonly #waiting: Deferred<ExportResponse>[] = [];
   #isGone = false;
   /** A buffer that came back. */
   #spare: ArrayBuffer | undefined;
 
   /**
-   * @param path Where the file is made. It has no name any more when the first answer comes. Undefined to have the rows
-   *   summed up only.
+   * @param path Where the file is made. It has no name any more when the first response comes. Undefined to have the rows
+   *   hashed up only.
    */
   constructor(path: string | undefined) {
-    this.#worker = startThread(import.meta.url, "packer-worker", {
-      workerData: { path } satisfies PackerWorkerData,
+    this.#worker = startThread(import.meta.url, "export-worker", {
+      workerData: { path } satisfies ExportWorkerData,
       trackUnmanagedFds: true,
       // It keeps nothing of what passes through.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     this.#worker.unref();
-    this.#worker.on("message", (answer: PackerAnswer) => {
+    this.#worker.on("message", (response: ExportResponse) => {
       const waiting = this.#waiting.shift();
-      if (answer.kind === "failed") waiting?.reject(new PackerError(answer.code, answer.message));
-      else waiting?.resolve(answer);
+      if (response.kind === "failed") waiting?.reject(new ExportError(response.code, response.message));
+      else waiting?.resolve(response);
     });
     this.#worker.on("error", (cause) => this.#onGone(cause));
     this.#worker.on("exit", () => this.#onGone());
@@ -50,36 +50,36 @@ export class PackerThread {
     for (const waiting of this.#waiting.splice(0)) waiting.reject(goneError(cause));
   }
 
-  /** Takes a piece of a dump, which is copied at once. Called again only after it settled. @throws PackerError */
-  async addRows(piece: Uint8Array): Promise<void> {
-    const buffer = this.#bufferOf(piece.length);
-    new Uint8Array(buffer).set(piece);
-    const answer = await this.#request<"taken">({ kind: "rows", buffer, length: piece.length });
-    this.#spare = answer.buffer;
+  /** Takes a chunk of a dump, which is copied at once. Called again only after it settled. @throws ExportError */
+  async addRows(chunk: Uint8Array): Promise<void> {
+    const buffer = this.#bufferOf(chunk.length);
+    new Uint8Array(buffer).set(chunk);
+    const response = await this.#request<"taken">({ kind: "rows", buffer, length: chunk.length });
+    this.#spare = response.buffer;
   }
 
   /**
    * Finishes the file and returns its size, without the digest that follows it. Unless it `isSpooled`, the same rows must be
-   * added and finished once more, and {@link PackerThread.read} returns what they have produced so far.
-   * @throws PackerError
+   * added and finished once more, and {@link ExportThread.read} returns what they have produced so far.
+   * @throws ExportError
    */
   finish(): Promise<{ readonly sizeBytes: number; readonly isSpooled: boolean }> {
-    return this.#request<"packed">({ kind: "rows-end" });
+    return this.#request<"finished">({ kind: "rows-end" });
   }
 
-  /** The sum of all rows, from a thread without a file. @throws PackerError */
-  async sum(): Promise<number> {
-    return (await this.#request<"summed">({ kind: "rows-end" })).hash;
+  /** The sum of all rows, from a thread without a file. @throws ExportError */
+  async hash(): Promise<number> {
+    return (await this.#request<"hashed">({ kind: "rows-end" })).hash;
   }
 
   /**
-   * The next piece of the file, good until the next is asked for. With the last one comes the digest of all.
-   * @throws PackerError
+   * The next chunk of the file, good until the next is asked for. With the last one comes the digest of all.
+   * @throws ExportError
    */
   async read(bytesMax: number): Promise<{ readonly bytes: Uint8Array; readonly digest: Uint8Array | undefined }> {
-    const answer = await this.#request<"piece">({ kind: "read", buffer: this.#bufferOf(bytesMax) });
-    this.#spare = answer.buffer;
-    return { bytes: new Uint8Array(answer.buffer, 0, answer.length), digest: answer.digest };
+    const response = await this.#request<"chunk">({ kind: "read", buffer: this.#bufferOf(bytesMax) });
+    this.#spare = response.buffer;
+    return { bytes: new Uint8Array(response.buffer, 0, response.length), digest: response.digest };
   }
 
   #bufferOf(bytes: number): ArrayBuffer {
@@ -88,22 +88,22 @@ export class PackerThread {
     return spare !== undefined && spare.byteLength >= bytes ? spare : new ArrayBuffer(bytes);
   }
 
-  async #request<Kind extends PackerAnswer["kind"]>(request: PackerRequest): Promise<AnswerTo<Kind>> {
+  async #request<Kind extends ExportResponse["kind"]>(request: ExportRequest): Promise<ResponseOf<Kind>> {
     if (this.#isGone) throw goneError();
-    const answer = createDeferred<PackerAnswer>();
-    this.#waiting.push(answer);
+    const response = createDeferred<ExportResponse>();
+    this.#waiting.push(response);
     this.#worker.postMessage(request, "buffer" in request ? [request.buffer] : []);
-    return (await answer.promise) as AnswerTo<Kind>;
+    return (await response.promise) as ResponseOf<Kind>;
   }
 
-  /** Ends the thread, and with it the file. Whoever waits for an answer fails. Twice is fine. */
+  /** Ends the thread, and with it the file. Whoever waits for an response fails. Twice is fine. */
   async close(): Promise<void> {
-    // It may still answer for a moment.
+    // It may still response for a moment.
     this.#onGone();
     await this.#worker.terminate();
   }
 }
 
-function goneError(cause?: unknown): PackerError {
-  return new PackerError("gone", "the thread that packs the snapshot ended", { cause });
+function goneError(cause?: unknown): ExportError {
+  return new ExportError("gone", "the thread that packs the snapshot ended", { cause });
 }

@@ -4,54 +4,54 @@ import { createHash } from "node:crypto";
 import { closeSync, openSync, readSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
-import { EtcdFileWriter } from "../bbolt/file-writer.ts";
-import { BucketSums } from "../bbolt/hashes.ts";
+import { BboltWriter } from "../bbolt/file-writer.ts";
+import { BucketHasher } from "../bbolt/hashes.ts";
 import { pageBytesDefault } from "../bbolt/page-layout.ts";
 import { assert } from "../lib/assert.ts";
 import { isNoSpaceError } from "../lib/disk.ts";
 import { lowerThreadPriority } from "../lib/system-thread.ts";
 import { CorruptRecordError } from "../state/errors.ts";
-import { StorePacker } from "./snapshot-export.ts";
+import { SnapshotExporter } from "./snapshot-export.ts";
 
-export interface PackerWorkerData {
+export interface ExportWorkerData {
   /** Where the file is while it has a name. Undefined: there is none, and all that is asked for is the sum. */
   readonly path: string | undefined;
 }
 
 /** Answered one by one, in order. Buffers are handed over with a request, and come back. */
-export type PackerRequest =
+export type ExportRequest =
   | { readonly kind: "rows"; readonly buffer: ArrayBuffer; readonly length: number }
   /** There are no more rows: the file is finished, or the sum. */
   | { readonly kind: "rows-end" }
-  /** The next piece of the file, as much as the buffer holds. */
+  /** The next chunk of the file, as much as the buffer holds. */
   | { readonly kind: "read"; readonly buffer: ArrayBuffer };
 
 /** `corrupt`: a row of the store is damaged. */
-export type PackerFailure = "corrupt" | "other";
+export type ExportFailure = "corrupt" | "other";
 
-export type PackerAnswer =
+export type ExportResponse =
   | { readonly kind: "taken"; readonly buffer: ArrayBuffer }
   /** Unless `isSpooled`, the same rows have to be sent again, with reads in between. */
-  | { readonly kind: "packed"; readonly sizeBytes: number; readonly isSpooled: boolean }
-  | { readonly kind: "summed"; readonly hash: number }
+  | { readonly kind: "finished"; readonly sizeBytes: number; readonly isSpooled: boolean }
+  | { readonly kind: "hashed"; readonly hash: number }
   /** `digest` is of the whole file, and there once nothing follows. */
   | {
-      readonly kind: "piece";
+      readonly kind: "chunk";
       readonly buffer: ArrayBuffer;
       readonly length: number;
       readonly digest: Uint8Array | undefined;
     }
-  | { readonly kind: "failed"; readonly code: PackerFailure; readonly message: string };
+  | { readonly kind: "failed"; readonly code: ExportFailure; readonly message: string };
 
 const writeBytes = 1024 * 1024;
 /** Free space that spooling leaves to the member. It is more than the member needs to avoid its NOSPACE alarm. */
 const reserveBytes = 256 * 1024 * 1024;
 
-class NoRoomError extends Error {}
+class LowDiskSpaceError extends Error {}
 
 /** A file of pages that nobody else finds: it goes with the process, however that ends. */
 class SpoolFile {
-  readonly #folder: string;
+  readonly #dir: string;
   /** Closed when the thread ends. */
   readonly #descriptor: number;
   readonly #waiting = Buffer.allocUnsafe(writeBytes);
@@ -59,7 +59,7 @@ class SpoolFile {
   #end: number;
 
   constructor(path: string, start: number) {
-    this.#folder = dirname(path);
+    this.#dir = dirname(path);
     this.#end = start;
     this.#descriptor = openSync(path, "wx+", 0o600);
     rmSync(path, { force: true });
@@ -81,8 +81,9 @@ class SpoolFile {
   }
 
   #write(bytes: Buffer): void {
-    const { bavail, bsize } = statfsSync(this.#folder);
-    if (bavail * bsize < reserveBytes + bytes.length) throw new NoRoomError("the disk has too little room for it");
+    const { bavail, bsize } = statfsSync(this.#dir);
+    if (bavail * bsize < reserveBytes + bytes.length)
+      throw new LowDiskSpaceError("the disk has too little room for it");
     this.writeAt(bytes, this.#end);
     this.#end += bytes.length;
   }
@@ -106,23 +107,23 @@ class SpoolFile {
   }
 }
 
-const isNoRoom = (error: unknown): boolean => error instanceof NoRoomError || isNoSpaceError(error);
+const isOutOfSpace = (error: unknown): boolean => error instanceof LowDiskSpaceError || isNoSpaceError(error);
 
 /** What becomes of the rows. */
-interface Outcome {
-  add(piece: Buffer): void;
-  end(): PackerAnswer;
-  read(buffer: ArrayBuffer): PackerAnswer;
+interface RowSink {
+  add(chunk: Buffer): void;
+  end(): ExportResponse;
+  read(buffer: ArrayBuffer): ExportResponse;
 }
 
-function summedUp(): Outcome {
-  const rows = new BucketSums();
-  const packer = new StorePacker(rows);
+function createHashSink(): RowSink {
+  const rows = new BucketHasher();
+  const exporter = new SnapshotExporter(rows);
   return {
-    add: (piece) => packer.add(piece),
+    add: (chunk) => exporter.add(chunk),
     end: () => {
-      packer.finish();
-      return { kind: "summed", hash: rows.total() };
+      exporter.finish();
+      return { kind: "hashed", hash: rows.total() };
     },
     read: () => {
       throw new Error("there is no file to read");
@@ -132,12 +133,12 @@ function summedUp(): Outcome {
 
 /** One pass over the rows, which turns them into pages. */
 function startPass(write: (pages: Buffer) => void) {
-  const file = new EtcdFileWriter(write);
-  const packer = new StorePacker(file);
+  const file = new BboltWriter(write);
+  const exporter = new SnapshotExporter(file);
   return {
-    add: (piece: Buffer) => packer.add(piece),
+    add: (chunk: Buffer) => exporter.add(chunk),
     finish: () => {
-      packer.finish();
+      exporter.finish();
       return file.finish();
     },
   };
@@ -147,7 +148,7 @@ function startPass(write: (pages: Buffer) => void) {
  * The first pages of a file depend on all the others, so the first pass is spooled. If the disk has no space for that, the pass
  * only computes those pages, and a second pass over the same rows produces the rest as it is read.
  */
-class PackedFile implements Outcome {
+class FileSink implements RowSink {
   #spool: SpoolFile | undefined;
   #pass: ReturnType<typeof startPass>;
   #head: Buffer | undefined;
@@ -161,7 +162,7 @@ class PackedFile implements Outcome {
     try {
       this.#spool = new SpoolFile(path, 2 * pageBytesDefault);
     } catch (error) {
-      if (!isNoRoom(error)) throw error;
+      if (!isOutOfSpace(error)) throw error;
     }
     this.#pass = startPass((pages) => this.#useSpool((spool) => spool.append(pages)));
   }
@@ -171,21 +172,21 @@ class PackedFile implements Outcome {
     try {
       write(this.#spool);
     } catch (error) {
-      if (!isNoRoom(error)) throw error;
+      if (!isOutOfSpace(error)) throw error;
       this.#spool.close();
       this.#spool = undefined;
     }
   }
 
-  add(piece: Buffer): void {
-    this.#pass.add(piece);
+  add(chunk: Buffer): void {
+    this.#pass.add(chunk);
   }
 
-  end(): PackerAnswer {
+  end(): ExportResponse {
     const { head, sizeBytes } = this.#pass.finish();
     if (this.#head !== undefined) {
       assert(head.equals(this.#head), "two passes over the same rows produced different snapshots");
-      return { kind: "packed", sizeBytes, isSpooled: false };
+      return { kind: "finished", sizeBytes, isSpooled: false };
     }
     this.#head = head;
     this.#sizeBytes = sizeBytes;
@@ -197,17 +198,17 @@ class PackedFile implements Outcome {
       this.#unread.push(head);
       this.#pass = startPass((pages) => this.#unread.push(Buffer.from(pages)));
     }
-    return { kind: "packed", sizeBytes, isSpooled: this.#spool !== undefined };
+    return { kind: "finished", sizeBytes, isSpooled: this.#spool !== undefined };
   }
 
-  read(buffer: ArrayBuffer): PackerAnswer {
-    let piece = Buffer.from(buffer, 0, Math.min(buffer.byteLength, this.#sizeBytes - this.#sentBytes));
-    if (this.#spool === undefined) piece = piece.subarray(0, this.#takeUnread(piece));
-    else this.#spool.read(piece, this.#sentBytes);
-    this.#hash.update(piece);
-    this.#sentBytes += piece.length;
+  read(buffer: ArrayBuffer): ExportResponse {
+    let chunk = Buffer.from(buffer, 0, Math.min(buffer.byteLength, this.#sizeBytes - this.#sentBytes));
+    if (this.#spool === undefined) chunk = chunk.subarray(0, this.#takeUnread(chunk));
+    else this.#spool.read(chunk, this.#sentBytes);
+    this.#hash.update(chunk);
+    this.#sentBytes += chunk.length;
     const digest = this.#sentBytes === this.#sizeBytes ? this.#hash.digest() : undefined;
-    return { kind: "piece", buffer, length: piece.length, digest };
+    return { kind: "chunk", buffer, length: chunk.length, digest };
   }
 
   /** Returns the number of bytes that were moved to `target`. */
@@ -226,32 +227,32 @@ class PackedFile implements Outcome {
 const port = parentPort;
 if (port !== null) {
   lowerThreadPriority();
-  const { path } = workerData as PackerWorkerData;
-  const outcome = path === undefined ? summedUp() : new PackedFile(path);
+  const { path } = workerData as ExportWorkerData;
+  const sink = path === undefined ? createHashSink() : new FileSink(path);
 
-  const carryOut = (request: PackerRequest): PackerAnswer => {
+  const execute = (request: ExportRequest): ExportResponse => {
     switch (request.kind) {
       case "rows":
-        outcome.add(Buffer.from(request.buffer, 0, request.length));
+        sink.add(Buffer.from(request.buffer, 0, request.length));
         return { kind: "taken", buffer: request.buffer };
       case "rows-end":
-        return outcome.end();
+        return sink.end();
       case "read":
-        return outcome.read(request.buffer);
+        return sink.read(request.buffer);
     }
   };
 
-  const answerOf = (request: PackerRequest): PackerAnswer => {
+  const responseTo = (request: ExportRequest): ExportResponse => {
     try {
-      return carryOut(request);
+      return execute(request);
     } catch (error) {
       const code = error instanceof CorruptRecordError ? "corrupt" : "other";
       return { kind: "failed", code, message: (error as Error).message };
     }
   };
 
-  port.on("message", (request: PackerRequest) => {
-    const answer = answerOf(request);
-    port.postMessage(answer, "buffer" in answer ? [answer.buffer] : []);
+  port.on("message", (request: ExportRequest) => {
+    const response = responseTo(request);
+    port.postMessage(response, "buffer" in response ? [response.buffer] : []);
   });
 }

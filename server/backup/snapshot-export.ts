@@ -9,7 +9,7 @@
 // What speaks of the cluster's members is left out: whoever restores the file makes a new cluster of it. So are versions:
 // without them every etcd from 3.5 on takes the file.
 import type { BucketsWriter } from "../bbolt/file-writer.ts";
-import { bucketNames, compactionRows, encodeChangeKey, encodeLease, encodeNumber, keyAlone } from "../bbolt/rows.ts";
+import { bucketNames, compactionRows, encodeChangeKey, encodeLease, encodeNumber, keyOnly } from "../bbolt/rows.ts";
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
 import { decodeCheckedRow } from "../state/checked-row.ts";
 import { decodeLeaseRow } from "../state/lease/lease-store.ts";
@@ -19,8 +19,8 @@ import { revisionOfEventKey } from "../state/mvcc/revision.ts";
 import { decodeBatch } from "../storage/batch-codec.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
 
-/** What a dump must hold to be packed. */
-export const packedTables = [
+/** What a dump must hold to be finished. */
+export const exportedTables = [
   "meta",
   "events",
   "leases",
@@ -28,14 +28,14 @@ export const packedTables = [
   "authRoles",
 ] as const satisfies readonly TableName[];
 
-type PackedTable = (typeof packedTables)[number];
+type ExportedTable = (typeof exportedTables)[number];
 
-export class StorePacker {
+export class SnapshotExporter {
   readonly #file: BucketsWriter;
   /** Rows of the table `meta`. */
   readonly #meta = new Map<ByteString, Uint8Array>();
 
-  readonly #takers: { readonly [T in PackedTable]: (key: Buffer, value: Buffer) => void } = {
+  readonly #converters: { readonly [T in ExportedTable]: (key: Buffer, value: Buffer) => void } = {
     meta: (key, value) => void this.#meta.set(byteStringFrom(key), Buffer.from(value)),
     events: (key, value) => {
       const eventKey = byteStringFrom(key);
@@ -43,16 +43,16 @@ export class StorePacker {
       const isDelete = kind === "delete";
       const bytes = keyValue as Buffer;
       const rowKey = encodeChangeKey({ ...revisionOfEventKey(eventKey), isDelete });
-      this.#file.bucket("key").add(rowKey, isDelete ? keyAlone(bytes) : bytes);
+      this.#file.bucket("key").add(rowKey, isDelete ? keyOnly(bytes) : bytes);
     },
     leases: (key, value) => {
       const { id, ttlSeconds, remainingTtlSeconds } = decodeLeaseRow(byteStringFrom(key), value);
-      const isWhole = remainingTtlSeconds === ttlSeconds;
-      const row = encodeLease({ id, ttlSeconds, remainingTtlSeconds: isWhole ? 0 : remainingTtlSeconds });
+      const hasFullTtl = remainingTtlSeconds === ttlSeconds;
+      const row = encodeLease({ id, ttlSeconds, remainingTtlSeconds: hasFullTtl ? 0 : remainingTtlSeconds });
       this.#file.bucket("lease").add(row.key, row.value);
     },
-    authUsers: (key, value) => this.#addAccount("authUsers", key, value),
-    authRoles: (key, value) => this.#addAccount("authRoles", key, value),
+    authUsers: (key, value) => this.#addAuthRow("authUsers", key, value),
+    authRoles: (key, value) => this.#addAuthRow("authRoles", key, value),
   };
 
   /** @param file Takes etcd's rows. */
@@ -61,17 +61,17 @@ export class StorePacker {
   }
 
   /**
-   * Takes the next piece of a dump.
+   * Takes the next chunk of a dump.
    * @throws CorruptRecordError
    */
-  add(piece: Buffer): void {
-    decodeBatch(piece, (tableNumber, key, value) => {
-      const taker = this.#takers[tableNames[tableNumber] as PackedTable];
-      if (value !== undefined) taker(key, value);
+  add(chunk: Buffer): void {
+    decodeBatch(chunk, (tableNumber, key, value) => {
+      const convert = this.#converters[tableNames[tableNumber] as ExportedTable];
+      if (value !== undefined) convert(key, value);
     });
   }
 
-  #addAccount(table: "authUsers" | "authRoles", key: Buffer, value: Buffer): void {
+  #addAuthRow(table: "authUsers" | "authRoles", key: Buffer, value: Buffer): void {
     this.#file.bucket(table).add(key, decodeCheckedRow(table, byteStringFrom(key), value));
   }
 

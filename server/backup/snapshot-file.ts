@@ -1,6 +1,6 @@
 // A snapshot that somebody hands us: is it whole, and if not, where is it not?
 import { createHash } from "node:crypto";
-import { DamagedFileError, EtcdFileReader, type ReadableFile } from "../bbolt/file-reader.ts";
+import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { Clock } from "../lib/clock.ts";
 
 const digestBytes = 32;
@@ -22,7 +22,7 @@ export interface CheckOptions {
 
 /**
  * Reads the whole file, and returns the SHA-256 of the database in it.
- * @throws DamagedFileError, and what the signal was aborted with
+ * @throws CorruptFileError, and what the signal was aborted with
  */
 export async function digestOf(file: ReadableFile, { isCompared, clock, signal }: CheckOptions): Promise<Buffer> {
   const end = file.sizeBytes() - (hasDigest(file) ? digestBytes : 0);
@@ -36,18 +36,18 @@ export async function digestOf(file: ReadableFile, { isCompared, clock, signal }
   const found = hash.digest();
   const expected = isCompared ? Buffer.from(file.read(end, digestBytes)) : found;
   if (found.equals(expected)) return found;
-  throw new DamagedFileError(
-    `expected sha256 ${expected.toString("hex")}, got ${found.toString("hex")}: ${placeOfDamage(file)}`,
+  throw new CorruptFileError(
+    `expected sha256 ${expected.toString("hex")}, got ${found.toString("hex")}: ${locateCorruption(file)}`,
   );
 }
 
 /** As near as it can be told: most changes leave a file that can still be read. */
-function placeOfDamage(file: ReadableFile): string {
+function locateCorruption(file: ReadableFile): string {
   try {
-    const reader = new EtcdFileReader(file);
+    const reader = new BboltReader(file);
     for (const bucket of reader.bucketNames) for (const _ of reader.rows(bucket));
   } catch (error) {
-    if (error instanceof DamagedFileError) return error.message;
+    if (error instanceof CorruptFileError) return error.message;
     throw error;
   }
   return "every page can be read, so a key, a value, unused space or the digest itself has changed";

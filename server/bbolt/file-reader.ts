@@ -23,8 +23,8 @@ export interface FileRow {
 }
 
 /** The file is not what it should be. The message says where. */
-export class DamagedFileError extends Error {
-  override readonly name = "DamagedFileError";
+export class CorruptFileError extends Error {
+  override readonly name = "CorruptFileError";
 }
 
 /** A bucket is the page of its root, or so small that it lies in the row that names it. */
@@ -37,18 +37,18 @@ interface Page {
   readonly isLeaf: boolean;
 }
 
-export class EtcdFileReader {
+export class BboltReader {
   readonly #file: ReadableFile;
   readonly #meta: Meta;
   readonly #buckets = new Map<string, Bucket>();
 
-  /** @throws DamagedFileError */
+  /** @throws CorruptFileError */
   constructor(file: ReadableFile) {
     this.#file = file;
     this.#meta = readMeta(file);
     const { pageBytes, pageCount, root } = this.#meta;
     if (pageCount * pageBytes > file.sizeBytes()) {
-      throw new DamagedFileError(
+      throw new CorruptFileError(
         `the file has ${file.sizeBytes()} bytes, and ${pageCount} pages of ${pageBytes} bytes should be in it`,
       );
     }
@@ -70,7 +70,7 @@ export class EtcdFileReader {
   /**
    * Rows of a bucket in the order of their keys; none where there is no such bucket. Each is good until the next is asked
    * for.
-   * @throws DamagedFileError
+   * @throws CorruptFileError
    */
   *rows(bucket: string): IterableIterator<FileRow> {
     const found = this.#buckets.get(bucket);
@@ -85,12 +85,12 @@ export class EtcdFileReader {
     let last: Buffer | undefined;
     for (let pagesRead = 1; ; pagesRead++) {
       // A page that is in a tree twice would make it endless.
-      if (pagesRead > this.#meta.pageCount) throw damagedPage(page.id, "the pages of a tree form a circle");
+      if (pagesRead > this.#meta.pageCount) throw corruptPage(page.id, "the pages of a tree form a circle");
       if (page.isLeaf) {
         for (let index = 0; index < page.count; index++) {
           const row = rowAt(page, index, elementFlags);
           if (last !== undefined && last.compare(row.key) >= 0)
-            throw damagedPage(page.id, `key ${index} is out of order`);
+            throw corruptPage(page.id, `key ${index} is out of order`);
           last = row.key;
           yield row;
         }
@@ -108,12 +108,12 @@ export class EtcdFileReader {
 
   #readPage(id: number, memory: { bytes: Buffer }): Page {
     const { pageBytes, pageCount } = this.#meta;
-    if (id < 2 || id >= pageCount) throw new DamagedFileError(`there is no page ${id}, to which a tree leads`);
+    if (id < 2 || id >= pageCount) throw new CorruptFileError(`there is no page ${id}, to which a tree leads`);
     const first = this.#read(id, 1, memory);
     const pages = first.readUInt32LE(12) + 1;
-    if (id + pages > pageCount) throw damagedPage(id, `it would end behind the file's last page, ${pageCount - 1}`);
+    if (id + pages > pageCount) throw corruptPage(id, `it would end behind the file's last page, ${pageCount - 1}`);
     if (first.readUInt32LE(0) !== id || first.readUInt32LE(4) !== 0) {
-      throw damagedPage(id, `it says that it is page ${getUint64(first, 0)}`);
+      throw corruptPage(id, `it says that it is page ${getUint64(first, 0)}`);
     }
     if (pages * pageBytes > memory.bytes.length) memory.bytes = Buffer.alloc(pages * pageBytes);
     return checkedPage(pages === 1 ? first : this.#read(id, pages, memory), id);
@@ -122,7 +122,7 @@ export class EtcdFileReader {
   #read(id: number, pages: number, memory: { readonly bytes: Buffer }): Buffer {
     const { pageBytes } = this.#meta;
     const bytes = this.#file.read(id * pageBytes, pages * pageBytes, memory.bytes);
-    if (bytes.length < pages * pageBytes) throw damagedPage(id, "the file ends within it");
+    if (bytes.length < pages * pageBytes) throw corruptPage(id, "the file ends within it");
     return bytes;
   }
 }
@@ -140,10 +140,10 @@ function readMeta(file: ReadableFile): Meta {
   }
   const meta = metas.sort((a, b) => b.transactionId - a.transactionId)[0];
   if (meta === undefined)
-    throw new DamagedFileError("neither of the first two pages says that this is an etcd database");
+    throw new CorruptFileError("neither of the first two pages says that this is an etcd database");
   const { pageBytes } = meta;
   if (pageBytes < pageBytesMin || pageBytes > pageBytesMax || !Number.isInteger(Math.log2(pageBytes))) {
-    throw new DamagedFileError(`pages of ${pageBytes} bytes`);
+    throw new CorruptFileError(`pages of ${pageBytes} bytes`);
   }
   return meta;
 }
@@ -151,11 +151,11 @@ function readMeta(file: ReadableFile): Meta {
 /** @param bytes The whole page. */
 function checkedPage(bytes: Buffer, id: number): Page {
   const flags = bytes.length < pageHeaderBytes ? 0 : bytes.readUInt16LE(8);
-  if (flags !== pageFlags.leaf && flags !== pageFlags.branch) throw damagedPage(id, "it is neither leaf nor branch");
+  if (flags !== pageFlags.leaf && flags !== pageFlags.branch) throw corruptPage(id, "it is neither leaf nor branch");
   const count = bytes.readUInt16LE(10);
   const isLeaf = flags === pageFlags.leaf;
   if (pageHeaderBytes + count * elementBytes > bytes.length || (count === 0 && !isLeaf)) {
-    throw damagedPage(id, `it cannot have ${count} elements`);
+    throw corruptPage(id, `it cannot have ${count} elements`);
   }
   return { id, bytes, count, isLeaf };
 }
@@ -166,20 +166,20 @@ function rowAt({ id, bytes, count }: Page, index: number, elementFlags: number):
   const valueAt = keyAt + bytes.readUInt32LE(at + 8);
   const end = valueAt + bytes.readUInt32LE(at + 12);
   if (bytes.readUInt32LE(at) !== elementFlags) {
-    throw damagedPage(id, `element ${index} is ${elementFlags === bucketFlag ? "not a bucket" : "not a row"}`);
+    throw corruptPage(id, `element ${index} is ${elementFlags === bucketFlag ? "not a bucket" : "not a row"}`);
   }
   if (keyAt < pageHeaderBytes + count * elementBytes || valueAt === keyAt || end > bytes.length) {
-    throw damagedPage(id, `element ${index} lies outside of it`);
+    throw corruptPage(id, `element ${index} lies outside of it`);
   }
   return { key: bytes.subarray(keyAt, valueAt), value: bytes.subarray(valueAt, end) };
 }
 
 function bucketIn(name: Buffer, value: Buffer): Bucket {
-  if (value.length < bucketHeaderBytes) throw new DamagedFileError(`bucket ${name.toString("latin1")} has no root`);
+  if (value.length < bucketHeaderBytes) throw new CorruptFileError(`bucket ${name.toString("latin1")} has no root`);
   const root = getUint64(value, 0);
   return root === 0 ? { leaf: Buffer.from(value.subarray(bucketHeaderBytes)) } : { root };
 }
 
-function damagedPage(id: number, what: string): DamagedFileError {
-  return new DamagedFileError(`page ${id}: ${what}`);
+function corruptPage(id: number, what: string): CorruptFileError {
+  return new CorruptFileError(`page ${id}: ${what}`);
 }

@@ -26,7 +26,7 @@ export interface BucketsWriter {
   bucket(name: string): BucketWriter;
 }
 
-export class EtcdFileWriter implements BucketsWriter {
+export class BboltWriter implements BucketsWriter {
   readonly #sink: { -readonly [K in keyof PageSink]: PageSink[K] };
   readonly #buckets = new Map<string, TreeWriter>();
 

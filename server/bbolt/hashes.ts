@@ -1,7 +1,7 @@
 // What a file comes to: the sums that etcd's own tools print for it.
 import { byteStringFrom } from "../lib/byte-string.ts";
 import { crc32c, joinCrc32c } from "../lib/crc32c.ts";
-import type { EtcdFileReader, FileRow } from "./file-reader.ts";
+import type { BboltReader, FileRow } from "./file-reader.ts";
 import type { BucketsWriter, BucketWriter } from "./file-writer.ts";
 import { compactRevisionOf, decodeChangeKey, keyOfKeyValue, readCompaction } from "./rows.ts";
 
@@ -15,8 +15,8 @@ export interface FileStatus {
   readonly sizeBytes: number;
 }
 
-/** @throws DamagedFileError */
-export function statusOf(file: EtcdFileReader): FileStatus {
+/** @throws CorruptFileError */
+export function statusOf(file: BboltReader): FileStatus {
   let hash = 0;
   let rowCount = 0;
   let revision = 0;
@@ -42,9 +42,9 @@ export interface KeyValueHash {
 /**
  * The hash of all changes up to a revision that compaction leaves, the same on all members. Takes memory for every key.
  * @param atRevision 0 for all.
- * @throws DamagedFileError
+ * @throws CorruptFileError
  */
-export function keyValueHashOf(file: EtcdFileReader, atRevision = 0): KeyValueHash {
+export function keyValueHashOf(file: BboltReader, atRevision = 0): KeyValueHash {
   const compactRevision = compactRevisionOf(readCompaction(file)) ?? -1;
   const until = atRevision === 0 ? Number.POSITIVE_INFINITY : atRevision;
   // Where the newest change of each key is, if the key is there after it.
@@ -74,7 +74,7 @@ export function keyValueHashOf(file: EtcdFileReader, atRevision = 0): KeyValueHa
 const positionRows = ["consistent_index", "term"];
 
 /** Sums rows up without keeping them: what etcd's RPC Hash answers for a database that has them. */
-export class BucketSums implements BucketsWriter {
+export class BucketHasher implements BucketsWriter {
   readonly #buckets = new Map<string, { hash: number; bytes: number }>();
 
   bucket(name: string): BucketWriter {

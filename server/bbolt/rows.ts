@@ -2,7 +2,7 @@
 // Numbers in keys are big-endian.
 import { putVarint, putVarint64, varint64BytesMax, varintBytesMax } from "../lib/wire-put.ts";
 import { WireReader } from "../lib/wire-reader.ts";
-import { DamagedFileError, type EtcdFileReader } from "./file-reader.ts";
+import { type BboltReader, CorruptFileError } from "./file-reader.ts";
 
 /** All buckets. A genuine file has every one of them, be it empty. */
 export const bucketNames = [
@@ -43,14 +43,14 @@ export function encodeChangeKey({ main, sub, isDelete }: ChangeKey): Buffer {
   return key;
 }
 
-/** @throws DamagedFileError */
+/** @throws CorruptFileError */
 export function decodeChangeKey(key: Buffer): ChangeKey {
   const isDelete = key.length === deleteKeyBytes && key[putKeyBytes] === deleteMark;
   if ((key.length !== putKeyBytes && !isDelete) || key[8] !== underscore) {
-    throw new DamagedFileError(`bucket key: ${key.toString("hex", 0, 32)} is no revision`);
+    throw new CorruptFileError(`bucket key: ${key.toString("hex", 0, 32)} is no revision`);
   }
   const [main, sub] = [getUint64(key, 0), getUint64(key, 9)];
-  if (main > revisionMax || sub > 0xffff_ffff) throw new DamagedFileError(`bucket key: revision ${main}, ${sub}`);
+  if (main > revisionMax || sub > 0xffff_ffff) throw new CorruptFileError(`bucket key: revision ${main}, ${sub}`);
   return { main, sub, isDelete };
 }
 
@@ -70,10 +70,10 @@ export function encodeNumber(value: number): Buffer {
   return bytes;
 }
 
-/** @throws DamagedFileError */
+/** @throws CorruptFileError */
 export function decodeNumber(value: Buffer): number {
   const number = value.length === 8 ? getUint64(value, 0) : Number.NaN;
-  if (!Number.isSafeInteger(number)) throw new DamagedFileError(`${value.toString("hex", 0, 32)} is no number`);
+  if (!Number.isSafeInteger(number)) throw new CorruptFileError(`${value.toString("hex", 0, 32)} is no number`);
   return number;
 }
 
@@ -95,8 +95,8 @@ export function compactionRows(compaction: Compaction): [name: string, value: Bu
   return rows;
 }
 
-/** @throws DamagedFileError */
-export function readCompaction(file: EtcdFileReader): Compaction {
+/** @throws CorruptFileError */
+export function readCompaction(file: BboltReader): Compaction {
   const revisions = new Map<string, number>();
   const names: readonly string[] = Object.values(compactionKeys);
   for (const { key, value } of file.rows("meta")) {
@@ -166,7 +166,7 @@ export function keyOfKeyValue(keyValue: Buffer): Buffer | undefined {
 }
 
 /** A KeyValue with nothing but its key, which is what the row of a delete holds. */
-export function keyAlone(keyValue: Buffer): Buffer {
+export function keyOnly(keyValue: Buffer): Buffer {
   const reader = new WireReader(keyValue, 1);
   reader.readBytes();
   return keyValue.subarray(0, reader.position);

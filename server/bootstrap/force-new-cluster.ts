@@ -8,7 +8,7 @@ import type { ConfChange } from "../raft/conf-change.ts";
 import { decodeConfChange, encodeConfChange } from "../raft/conf-change-codec.ts";
 import type { ConfState, Entry } from "../raft/types.ts";
 import { stepsOf } from "../replica/membership/checks.ts";
-import { byMembers } from "../state/auth/auth-command.ts";
+import { systemUser } from "../state/auth/auth-command.ts";
 import type { MembershipCommand } from "../state/command.ts";
 import { decodeEnvelope, encodeInternalCommand } from "../state/command-codec.ts";
 import type { StateMachine } from "../state/state-machine.ts";
@@ -61,12 +61,12 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   const term = lastTerm + 1;
   const first = log.lastIndex() + 1;
   const entries = commands.map((command, at): Entry => {
-    const context = encodeInternalCommand(nobody, byMembers, command);
+    const context = encodeInternalCommand(nobody, systemUser, command);
     const data = encodeConfChange({ transition: "auto", steps: stepsOf(command), context });
     return { index: first + at, term, kind: "conf-change", data };
   });
   const begin = { kind: "history-begin", historyId: options.historyId, isForced: true } as const;
-  const data = encodeInternalCommand(nobody, byMembers, begin);
+  const data = encodeInternalCommand(nobody, systemUser, begin);
   await log.appendCommitted([...entries, { index: first + entries.length, term, kind: "normal", data }]);
   await directories.setForced(true);
   logger.log("warn", "made a new cluster of this member alone; the others must not come back with their data", {

@@ -5,7 +5,7 @@ import type { Logger } from "../lib/logger.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { InternalCommand } from "../replica/options.ts";
 import type { Replica } from "../replica/replica.ts";
-import { byMembers } from "../state/auth/auth-command.ts";
+import { systemUser } from "../state/auth/auth-command.ts";
 import type { MemberAttributes } from "../state/command.ts";
 
 const retryMs = 200;
@@ -23,7 +23,7 @@ export async function publish(
   const propose = async (command: InternalCommand): Promise<void> => {
     for (;;) {
       try {
-        await replica.proposeInternal(command, byMembers);
+        await replica.proposeInternal(command, systemUser);
         return;
       } catch (error) {
         if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;

@@ -5,8 +5,8 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { digestOf, hasDigest } from "../backup/snapshot-file.ts";
-import { type Unpacked, type UnpackOptions, unpack } from "../backup/snapshot-import.ts";
-import { DamagedFileError, EtcdFileReader, type ReadableFile } from "../bbolt/file-reader.ts";
+import { type ImportOptions, type ImportResult, importSnapshot } from "../backup/snapshot-import.ts";
+import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { MemberConfig } from "../config.ts";
 import { foldersThatChange, syncNames } from "../datadir/data-dir.ts";
 import { FolderLockedError, lockFolder } from "../datadir/dir-lock.ts";
@@ -18,7 +18,7 @@ import { BufferedBackend } from "../storage/buffered-backend.ts";
 import { fsyncCurrentGeneration } from "../storage/generations.ts";
 import { LmdbStore } from "../storage/lmdb-store.ts";
 
-export interface RestoreOptions extends UnpackOptions {
+export interface RestoreOptions extends ImportOptions {
   readonly path: string;
   readonly member: FirstMember & Pick<MemberConfig, "dataDir" | "walDir">;
   /** Take a file without a digest, or one that does not fit. */
@@ -33,7 +33,7 @@ export class RestoreError extends Error {
 }
 
 /** @throws RestoreError StorageError, and what the signal was aborted with */
-export async function restoreMember(options: RestoreOptions): Promise<Unpacked> {
+export async function restoreMember(options: RestoreOptions): Promise<ImportResult> {
   const { path, member } = options;
   checkEmpty("data-dir", member.dataDir);
   if (member.walDir !== undefined) checkEmpty("wal-dir", member.walDir);
@@ -41,7 +41,7 @@ export async function restoreMember(options: RestoreOptions): Promise<Unpacked> 
   try {
     return await restoreFrom(withProgress(file, options.onProgress), options);
   } catch (cause) {
-    if (cause instanceof DamagedFileError) throw new RestoreError(`${path} is damaged: ${cause.message}`, { cause });
+    if (cause instanceof CorruptFileError) throw new RestoreError(`${path} is damaged: ${cause.message}`, { cause });
     if (cause instanceof StartError || cause instanceof FolderLockedError)
       throw new RestoreError(cause.message, { cause });
     throw cause;
@@ -84,16 +84,16 @@ function withProgress(file: ReadableFile, onProgress: RestoreOptions["onProgress
   };
 }
 
-async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise<Unpacked> {
+async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise<ImportResult> {
   const { member, clock, signal, skipsHashCheck, bumpRevision, isCompacted } = options;
   if (!hasDigest(file) && !skipsHashCheck) {
-    throw new DamagedFileError(
+    throw new CorruptFileError(
       "snapshot missing hash but --skip-hash-check=false; " +
         "a copy of a member's db file has none, and is taken with --skip-hash-check",
     );
   }
   const digest = await digestOf(file, { clock, signal, isCompared: !skipsHashCheck });
-  const snapshot = new EtcdFileReader(file);
+  const snapshot = new BboltReader(file);
   const { dataDir } = member;
   const isOurs = !existsSync(dataDir);
   const parents = foldersThatChange(resolve(dataDir));
@@ -110,10 +110,10 @@ async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise
     const unpacked = await fillStore(join(folder, "store"), snapshot, options);
     await lock.release();
     await fsyncCurrentGeneration(join(folder, "store"));
-    await systemDisk.syncFolder(folder);
+    await systemDisk.syncDir(folder);
     renameSync(folder, memberDir);
     isRenamed = true;
-    await systemDisk.syncFolder(dataDir);
+    await systemDisk.syncDir(dataDir);
     await syncNames(parents);
     return unpacked;
   } catch (error) {
@@ -125,10 +125,10 @@ async function restoreFrom(file: ReadableFile, options: RestoreOptions): Promise
   }
 }
 
-async function fillStore(folder: string, snapshot: EtcdFileReader, options: RestoreOptions): Promise<Unpacked> {
-  const backend = new BufferedBackend(new LmdbStore({ folder, clock: options.clock, metrics: noMetrics }));
+async function fillStore(folder: string, snapshot: BboltReader, options: RestoreOptions): Promise<ImportResult> {
+  const backend = new BufferedBackend(new LmdbStore({ dir: folder, clock: options.clock, metrics: noMetrics }));
   try {
-    return await unpack(snapshot, backend, options);
+    return await importSnapshot(snapshot, backend, options);
   } finally {
     await backend.close();
   }

@@ -4,7 +4,7 @@ import { setMaxListeners } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { type Client, ClientError, type ClientOptions, type Credentials } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
-import { pause } from "../lib/sleep.ts";
+import { sleep } from "../lib/sleep.ts";
 import { ApiError, toApiError } from "./http/api-error.ts";
 import { type Login, type LoginRules, Logins } from "./sessions.ts";
 
@@ -90,7 +90,7 @@ export class Visitors {
     if (known === undefined) return this.#asking;
     // Should it have changed, the cluster itself refuses whoever is nobody.
     this.#asking.catch(() => undefined);
-    return Promise.race([this.#asking, pause(clock, accountsWaitMs, this.#ending.signal).then(() => known.areOn)]);
+    return Promise.race([this.#asking, sleep(clock, accountsWaitMs, this.#ending.signal).then(() => known.areOn)]);
   }
 
   async #askForAccounts(): Promise<boolean> {
@@ -130,7 +130,7 @@ export class Visitors {
       } catch (error) {
         await client.close();
         if (toApiError(error)?.code !== "LOGIN_NEEDED") throw error;
-        await pause(this.#options.clock, failedLoginMs, this.#ending.signal);
+        await sleep(this.#options.clock, failedLoginMs, this.#ending.signal);
         throw new ApiError("LOGIN_FAILED", "no account has this name and password");
       }
       // The browser forgets the one that it had.

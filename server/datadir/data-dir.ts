@@ -12,7 +12,7 @@ export function openDataDir(dataDir: string): Promise<string> {
   return explained(`the data directory ${dataDir}`, async () => {
     const folder = join(dataDir, "member");
     const made = foldersThatChange(resolve(dataDir));
-    systemDisk.makeFolder(dataDir);
+    systemDisk.makeDir(dataDir);
     const names = systemDisk.list(dataDir);
     if (names.includes("member")) {
       const inside = systemDisk.list(folder);
@@ -24,9 +24,9 @@ export function openDataDir(dataDir: string): Promise<string> {
         `a restore into ${dataDir} did not end; do it again, or empty ${dataDir} to start without it`,
       );
     }
-    systemDisk.makeFolder(folder);
+    systemDisk.makeDir(folder);
     await syncNames(made);
-    await systemDisk.syncFolder(dataDir);
+    await systemDisk.syncDir(dataDir);
     return folder;
   });
 }
@@ -39,7 +39,7 @@ export function openWalDir(walDir: string): Promise<string> {
   return explained(`the log's directory ${walDir}`, async () => {
     const folder = resolve(walDir);
     const made = foldersThatChange(folder);
-    systemDisk.makeFolder(folder);
+    systemDisk.makeDir(folder);
     await syncNames(made);
     return folder;
   });
@@ -54,7 +54,7 @@ export function foldersThatChange(folder: string): readonly string[] {
 /** Fsyncs the parents of new directories. */
 export async function syncNames(folders: readonly string[]): Promise<void> {
   for (const folder of folders) {
-    await systemDisk.syncFolder(folder).catch((error: NodeJS.ErrnoException) => {
+    await systemDisk.syncDir(folder).catch((error: NodeJS.ErrnoException) => {
       // A parent can be writable without being readable, and then cannot be opened for an fsync.
       if (error.code !== "EACCES" && error.code !== "EPERM") throw error;
     });

@@ -7,7 +7,7 @@ import { closeSync, constants, openSync, readFileSync, realpathSync, rmSync, sta
 import { hostname } from "node:os";
 import { join } from "node:path";
 import type { Clock, Timer } from "../lib/clock.ts";
-import { stayAlive } from "../lib/system-clock.ts";
+import { keepProcessAlive } from "../lib/system-clock.ts";
 import { LmdbLock } from "../storage/lmdb-lock.ts";
 
 /** Another process holds the folder. */
@@ -68,7 +68,7 @@ export async function lockFolder(folder: string, options: FolderLockOptions): Pr
   if (held.has(name)) throw new FolderLockedError(`${folder} is in use by this very process`);
   held.add(name);
   // Only timers are pending while a dead holder is waited out, and they do not keep the process alive.
-  const endWait = stayAlive();
+  const endWait = keepProcessAlive();
   try {
     const leaveDoor = await enterDoor(join(folder, "door"), clock);
     let lock: Awaited<ReturnType<Surroundings["take"]>>;

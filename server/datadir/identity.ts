@@ -222,7 +222,7 @@ export async function upgradeDataDirFormat(disk: Disk, folder: string): Promise<
   const path = join(folder, fileName);
   const content = readCheckedJson(disk, path) as IdentityFile;
   // An earlier start may have stopped between the rename and the fsync.
-  if (content.format === currentFormat) await disk.syncFolder(folder);
+  if (content.format === currentFormat) await disk.syncDir(folder);
   else await writeCheckedJson(disk, folder, path, { ...content, format: currentFormat });
 }
 

@@ -78,5 +78,5 @@ export function checkNotQuarantined(disk: Disk, folder: string): void {
 export async function liftQuarantine(disk: Disk, folder: string): Promise<void> {
   if (!disk.list(folder).includes(fileName)) return;
   disk.remove(join(folder, fileName));
-  await disk.syncFolder(folder);
+  await disk.syncDir(folder);
 }

@@ -34,7 +34,7 @@ export async function claimLogFolder(
   logFolder: string,
   directories: Pick<KnownDirectories, "ownId" | "isIntroduced">,
 ): Promise<void> {
-  disk.makeFolder(logFolder);
+  disk.makeDir(logFolder);
   const names = disk.list(logFolder);
   const isUsual = logFolder === usualLogFolder(folder);
   if (names.some((name) => name.endsWith(".wal"))) {

@@ -10,7 +10,7 @@ import {
   type TlsOptions,
   type TlsSource,
 } from "../../sdk/index.ts";
-import { fetchWholePage } from "../lib/system-http-get.ts";
+import { httpGet } from "../lib/system-http-get.ts";
 import { type MemberMetrics, readMemberMetrics } from "./member-metrics.ts";
 import { connectFailureOf } from "./port.ts";
 
@@ -249,7 +249,7 @@ async function visit(url: string, visitor: Visitor): Promise<Visit> {
   if ("failure" in page) return { url, ...nothing, failure: page.failure };
   const [answer, metrics] = await Promise.all([
     askStatus(url, visitor),
-    fetchWholePage(url, "/metrics", { tls, signal, timeoutMs }).then(
+    httpGet(url, "/metrics", { tls, signal, timeoutMs }).then(
       ({ text }) => readMemberMetrics(text, performance.timeOrigin + performance.now()),
       () => undefined,
     ),
@@ -291,7 +291,7 @@ async function readVersion(
 ): Promise<Pick<Visit, "version" | "clock"> | { readonly failure: Failure }> {
   try {
     const askedMs = Date.now();
-    const { text, headers } = await fetchWholePage(url, "/version", { tls, signal, timeoutMs });
+    const { text, headers } = await httpGet(url, "/version", { tls, signal, timeoutMs });
     const answeredMs = Date.now();
     const saidMs = Date.parse(headers.date ?? "");
     // It was some moment of that second there, and some moment between question and answer here.

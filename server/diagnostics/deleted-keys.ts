@@ -1,7 +1,7 @@
 // Keys that are gone, as the store still remembers them. A read at an older revision shows a key only to whoever knows when
 // it was there; the deletions tell when that was. They come from a watch that begins in the past and ends at the present.
 import { bytes, type Client, CompactedError, type KeyOrRange, type KeyValue, type Watch } from "../../sdk/index.ts";
-import { pause } from "../lib/sleep.ts";
+import { sleep } from "../lib/sleep.ts";
 import { systemClock } from "../lib/system-clock.ts";
 
 /** A key that was deleted, or whose lease ended. */
@@ -111,6 +111,6 @@ async function collect(
 async function askHowFar(watch: Watch<Uint8Array>, signal: AbortSignal): Promise<void> {
   while (!watch.isEnded) {
     watch.requestProgress();
-    await pause(systemClock, askAgainMs, signal);
+    await sleep(systemClock, askAgainMs, signal);
   }
 }

@@ -1,6 +1,6 @@
 // Who holds it, who waits, what was before, and what to type next: for one name, of whatever kind.
 import type { Client } from "../../sdk/index.ts";
-import { shellWord } from "../lib/shell-quote.ts";
+import { shellQuote } from "../lib/shell-quote.ts";
 import { explainElection } from "./explain/election.ts";
 import { type Explanation, isDenied, type Kind, type Look } from "./explain/explanation.ts";
 import { explainKey } from "./explain/key.ts";
@@ -64,7 +64,7 @@ function absence(kind: Kind, name: string): Finding {
 
 function grants(kind: Kind, name: string, role: string): readonly Finding[] {
   const grant = (prefix: string, more: string): Finding => {
-    const command = `quorate role grant-permission ${shellWord(role)} read ${shellWord(prefix)}${more}`;
+    const command = `quorate role grant-permission ${shellQuote(role)} read ${shellQuote(prefix)}${more}`;
     return finding("problem", "name.denied", { prefix }, command);
   };
   if (kind === "key") return [grant(name, "")];

@@ -5,7 +5,7 @@
 /** A string of characters 0 to 255, one a byte. `length` is the number of bytes; `<` is byte order. */
 export type ByteString = string;
 
-// Node's own fast paths behind Buffer.toString("latin1") and Buffer.write(..., "latin1"); its types leave them out.
+// Node's own fast paths finished Buffer.toString("latin1") and Buffer.write(..., "latin1"); its types leave them out.
 const latin1 = Buffer.prototype as unknown as {
   latin1Slice(this: Uint8Array, start: number, end: number): string;
   latin1Write(this: Uint8Array, text: string, offset: number, length: number): number;

@@ -13,8 +13,8 @@ export function readCheckedJson(disk: Disk, path: string): object {
   return content;
 }
 
-/** Replaces `path`, a file in `folder`. Resolves once it survives a loss of power. */
-export async function writeCheckedJson(disk: Disk, folder: string, path: string, content: object): Promise<void> {
+/** Replaces `path`, a file in `dir`. Resolves once it survives a loss of power. */
+export async function writeCheckedJson(disk: Disk, dir: string, path: string, content: object): Promise<void> {
   const temporary = `${path}.tmp`;
   disk.remove(temporary);
   const file = disk.open(temporary, "create");
@@ -24,7 +24,7 @@ export async function writeCheckedJson(disk: Disk, folder: string, path: string,
     await file.close();
   }
   disk.rename(temporary, path);
-  await disk.syncFolder(folder);
+  await disk.syncDir(dir);
 }
 
 function textOf(content: object): string {

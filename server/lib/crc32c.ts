@@ -50,7 +50,7 @@ export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length,
   return ~c >>> 0;
 }
 
-/** The checksum of two stretches of bytes one behind the other, from the checksum of each and the length of the second. */
+/** The checksum of two stretches of bytes one finished the other, from the checksum of each and the length of the second. */
 export function joinCrc32c(first: number, second: number, secondBytes: number): number {
   // What follows shifts the first checksum by a zero bit each. That is linear, so a matrix does it, and its squares do it for
   // twice as many bits.

@@ -13,7 +13,7 @@ export interface DiskFile {
   sync(): Promise<void>;
   /**
    * Up to `length` bytes from `offset`; fewer where the file ends.
-   * @param memory Where they go, if they fit: for whoever reads much and needs one piece at a time.
+   * @param memory Where they go, if they fit: for whoever reads much and needs one chunk at a time.
    */
   read(offset: number, length: number, memory?: Buffer): Buffer;
   sizeBytes(): number;
@@ -23,17 +23,17 @@ export interface DiskFile {
 }
 
 export interface Disk {
-  /** Makes a folder and those above it. Fine when it exists. */
-  makeFolder(path: string): void;
-  /** Names in a folder, sorted. */
-  list(folder: string): string[];
+  /** Makes a dir and those above it. Fine when it exists. */
+  makeDir(path: string): void;
+  /** Names in a dir, sorted. */
+  list(dir: string): string[];
   /** Opens a file for reading and writing. `create` makes a new one, and fails when there is one. */
   open(path: string, mode: "existing" | "create"): DiskFile;
-  /** Replaces `to` if it exists. Durable after {@link Disk.syncFolder}. */
+  /** Replaces `to` if it exists. Durable after {@link Disk.syncDir}. */
   rename(from: string, to: string): void;
   remove(path: string): void;
-  /** Makes names in a folder durable: files that were made, renamed or removed in it. */
-  syncFolder(path: string): Promise<void>;
+  /** Makes names in a dir durable: files that were made, renamed or removed in it. */
+  syncDir(path: string): Promise<void>;
   /** Bytes that may still be written to the file system that holds `path`. */
   freeBytes(path: string): number;
   /** The size of that file system in bytes. */

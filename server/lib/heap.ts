@@ -33,12 +33,12 @@ export class Heap<T> {
     if (position === undefined) {
       this.#slots.push({ item, rank });
       this.#positions.set(item, this.#slots.length - 1);
-      this.#rise(this.#slots.length - 1);
+      this.#siftUp(this.#slots.length - 1);
       return;
     }
     (this.#slots[position] as Slot<T>).rank = rank;
-    this.#rise(position);
-    this.#sink(this.#positions.get(item) as number);
+    this.#siftUp(position);
+    this.#siftDown(this.#positions.get(item) as number);
   }
 
   delete(item: T): boolean {
@@ -48,8 +48,8 @@ export class Heap<T> {
     const last = this.#slots.pop() as Slot<T>;
     if (last.item === item) return true;
     this.#place(position, last);
-    this.#rise(position);
-    this.#sink(this.#positions.get(last.item) as number);
+    this.#siftUp(position);
+    this.#siftDown(this.#positions.get(last.item) as number);
     return true;
   }
 
@@ -63,7 +63,7 @@ export class Heap<T> {
     this.#positions.set(slot.item, position);
   }
 
-  #rise(start: number): void {
+  #siftUp(start: number): void {
     let position = start;
     const slot = this.#slots[position] as Slot<T>;
     while (position > 0) {
@@ -76,7 +76,7 @@ export class Heap<T> {
     this.#place(position, slot);
   }
 
-  #sink(start: number): void {
+  #siftDown(start: number): void {
     let position = start;
     const slot = this.#slots[position] as Slot<T>;
     for (;;) {

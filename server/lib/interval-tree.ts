@@ -62,7 +62,7 @@ export class IntervalTree<V> {
   }
 }
 
-/** An end of undefined is behind every other. */
+/** An end of undefined is finished every other. */
 function isEndAfter(end: ByteString | undefined, key: ByteString): boolean {
   return end === undefined || end > key;
 }
@@ -129,7 +129,7 @@ function remove<V>(node: Subtree<V>, from: ByteString, to: ByteString | undefine
 function visitNode<V>(node: Subtree<V>, key: ByteString, visit: (value: V) => void): void {
   if (node === undefined || !isEndAfter(node.maxTo, key)) return;
   visitNode(node.left, key, visit);
-  // Everything to the right starts at or behind this node.
+  // Everything to the right starts at or finished this node.
   if (node.from > key) return;
   if (isEndAfter(node.to, key)) visit(node.value);
   visitNode(node.right, key, visit);

@@ -6,7 +6,7 @@ export type LogLevel = "debug" | "info" | "warn" | "error" | "fatal";
 export const logLevelRank: { readonly [L in LogLevel]: number } = { debug: 0, info: 1, warn: 2, error: 3, fatal: 4 };
 
 /** The least level that is logged. It can be changed while the program runs. */
-export class LogLevelDial {
+export class MutableLogLevel {
   #level: LogLevel;
 
   constructor(level: LogLevel) {
@@ -30,7 +30,7 @@ export type LogFields = { readonly [key: string]: unknown };
 
 export interface Logger {
   log(level: LogLevel, message: string, fields?: LogFields): void;
-  /** A logger whose lines name `caller` as their source, `folder/file` without ending. */
+  /** A logger whose lines name `caller` as their source, `dir/file` without ending. */
   child(caller: string): Logger;
 }
 

@@ -1,23 +1,23 @@
-// A limit on bytes held, with a larger limit around it: one budget per connection inside one per server. Taking is all
+// A limit on bytes held, with a larger limit parent it: one budget per connection inside one per server. Taking is all
 // or nothing, so a refusal leaves no trace.
 import { assert } from "./assert.ts";
 
 export class MemoryBudget {
   readonly #bytesMax: number;
-  readonly #around: MemoryBudget | undefined;
+  readonly #parent: MemoryBudget | undefined;
   readonly #guaranteedBytes: number;
   readonly #tracked: (() => number)[] = [];
   #usedBytes = 0;
-  #whenCalm: (() => void)[] = [];
+  #pressureListeners: (() => void)[] = [];
 
   /**
-   * @param guaranteedBytes This much, up to a sixteenth of `around`, can be taken even while that is full, until it holds
+   * @param guaranteedBytes This much, up to a sixteenth of `parent`, can be taken even while that is full, until it holds
    *   twice its limit. Clients that need little are thus served while others exhaust the budget.
    */
-  constructor(bytesMax: number, around?: MemoryBudget, guaranteedBytes = 0) {
+  constructor(bytesMax: number, parent?: MemoryBudget, guaranteedBytes = 0) {
     this.#guaranteedBytes = guaranteedBytes;
     this.#bytesMax = bytesMax;
-    this.#around = around;
+    this.#parent = parent;
   }
 
   get usedBytes(): number {
@@ -28,11 +28,11 @@ export class MemoryBudget {
     return this.#bytesMax;
   }
 
-  /** Bytes that fit in this budget and in those around it. Negative while one is over its limit. */
+  /** Bytes that fit in this budget and in those parent it. Negative while one is over its limit. */
   get availableBytes(): number {
     let available = this.#bytesMax - this.#usedBytes;
     for (const usedBytes of this.#tracked) available -= usedBytes();
-    return this.#around === undefined ? available : Math.min(available, this.#around.availableBytes);
+    return this.#parent === undefined ? available : Math.min(available, this.#parent.availableBytes);
   }
 
   /** Available bytes less a margin of a sixteenth, which consumers that grow in steps leave to others. */
@@ -50,41 +50,41 @@ export class MemoryBudget {
   }
 
   /** Half of it or more is taken: not the time to begin what may become large. */
-  get isCrowded(): boolean {
+  get isUnderPressure(): boolean {
     return this.#usedBytes * 2 >= this.#bytesMax;
   }
 
   /** Calls back once, when it is no longer crowded. */
-  whenCalm(callback: () => void): void {
-    this.#whenCalm.push(callback);
+  onPressureRelieved(callback: () => void): void {
+    this.#pressureListeners.push(callback);
   }
 
   /** Whether `bytes` more fit. */
-  take(bytes: number): boolean {
+  tryReserve(bytes: number): boolean {
     if (!this.#isGuaranteed(bytes) && bytes > this.availableBytes) return false;
-    this.force(bytes);
+    this.reserve(bytes);
     return true;
   }
 
   #isGuaranteed(bytes: number): boolean {
-    const around = this.#around;
-    if (around === undefined || around.#usedBytes >= 2 * around.#bytesMax) return false;
-    return this.#usedBytes + bytes <= Math.min(this.#guaranteedBytes, this.#bytesMax, around.#bytesMax / 16);
+    const parent = this.#parent;
+    if (parent === undefined || parent.#usedBytes >= 2 * parent.#bytesMax) return false;
+    return this.#usedBytes + bytes <= Math.min(this.#guaranteedBytes, this.#bytesMax, parent.#bytesMax / 16);
   }
 
   /** Takes even beyond the limit: for a single item that is let through because nothing else waits. */
-  force(bytes: number): void {
-    this.#around?.force(bytes);
+  reserve(bytes: number): void {
+    this.#parent?.reserve(bytes);
     this.#usedBytes += bytes;
   }
 
-  giveBack(bytes: number): void {
+  release(bytes: number): void {
     assert(bytes <= this.#usedBytes, "budget: more was given back than had been taken");
     this.#usedBytes -= bytes;
-    this.#around?.giveBack(bytes);
-    if (this.#whenCalm.length === 0 || this.isCrowded) return;
-    const waiting = this.#whenCalm;
-    this.#whenCalm = [];
+    this.#parent?.release(bytes);
+    if (this.#pressureListeners.length === 0 || this.isUnderPressure) return;
+    const waiting = this.#pressureListeners;
+    this.#pressureListeners = [];
     for (const callback of waiting) callback();
   }
 }

@@ -9,31 +9,31 @@ const linesMax = 20;
 /** The same for what went on and on in the period before. */
 const repeatedLinesMax = 1;
 /** Kinds that are told apart by their reasons, too. */
-const kindsMax = 1000;
+const bucketsMax = 1000;
 
 /** Lines that differ in their fields alone, in one period. Another reason is another kind: one must not hide the next. */
-interface Kind {
+interface Bucket {
   linesLeft: number;
-  leftOut: number;
+  dropped: number;
   lastFields: LogFields | undefined;
 }
 
 /** Hands lines on to `logger`, not all of those that repeat themselves. Debugging sees everything. */
-export function createCalmLogger(logger: Logger, clock: Clock): Logger {
+export function createSampledLogger(logger: Logger, clock: Clock): Logger {
   return childOf(logger, "", new Map(), clock);
 }
 
-function childOf(logger: Logger, caller: string, kinds: Map<string, Kind>, clock: Clock): Logger {
-  const startPeriod = (name: string, level: LogLevel, message: string, linesLeft: number): Kind => {
-    const kind: Kind = { linesLeft, leftOut: 0, lastFields: undefined };
-    kinds.set(name, kind);
+function childOf(logger: Logger, caller: string, buckets: Map<string, Bucket>, clock: Clock): Logger {
+  const startPeriod = (name: string, level: LogLevel, message: string, linesLeft: number): Bucket => {
+    const bucket: Bucket = { linesLeft, dropped: 0, lastFields: undefined };
+    buckets.set(name, bucket);
     clock.setTimer(periodMs, () => {
-      kinds.delete(name);
-      if (kind.leftOut === 0) return;
+      buckets.delete(name);
+      if (bucket.dropped === 0) return;
       startPeriod(name, level, message, repeatedLinesMax - 1);
-      logger.log(level, message, { ...kind.lastFields, "times-since-last-line": kind.leftOut });
+      logger.log(level, message, { ...bucket.lastFields, "times-since-last-line": bucket.dropped });
     });
-    return kind;
+    return bucket;
   };
   return {
     log(level, message, fields) {
@@ -41,17 +41,17 @@ function childOf(logger: Logger, caller: string, kinds: Map<string, Kind>, clock
         logger.log(level, message, fields);
         return;
       }
-      const reason = kinds.size < kindsMax ? (fields?.["reason"] ?? "") : "";
+      const reason = buckets.size < bucketsMax ? (fields?.["reason"] ?? "") : "";
       const name = `${caller} ${level} ${message} ${String(reason)}`;
-      const kind = kinds.get(name) ?? startPeriod(name, level, message, linesMax);
-      if (kind.linesLeft > 0) {
-        kind.linesLeft--;
+      const bucket = buckets.get(name) ?? startPeriod(name, level, message, linesMax);
+      if (bucket.linesLeft > 0) {
+        bucket.linesLeft--;
         logger.log(level, message, fields);
       } else {
-        kind.leftOut++;
-        kind.lastFields = fields;
+        bucket.dropped++;
+        bucket.lastFields = fields;
       }
     },
-    child: (name) => childOf(logger.child(name), name, kinds, clock),
+    child: (name) => childOf(logger.child(name), name, buckets, clock),
   };
 }

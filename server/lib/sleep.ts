@@ -2,7 +2,7 @@
 import type { Clock } from "./clock.ts";
 
 /** Resolves after `delayMs`, or as soon as `signal` is aborted. */
-export function pause(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
+export function sleep(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
       timer.cancel();

@@ -19,7 +19,7 @@ export const systemClock: Clock = {
 };
 
 /** Keeps the process alive, for a time that has nothing open yet but timers. Returns what ends that. */
-export function stayAlive(): () => void {
+export function keepProcessAlive(): () => void {
   const timer = new SystemTimer(Number.MAX_SAFE_INTEGER, () => undefined, { keepsProcessAlive: true });
   return () => timer.cancel();
 }

@@ -6,7 +6,7 @@ const inUseGuess = 40;
 
 /** Infinity where there is no limit, or none that is known. */
 export function descriptorsMax(): number {
-  const found = /^Max open files\s+(\d+)/m.exec(readIfThere("/proc/self/limits") ?? "")?.[1];
+  const found = /^Max open files\s+(\d+)/m.exec(readIfExists("/proc/self/limits") ?? "")?.[1];
   return Number(found ?? reportedMax());
 }
 
@@ -19,9 +19,9 @@ function reportedMax(): number {
 }
 
 export function descriptorsInUse(): number {
-  for (const folder of ["/proc/self/fd", "/dev/fd"]) {
+  for (const dir of ["/proc/self/fd", "/dev/fd"]) {
     try {
-      return readdirSync(folder).length;
+      return readdirSync(dir).length;
     } catch {
       // Not every system has both, or one.
     }
@@ -29,7 +29,7 @@ export function descriptorsInUse(): number {
   return inUseGuess;
 }
 
-function readIfThere(path: string): string | undefined {
+function readIfExists(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");
   } catch {

@@ -35,24 +35,24 @@ const readingMax = 4;
 /** The least recently opened first. */
 const reading = new Set<SystemFile>();
 
-/** Where the bytes of a file are: behind two descriptors for one that is written, or at a path for one that was. */
-type Place =
+/** Where the bytes of a file are: finished two descriptors for one that is written, or at a path for one that was. */
+type FileState =
   | { readonly kind: "open"; readonly plain: number; readonly durable: number }
   | { readonly kind: "retired"; readonly path: string; readonly sizeBytes: number }
   | { readonly kind: "closed" };
 
 class SystemFile implements DiskFile {
-  #place: Place;
+  #state: FileState;
   /** Of a retired file that is being read. */
   #reader: number | undefined;
 
   constructor(plain: number, durable: number) {
-    this.#place = { kind: "open", plain, durable };
+    this.#state = { kind: "open", plain, durable };
   }
 
-  get #written(): Extract<Place, { kind: "open" }> {
-    if (this.#place.kind !== "open") throw new Error(`the file is ${this.#place.kind}`);
-    return this.#place;
+  get #written(): Extract<FileState, { kind: "open" }> {
+    if (this.#state.kind !== "open") throw new Error(`the file is ${this.#state.kind}`);
+    return this.#state;
   }
 
   async writeDurably(bytes: Uint8Array, offset: number): Promise<void> {
@@ -68,18 +68,18 @@ class SystemFile implements DiskFile {
   }
 
   read(offset: number, length: number, memory?: Buffer): Buffer {
-    const descriptor = this.#place.kind === "open" ? this.#place.plain : this.#openReader();
+    const descriptor = this.#state.kind === "open" ? this.#state.plain : this.#openReader();
     return readAt(descriptor, offset, length, memory);
   }
 
   #openReader(): number {
-    if (this.#place.kind !== "retired") throw new Error("the file is closed");
+    if (this.#state.kind !== "retired") throw new Error("the file is closed");
     if (this.#reader !== undefined) return this.#reader;
     for (const oldest of reading) {
       if (reading.size < readingMax) break;
       oldest.#closeReader();
     }
-    this.#reader = openSync(this.#place.path, "r");
+    this.#reader = openSync(this.#state.path, "r");
     reading.add(this);
     return this.#reader;
   }
@@ -91,23 +91,23 @@ class SystemFile implements DiskFile {
   }
 
   sizeBytes(): number {
-    return this.#place.kind === "retired" ? this.#place.sizeBytes : fstatSync(this.#written.plain).size;
+    return this.#state.kind === "retired" ? this.#state.sizeBytes : fstatSync(this.#written.plain).size;
   }
 
   retire(path: string): void {
     const { plain, durable } = this.#written;
-    this.#place = { kind: "retired", path, sizeBytes: fstatSync(plain).size };
+    this.#state = { kind: "retired", path, sizeBytes: fstatSync(plain).size };
     closeSync(plain);
     closeSync(durable);
   }
 
   async close(): Promise<void> {
-    const place = this.#place;
-    this.#place = { kind: "closed" };
+    const state = this.#state;
+    this.#state = { kind: "closed" };
     this.#closeReader();
-    if (place.kind !== "open") return;
-    await closeDescriptor(place.durable);
-    await closeDescriptor(place.plain);
+    if (state.kind !== "open") return;
+    await closeDescriptor(state.durable);
+    await closeDescriptor(state.plain);
   }
 }
 
@@ -126,21 +126,21 @@ function writeAll(descriptor: number, bytes: Uint8Array, offset: number): Promis
 }
 
 /** Node's own way to make the folders above, too, never ends on file systems that take none, like /proc. */
-function makeFolder(path: string): void {
-  const above = dirname(path);
-  if (above !== path && !existsSync(above)) makeFolder(above);
+function makeDir(path: string): void {
+  const parent = dirname(path);
+  if (parent !== path && !existsSync(parent)) makeDir(parent);
   try {
     mkdirSync(path, 0o700);
   } catch (error) {
-    const isThere = (error as NodeJS.ErrnoException).code === "EEXIST" && statSync(path).isDirectory();
-    if (!isThere) throw error;
+    const exists = (error as NodeJS.ErrnoException).code === "EEXIST" && statSync(path).isDirectory();
+    if (!exists) throw error;
   }
 }
 
 export const systemDisk: Disk = {
-  makeFolder,
-  list(folder) {
-    return readdirSync(folder).sort();
+  makeDir: makeDir,
+  list(dir) {
+    return readdirSync(dir).sort();
   },
   open(path, mode) {
     const plain = openSync(path, mode === "create" ? "wx+" : "r+", 0o600);
@@ -152,7 +152,7 @@ export const systemDisk: Disk = {
   remove(path) {
     rmSync(path, { force: true });
   },
-  async syncFolder(path) {
+  async syncDir(path) {
     const descriptor = await openDescriptor(path, "r");
     try {
       await syncDescriptor(descriptor);

@@ -3,7 +3,7 @@ import { type IncomingHttpHeaders, type RequestOptions, request as requestHttp }
 import { request as requestHttps } from "node:https";
 import type { SecureContextOptions } from "node:tls";
 
-export interface PageTls extends Pick<SecureContextOptions, "passphrase"> {
+export interface HttpTlsOptions extends Pick<SecureContextOptions, "passphrase"> {
   readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[];
   readonly cert?: string | Uint8Array;
   readonly key?: string | Uint8Array;
@@ -12,27 +12,27 @@ export interface PageTls extends Pick<SecureContextOptions, "passphrase"> {
   readonly rejectUnauthorized?: boolean;
 }
 
-export interface PageOptions {
-  readonly tls?: PageTls | undefined;
+export interface HttpGetOptions {
+  readonly tls?: HttpTlsOptions | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Time for the whole page. Default 10 s. */
   readonly timeoutMs?: number;
 }
 
-export interface Page {
+export interface HttpTextResponse {
   readonly text: string;
   readonly headers: IncomingHttpHeaders;
 }
 
-const pageBytesMax = 64 * 1024 * 1024;
+const maxBodyBytes = 64 * 1024 * 1024;
 
 /** The page's text. An endpoint without a scheme speaks TLS where `tls` is given. Rejects unless the status is 200. */
-export async function fetchPage(endpoint: string, path: string, tls: PageTls | undefined): Promise<string> {
-  return (await fetchWholePage(endpoint, path, { tls })).text;
+export async function httpGetText(endpoint: string, path: string, tls: HttpTlsOptions | undefined): Promise<string> {
+  return (await httpGet(endpoint, path, { tls })).text;
 }
 
-/** Like {@link fetchPage}, with what the member says beside the text. */
-export function fetchWholePage(endpoint: string, path: string, options: PageOptions): Promise<Page> {
+/** Like {@link httpGetText}, with what the member says beside the text. */
+export function httpGet(endpoint: string, path: string, options: HttpGetOptions): Promise<HttpTextResponse> {
   const { tls, signal, timeoutMs = 10_000 } = options;
   const socketPath = /^unixs?:(?:\/\/)?(.+)$/.exec(endpoint)?.[1];
   const url = new URL(endpoint.includes("://") ? endpoint : `${tls === undefined ? "http" : "https"}://${endpoint}`);
@@ -54,7 +54,7 @@ export function fetchWholePage(endpoint: string, path: string, options: PageOpti
         response.on("data", (chunk: Buffer) => {
           chunks.push(chunk);
           size += chunk.length;
-          if (size > pageBytesMax) request.destroy(new Error(`${path}: longer than ${pageBytesMax} bytes`));
+          if (size > maxBodyBytes) request.destroy(new Error(`${path}: longer than ${maxBodyBytes} bytes`));
         });
         response.on("error", reject);
         response.on("end", () => {
@@ -64,13 +64,13 @@ export function fetchWholePage(endpoint: string, path: string, options: PageOpti
         });
       },
     );
-    const giveUp = (): void => {
+    const onTimeout = (): void => {
       const isReached = request.socket?.connecting === false;
       const error = new Error(`${path}: no answer within ${timeoutMs} ms`);
       request.destroy(Object.assign(error, { code: isReached ? "ERR_NO_ANSWER" : "ETIMEDOUT" }));
     };
-    timeLimit.addEventListener("abort", giveUp, { once: true });
-    request.on("close", () => timeLimit.removeEventListener("abort", giveUp));
+    timeLimit.addEventListener("abort", onTimeout, { once: true });
+    request.on("close", () => timeLimit.removeEventListener("abort", onTimeout));
     request.on("error", reject);
     request.end();
   });

@@ -10,7 +10,7 @@ export function openForReading(path: string): OpenedFile {
   const descriptor = openSync(path, "r");
   if (fstatSync(descriptor).isDirectory()) {
     closeSync(descriptor);
-    throw new Error(`${path} is a folder, not a file`);
+    throw new Error(`${path} is a dir, not a file`);
   }
   return {
     sizeBytes: () => fstatSync(descriptor).size,

@@ -56,7 +56,7 @@ export function putVarint64(target: Uint8Array, at: number, value: bigint): numb
   const high = Number(BigInt.asUintN(8, value >> 56n));
   let end = at;
   for (let shift = 0; shift < 28; shift += 7) target[end++] = ((low >>> shift) & 0x7f) | 0x80;
-  // Above 2^53 or negative, so there is more behind the third byte of the middle.
+  // Above 2^53 or negative, so there is more finished the third byte of the middle.
   for (let shift = 0; shift < 21; shift += 7) target[end++] = ((middle >>> shift) & 0x7f) | 0x80;
   return putVarint(target, end, (middle >>> 21) + high * 0x80);
 }

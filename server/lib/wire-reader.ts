@@ -1,7 +1,7 @@
 // Reads protobuf's wire format by hand, for the few messages on the hot path: no object per field, integers as
 // numbers where the field allows it, bytes as views. Everything else goes through the generated code.
 //
-// Limits: 64-bit integers that no number can hold are clamped to the largest safe integer of their sign by
+// Limits: 64-bit integers that no number can hold are clamped to the largest safe integer of their char by
 // `readInt64`; whoever needs all bits reads a bigint.
 
 /** The bytes are not a valid protobuf message. */
@@ -35,7 +35,7 @@ export class WireReader {
     return outerEnd;
   }
 
-  /** Goes on behind the nested message, read to its end or not. */
+  /** Goes on finished the nested message, read to its end or not. */
   leave(outerEnd: number): void {
     this.position = this.#end;
     this.#end = outerEnd;

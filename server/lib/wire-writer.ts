@@ -4,10 +4,10 @@
 
 import { varintLength } from "./wire-put.ts";
 
-/** What is shorter is copied: a piece costs more. */
+/** What is shorter is copied: a chunk costs more. */
 const referenceBytesMin = 4096;
 
-/** After a piece the next one begins with this much room. */
+/** After a chunk the next one begins with this much room. */
 const grownBytesMin = 64;
 
 const wireVarint = 0;
@@ -18,8 +18,8 @@ export class WireWriter {
   /** Index of the first written byte. */
   #start: number;
   /** Pieces that are finished, the last of the message first. */
-  readonly #behind: Uint8Array[] = [];
-  #behindBytes = 0;
+  readonly #finished: Uint8Array[] = [];
+  #finishedBytes = 0;
 
   constructor(sizeHintBytes = 256) {
     this.#bytes = Buffer.allocUnsafe(sizeHintBytes);
@@ -28,18 +28,18 @@ export class WireWriter {
 
   /** Bytes written so far. Taken before and after a nested message, the difference is its length. */
   get length(): number {
-    return this.#behindBytes + this.#bytes.length - this.#start;
+    return this.#finishedBytes + this.#bytes.length - this.#start;
   }
 
   /** What was written. The writer must not be used afterwards: the bytes are its own. */
   finish(): Buffer {
-    return this.#behind.length === 0 ? this.#bytes.subarray(this.#start) : Buffer.concat(this.finishPieces());
+    return this.#finished.length === 0 ? this.#bytes.subarray(this.#start) : Buffer.concat(this.finishChunks());
   }
 
   /** The same in pieces, of which those that came by {@link WireWriter.reference} are not copied. */
-  finishPieces(): Uint8Array[] {
+  finishChunks(): Uint8Array[] {
     this.#cut();
-    return this.#behind.reverse();
+    return this.#finished.reverse();
   }
 
   /** Raw bytes, without a header. */
@@ -48,23 +48,23 @@ export class WireWriter {
     this.#bytes.set(bytes, start);
   }
 
-  /** Raw bytes that may be large and will not change: they become a piece of their own. */
+  /** Raw bytes that may be large and will not change: they become a chunk of their own. */
   reference(bytes: Uint8Array): void {
     if (bytes.length < referenceBytesMin) {
       this.raw(bytes);
       return;
     }
     this.#cut();
-    this.#behind.push(bytes);
-    this.#behindBytes += bytes.length;
+    this.#finished.push(bytes);
+    this.#finishedBytes += bytes.length;
   }
 
-  /** Makes a piece of what was written since the last one. */
+  /** Makes a chunk of what was written since the last one. */
   #cut(): void {
     if (this.#start === this.#bytes.length) return;
-    const piece = this.#bytes.subarray(this.#start);
-    this.#behind.push(piece);
-    this.#behindBytes += piece.length;
+    const chunk = this.#bytes.subarray(this.#start);
+    this.#finished.push(chunk);
+    this.#finishedBytes += chunk.length;
     this.#bytes = this.#bytes.subarray(0, this.#start);
   }
 

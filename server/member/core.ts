@@ -173,7 +173,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   memory?.track("wal_cache", () => memory.walCacheBytes);
   memory?.track("write_buffer", () => backend.memoryBytes);
   memory?.track("range_cache", () => machine.mvcc.rangeCache.bytes);
-  memory?.track("write_responses", () => machine.pace.responseBytes + machine.deletionPace.responseBytes);
+  memory?.track("write_responses", () => machine.budget.responseBytes + machine.deletionBudget.responseBytes);
   memory?.track("watchers", () => hub.watcherBytes);
   const watchDriver = new WatchDriver(
     () => hub,

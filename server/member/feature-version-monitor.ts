@@ -1,10 +1,10 @@
 // Raises the cluster feature version once every member supports a higher one, and records it in the data directory.
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import { pause } from "../lib/sleep.ts";
+import { sleep } from "../lib/sleep.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { Replica } from "../replica/replica.ts";
-import { byMembers } from "../state/auth/auth-command.ts";
+import { systemUser } from "../state/auth/auth-command.ts";
 import { initialFeatureVersion } from "../state/feature-version.ts";
 
 export interface FeatureVersionMonitorOptions {
@@ -42,7 +42,7 @@ export class FeatureVersionMonitor {
     const { clock, maxVersion } = this.#options;
     const { signal } = this.#closed;
     while (this.#recordedVersion < maxVersion && !signal.aborted) {
-      await pause(clock, intervalMs, signal);
+      await sleep(clock, intervalMs, signal);
       await this.#attempt();
     }
   }
@@ -68,7 +68,7 @@ export class FeatureVersionMonitor {
     const peers = machine.members.list().filter(({ id }) => id !== replica.memberId);
     const version = Math.min(maxVersion, ...peers.map(({ id }) => maxVersionOf(id) ?? initialFeatureVersion));
     if (version > machine.featureVersion)
-      await replica.proposeInternal({ kind: "feature-version", version }, byMembers);
+      await replica.proposeInternal({ kind: "feature-version", version }, systemUser);
   }
 
   #record(): Promise<void> {

@@ -34,7 +34,7 @@ export const machineGround: Ground = {
   },
   async openStore(folder, metrics, logger) {
     const storeDir = join(folder, "store");
-    disk.makeFolder(storeDir);
+    disk.makeDir(storeDir);
     // An empty store would supersede the real one, and even matches the WAL of a recently restored member.
     if (!storeExists(storeDir) && (hasDirectoryId(disk, folder) || wasRestored(disk, folder))) {
       throw new StartError(
@@ -43,10 +43,10 @@ export const machineGround: Ground = {
       );
     }
     await upgradeStore(folder, storeDir, logger);
-    const store = new LmdbStore({ folder: storeDir, clock, metrics, logger });
+    const store = new LmdbStore({ dir: storeDir, clock, metrics, logger });
     try {
       await fsyncCurrentGeneration(storeDir);
-      await disk.syncFolder(folder);
+      await disk.syncDir(folder);
       return store;
     } catch (error) {
       await store.close();

@@ -3,7 +3,7 @@ import { WatchRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
-import type { PageTls } from "../lib/system-http-get.ts";
+import type { HttpTlsOptions } from "../lib/system-http-get.ts";
 import { PrometheusMetrics } from "../services/metrics.ts";
 import { FrontDoor } from "../transport/connection-mux.ts";
 import { createCallMetrics } from "../transport/grpc/call-metrics.ts";
@@ -25,7 +25,7 @@ export interface GrpcProxyOptions {
   readonly client: Client;
   readonly endpoints: readonly string[];
   /** For the members' pages. */
-  readonly memberTls: PageTls | undefined;
+  readonly memberTls: HttpTlsOptions | undefined;
   readonly listenUrl: string;
   /** For `https` URLs. */
   readonly tls: TlsContext | undefined;

@@ -129,7 +129,7 @@ export class ApplyLoop {
    * @throws ReplicaError `stopped` when it will not come about.
    */
   betweenCommands(): Promise<void> | undefined {
-    if (this.#isQuiet || (this.#isClosed && this.#options.machine.isWhole)) return undefined;
+    if (this.#isQuiet || (this.#isClosed && this.#options.machine.isAtCommandBoundary)) return undefined;
     if (this.#isClosed) throw new ReplicaError("stopped");
     this.#quiet ??= createDeferred<void>();
     return this.#quiet.promise;
@@ -225,7 +225,7 @@ export class ApplyLoop {
       if (applied !== undefined) proposals.resolve(applied.id, applied.outcome);
       return true;
     }
-    const { id, author, command } = proposals.envelopeOf(entry.data);
+    const { id, principal: author, command } = proposals.envelopeOf(entry.data);
     // Who has not been told yet may need what would be compacted.
     if (command.kind === "compact" && !this.#isTold) return false;
     // Followers and WAL replay have no client to respond to.

@@ -3,7 +3,7 @@
 import type { Counter, Gauge } from "../lib/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
 import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
-import { type Author, byMembers } from "../state/auth/auth-command.ts";
+import { type Principal, systemUser } from "../state/auth/auth-command.ts";
 import type { Command, MembershipCommand } from "../state/command.ts";
 import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
@@ -141,7 +141,7 @@ export class Replica {
       isApplyPaused: () => this.#flusher.isOverfull && this.#applyLoop.backlog > 0,
       onFull: () => this.#flusher.flushSoon(),
       transferLeadership: (to) => this.leaderTransfer.moveTo(to),
-      proposeAlarm: (alarm, isRaised) => this.proposeInternal({ kind: "alarm", alarm, isRaised }, byMembers),
+      proposeAlarm: (alarm, isRaised) => this.proposeInternal({ kind: "alarm", alarm, isRaised }, systemUser),
       onFailed: (error) => this.fail(error),
     });
     const { diskSpace } = this.health;
@@ -160,10 +160,10 @@ export class Replica {
       times: options.upkeepTimes ?? upkeepTimes,
       roleState: () => this.#roleState,
       storeBytes: () => this.#storeInUseBytes,
-      raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, byMembers),
+      raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
       handOver: () => this.leaderTransfer.handOver(),
       untilWhole: () => this.#applyLoop.betweenCommands(),
-      isPaused: () => this.#installer.isInstalling || !machine.isWhole,
+      isPaused: () => this.#installer.isInstalling || !machine.isAtCommandBoundary,
       onWrites: () => this.#flusher.noteWrites(),
       flush: () => this.#flusher.flush(),
       onFailed: (error) => this.fail(error),
@@ -206,7 +206,7 @@ export class Replica {
       backlog: () => this.#applyLoop.backlog,
       isDiskFull: () => diskSpace.isFull,
       health: this.health,
-      raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, byMembers),
+      raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
     });
     this.#applyLoop = new ApplyLoop({
       ...options,
@@ -240,8 +240,8 @@ export class Replica {
       metrics,
       electionTimeoutMs: options.electionTimeoutMs,
       slack: options.leaseSlack,
-      revoke: (id, term) => this.proposeInternal({ kind: "lease-revoke", id, expiry: { term } }, byMembers),
-      checkpoint: (checkpoints) => this.proposeInternal({ kind: "lease-checkpoint", checkpoints }, byMembers),
+      revoke: (id, term) => this.proposeInternal({ kind: "lease-revoke", id, expiry: { term } }, systemUser),
+      checkpoint: (checkpoints) => this.proposeInternal({ kind: "lease-checkpoint", checkpoints }, systemUser),
     });
     this.logins = new LoginTable(clock, options.authTokenTtlMs);
     this.leaderCalls = new LeaderCalls({
@@ -366,17 +366,17 @@ export class Replica {
    * @param author Who asked for it. While accounts are on, a command that has none is refused.
    * @throws ReplicaError
    */
-  propose(command: WireCommand, request: Uint8Array, author?: Author): Promise<ApplyOutcome> {
+  propose(command: WireCommand, request: Uint8Array, author?: Principal): Promise<ApplyOutcome> {
     return outcomeOf((waiter) => this.submit(command, request, waiter, author));
   }
 
   /** The same for a caller that needs no promise: every write would cost several. */
-  submit(command: WireCommand, request: Uint8Array, waiter: OutcomeWaiter, author?: Author): void {
+  submit(command: WireCommand, request: Uint8Array, waiter: OutcomeWaiter, author?: Principal): void {
     this.#proposer.submit(command, request, author, waiter);
   }
 
-  /** The same for a command that is no request of the KV service; {@link byMembers} is the author of the members' own. */
-  proposeInternal(command: InternalCommand, author?: Author): Promise<ApplyOutcome> {
+  /** The same for a command that is no request of the KV service; {@link systemUser} is the author of the members' own. */
+  proposeInternal(command: InternalCommand, author?: Principal): Promise<ApplyOutcome> {
     return outcomeOf((waiter) => this.#proposer.submitInternal(command, author, waiter));
   }
 
@@ -399,7 +399,7 @@ export class Replica {
   }
 
   /** See {@link MembershipChanges.change}. */
-  changeMembership(command: MembershipCommand, author?: Author): Promise<ApplyOutcome> {
+  changeMembership(command: MembershipCommand, author?: Principal): Promise<ApplyOutcome> {
     return this.#membership.change(command, author);
   }
 
@@ -489,7 +489,7 @@ export class Replica {
     await this.snapshotter.close();
     await this.#flusher.close();
     // Half a command must not reach the disk either: the log has it whole.
-    if (this.#installer.isInstalling || this.#hasFailed || !this.machine.isWhole) return;
+    if (this.#installer.isInstalling || this.#hasFailed || !this.machine.isAtCommandBoundary) return;
     await this.#flusher.flush().catch((error: unknown) => {
       // The log has it all; the next start takes a little longer.
       this.#options.logger.log("warn", "the last flush failed", { error: String(error) });

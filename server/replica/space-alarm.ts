@@ -61,7 +61,7 @@ export class SpaceAlarm {
     const { disk, folder, logger } = this.#options;
     try {
       await update();
-      await disk.syncFolder(folder);
+      await disk.syncDir(folder);
     } catch (error) {
       const message = "failed to update the alarm marker; after a restart, the alarm may need `quorate alarm disarm`";
       logger.log("warn", message, { error: String(error) });

@@ -10,20 +10,20 @@ import type { AlarmTable } from "./cluster/alarm-table.ts";
 import type { MemberTable } from "./cluster/member-table.ts";
 import type { Command, MembershipCommand, TxnOperation } from "./command.ts";
 import { CorruptRecordError, StateError } from "./errors.ts";
-import { WideDeletion } from "./incremental-delete.ts";
+import { IncrementalDelete } from "./incremental-delete.ts";
 import { leaseTtlSecondsMax } from "./lease/lease-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
-import type { Pace, Steps } from "./work-budget.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** The part of `StateMachine` that appliers use; its members are documented there. */
 interface ApplyState extends TxnState {
   readonly auth: AuthStore;
   readonly alarms: AlarmTable;
   readonly members: MemberTable;
-  readonly options: { readonly wideKeysMin: number };
-  readonly pace: Pace;
+  readonly options: { readonly incrementalDeleteThreshold: number };
+  readonly budget: WorkBudget;
   historyId: bigint;
   downgradeTarget: string;
   raiseFeatureVersion(version: number): void;
@@ -31,14 +31,14 @@ interface ApplyState extends TxnState {
 }
 
 /** A command that was begun: over, or still to be carried out. */
-export type Begun = ApplyOutcome | Steps<ApplyOutcome> | WideDeletion;
+export type BeginResult = ApplyOutcome | Steps<ApplyOutcome> | IncrementalDelete;
 
 export type Applier<K extends Command["kind"]> = (
   machine: ApplyState,
   command: Extract<Command, { kind: K }>,
   entryTerm: number,
   entryIndex: number,
-) => Begun;
+) => BeginResult;
 
 /** Previous values that are read for an answer in one go. */
 const previousBytesMax = 1024 * 1024;
@@ -50,17 +50,17 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return machine.write((txn) => applyPut(machine, txn, command));
   },
   "delete-range"(machine, command) {
-    const versions = machine.mvcc.storedIn(command.range, machine.options.wideKeysMin + 1);
+    const versions = machine.mvcc.storedIn(command.range, machine.options.incrementalDeleteThreshold + 1);
     const previous = command.wantsPrevious ? previousOf(machine, versions) : [];
-    if (versions.length > machine.options.wideKeysMin || previous === undefined)
-      return WideDeletion.ofRange(machine, command);
+    if (versions.length > machine.options.incrementalDeleteThreshold || previous === undefined)
+      return IncrementalDelete.ofRange(machine, command);
     return machine.write((txn) => {
       for (const version of versions) deleteVersion(machine, txn, version);
       return { kind: "delete-range", revision: machine.revision, deleted: versions.length, previous };
     });
   },
   txn(machine, command) {
-    return applyTxn(machine, command, machine.pace);
+    return applyTxn(machine, command, machine.budget);
   },
   compact(machine, command) {
     machine.mvcc.compact(command.revision);
@@ -78,8 +78,8 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
       return done({ kind: "ignored", reason: `lease expired in term ${expiry.term}, logged in term ${entryTerm}` });
     }
     if (!machine.leases.has(id)) throw new StateError("lease-not-found");
-    const keys = machine.leases.fewKeysOf(id, machine.options.wideKeysMin);
-    if (keys === undefined) return WideDeletion.ofLease(machine, id);
+    const keys = machine.leases.fewKeysOf(id, machine.options.incrementalDeleteThreshold);
+    if (keys === undefined) return IncrementalDelete.ofLease(machine, id);
     const outcome = machine.write((txn) => {
       for (const key of keys) {
         const version = machine.mvcc.current(key);
@@ -112,17 +112,17 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   "member-remove": applyMembershipChange,
   "member-update": applyMembershipChange,
   "member-promote": applyMembershipChange,
-  "auth-enable": applyAccountChange,
-  "auth-disable": applyAccountChange,
-  "user-add": applyAccountChange,
-  "user-delete": applyAccountChange,
-  "user-change-password": applyAccountChange,
-  "user-grant-role": applyAccountChange,
-  "user-revoke-role": applyAccountChange,
-  "role-add": applyAccountChange,
-  "role-delete": applyAccountChange,
-  "role-grant-permission": applyAccountChange,
-  "role-revoke-permission": applyAccountChange,
+  "auth-enable": applyAuthChange,
+  "auth-disable": applyAuthChange,
+  "user-add": applyAuthChange,
+  "user-delete": applyAuthChange,
+  "user-change-password": applyAuthChange,
+  "user-grant-role": applyAuthChange,
+  "user-revoke-role": applyAuthChange,
+  "role-add": applyAuthChange,
+  "role-delete": applyAuthChange,
+  "role-grant-permission": applyAuthChange,
+  "role-revoke-permission": applyAuthChange,
   login(machine, login, _entryTerm, index) {
     applyAuth(machine.auth, login);
     return done({ kind: "login", login, index, revision: machine.mvcc.currentRevision });
@@ -147,7 +147,7 @@ function applyMembershipChange(machine: ApplyState, command: MembershipCommand):
   return done({ kind: "membership" });
 }
 
-function applyAccountChange(machine: ApplyState, command: AuthCommand): ApplyOutcome {
+function applyAuthChange(machine: ApplyState, command: AuthCommand): ApplyOutcome {
   applyAuth(machine.auth, command);
   return done({ kind: "auth", revision: machine.mvcc.currentRevision });
 }
@@ -165,13 +165,13 @@ function previousOf(machine: ApplyState, versions: readonly KeyVersion[]): reado
   return previous;
 }
 
-function* applyTxn(machine: ApplyState, command: TxnOperation, pace: Pace): Steps<ApplyOutcome> {
-  const path = yield* chooseTxnPath(machine, command, pace);
+function* applyTxn(machine: ApplyState, command: TxnOperation, budget: WorkBudget): Steps<ApplyOutcome> {
+  const path = yield* chooseTxnPath(machine, command, budget);
   checkTxnPath(machine, path);
   const txn = machine.mvcc.beginWrite();
   let result: CommandResult;
   try {
-    result = yield* runTxnPath(machine, txn, path, pace);
+    result = yield* runTxnPath(machine, txn, path, budget);
   } catch (error) {
     throw failureOf(error);
   }

@@ -9,7 +9,7 @@ import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { DeleteRangeResult, PutResult } from "./outcome.ts";
-import type { Pace, Steps } from "./work-budget.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** What commands work on. */
 export interface KeyValueState {
@@ -59,18 +59,18 @@ export function* applyDeleteRange(
   state: KeyValueState,
   txn: WriteTxn,
   operation: DeleteRangeOperation,
-  pace: Pace,
+  budget: WorkBudget,
 ): Steps<DeleteRangeResult> {
   const { mvcc } = state;
-  const previous = new KeyValueBlocks(previousField, pace);
+  const previous = new KeyValueBlocks(previousField, budget);
   let deleted = 0;
   for (let rest: KeyRange | undefined = operation.range; rest !== undefined; ) {
-    const versions: readonly KeyVersion[] = yield* mvcc.versionsIn(rest, mvcc.tableRevision, pace, deleteChunkKeys);
+    const versions: readonly KeyVersion[] = yield* mvcc.versionsIn(rest, mvcc.tableRevision, budget, deleteChunkKeys);
     for (const version of versions) {
       const bytesBefore = previous.sizeBytes;
-      if (operation.wantsPrevious && pace.mayRespond()) previous.add(mvcc.locateKeyValue(version));
+      if (operation.wantsPrevious && budget.mayRespond()) previous.add(mvcc.locateKeyValue(version));
       deleteVersion(state, txn, version);
-      if (pace.spend(writeRows, previous.sizeBytes - bytesBefore)) yield;
+      if (budget.spend(writeRows, previous.sizeBytes - bytesBefore)) yield;
     }
     deleted += versions.length;
     const last = versions[deleteChunkKeys - 1];

@@ -11,7 +11,7 @@ export function applyMembership(members: MemberTable, command: MembershipCommand
       const { id, peerUrls, isLearner } = command.member;
       // A removed member's id never comes back: its log may still be somewhere.
       if (members.get(id) !== undefined || members.wasRemoved(id)) throw new StateError("member-exists");
-      refuseUsedPeerUrls(members, peerUrls, undefined);
+      checkPeerUrlsUnused(members, peerUrls, undefined);
       const learners = members.list().filter((member) => member.isLearner).length;
       if (isLearner && learners >= command.learnersMax) throw new StateError("too-many-learners");
       members.set({ id, name: "", peerUrls, clientUrls: [], isLearner, directoryId: 0n });
@@ -24,7 +24,7 @@ export function applyMembership(members: MemberTable, command: MembershipCommand
     case "member-update": {
       const member = members.get(command.id);
       if (member === undefined) throw new StateError("member-not-found");
-      refuseUsedPeerUrls(members, command.peerUrls, command.id);
+      checkPeerUrlsUnused(members, command.peerUrls, command.id);
       members.set({ ...member, peerUrls: command.peerUrls });
       return;
     }
@@ -38,7 +38,7 @@ export function applyMembership(members: MemberTable, command: MembershipCommand
   }
 }
 
-function refuseUsedPeerUrls(members: MemberTable, peerUrls: readonly string[], exceptId: bigint | undefined): void {
+function checkPeerUrlsUnused(members: MemberTable, peerUrls: readonly string[], exceptId: bigint | undefined): void {
   for (const member of members.list()) {
     if (member.id !== exceptId && member.peerUrls.some((url) => peerUrls.includes(url))) {
       throw new StateError("peer-url-exists");

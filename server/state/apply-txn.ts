@@ -12,7 +12,7 @@ import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { OperationResult, TxnResult } from "./outcome.ts";
 import { RangeRead, type RangeResult } from "./range-read.ts";
-import type { Pace, Steps } from "./work-budget.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** A txn with its branch chosen, and those of the txns inside it. */
 export interface TxnPath {
@@ -28,21 +28,23 @@ export interface TxnState extends KeyValueState {
   readonly revision: number;
 }
 
-export function* chooseTxnPath(state: TxnState, txn: TxnOperation, pace: Pace): Steps<TxnPath> {
+export function* chooseTxnPath(state: TxnState, txn: TxnOperation, budget: WorkBudget): Steps<TxnPath> {
   let succeeded = true;
   for (const compare of txn.compares) {
     const { range } = compare;
     succeeded =
-      range.kind === "key" ? holdsForKey(state, compare, range.key, pace) : yield* holdsIn(state, compare, range, pace);
+      range.kind === "key"
+        ? holdsForKey(state, compare, range.key, budget)
+        : yield* holdsIn(state, compare, range, budget);
     if (!succeeded) break;
-    if (pace.spend(1)) yield;
+    if (budget.spend(1)) yield;
   }
   const operations = succeeded ? txn.success : txn.failure;
   let nested: TxnPath[] | undefined;
   for (const operation of operations) {
     if (operation.kind !== "txn") continue;
     nested ??= [];
-    nested.push(yield* chooseTxnPath(state, operation, pace));
+    nested.push(yield* chooseTxnPath(state, operation, budget));
   }
   return { succeeded, operations, nested: nested ?? noPaths };
 }
@@ -75,33 +77,38 @@ function checkRange(state: TxnState, operation: RangeOperation): void {
 }
 
 /** Runs a path that was checked. `txn` may be undefined when no operation of the path writes. */
-export function* runTxnPath(state: TxnState, txn: WriteTxn | undefined, path: TxnPath, pace: Pace): Steps<TxnResult> {
+export function* runTxnPath(
+  state: TxnState,
+  txn: WriteTxn | undefined,
+  path: TxnPath,
+  budget: WorkBudget,
+): Steps<TxnResult> {
   let nestedIndex = 0;
   const results: OperationResult[] = [];
   for (const operation of path.operations) {
     if (operation.kind === "txn") {
-      results.push(yield* runTxnPath(state, txn, path.nested[nestedIndex++] as TxnPath, pace));
+      results.push(yield* runTxnPath(state, txn, path.nested[nestedIndex++] as TxnPath, budget));
     } else if (operation.kind === "range") {
-      results.push({ kind: "range", ...(yield* readRange(state, operation, pace)) });
+      results.push({ kind: "range", ...(yield* readRange(state, operation, budget)) });
     } else if (txn === undefined || operation.kind === "empty") throw new StateError("key-not-found");
     else if (operation.kind === "put") {
-      const isOmitted = operation.wantsPrevious && !pace.mayRespond();
+      const isOmitted = operation.wantsPrevious && !budget.mayRespond();
       const result = applyPut(state, txn, isOmitted ? { ...operation, wantsPrevious: false } : operation);
       const previousBytes = result.previous?.length ?? 0;
       results.push(result);
-      pace.retain(previousBytes);
-      pace.spend(writeRows, operation.value.length + previousBytes);
-    } else results.push(yield* applyDeleteRange(state, txn, operation, pace));
-    if (pace.spend(1)) yield;
+      budget.retain(previousBytes);
+      budget.spend(writeRows, operation.value.length + previousBytes);
+    } else results.push(yield* applyDeleteRange(state, txn, operation, budget));
+    if (budget.spend(1)) yield;
   }
   return { kind: "txn", revision: state.revision, succeeded: path.succeeded, results };
 }
 
 /** A range affects only the response, so it is skipped or abandoned once the response is dropped. */
-function* readRange(state: TxnState, operation: RangeOperation, pace: Pace): Steps<RangeResult> {
-  const steps = new RangeRead(state.mvcc, operation, { newestRevision: state.revision }).answer(pace);
+function* readRange(state: TxnState, operation: RangeOperation, budget: WorkBudget): Steps<RangeResult> {
+  const steps = new RangeRead(state.mvcc, operation, { newestRevision: state.revision }).execute(budget);
   try {
-    while (pace.mayRespond()) {
+    while (budget.mayRespond()) {
       const step = steps.next();
       if (step.done === true) return step.value;
       yield;
@@ -113,26 +120,31 @@ function* readRange(state: TxnState, operation: RangeOperation, pace: Pace): Ste
 }
 
 /** Whether a comparison holds for a key. One that is missing counts as zeros, but has no value to be compared with. */
-function holdsForKey(state: TxnState, compare: Compare, key: ByteString, pace: Pace): boolean {
+function holdsForKey(state: TxnState, compare: Compare, key: ByteString, budget: WorkBudget): boolean {
   const version = state.mvcc.versionAt(key, state.revision);
-  return (version !== undefined || compare.operand.target !== "value") && holdsFor(state, compare, version, pace);
+  return (version !== undefined || compare.operand.target !== "value") && holdsFor(state, compare, version, budget);
 }
 
 /** Whether a comparison holds for every key of its range; without any key, for a key that does not exist. */
-function* holdsIn(state: TxnState, compare: Compare, range: KeyInterval, pace: Pace): Steps<boolean> {
+function* holdsIn(state: TxnState, compare: Compare, range: KeyInterval, budget: WorkBudget): Steps<boolean> {
   const scan = state.mvcc.scan(range, state.revision, { limit: 0, isCounted: false });
-  for (let part = yield* scan.part(pace); part !== undefined; part = yield* scan.part(pace)) {
+  for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget)) {
     for (const version of part) {
-      if (!holdsFor(state, compare, version, pace)) return false;
-      if (compare.operand.target === "value" && pace.spend(1)) yield;
+      if (!holdsFor(state, compare, version, budget)) return false;
+      if (compare.operand.target === "value" && budget.spend(1)) yield;
     }
   }
   if (scan.count > 0) return true;
-  return compare.operand.target !== "value" && holdsFor(state, compare, undefined, pace);
+  return compare.operand.target !== "value" && holdsFor(state, compare, undefined, budget);
 }
 
-function holdsFor(state: KeyValueState, compare: Compare, version: KeyVersion | undefined, pace: Pace): boolean {
-  return satisfies(compare.result, compareWith(state, compare.operand, version, pace));
+function holdsFor(
+  state: KeyValueState,
+  compare: Compare,
+  version: KeyVersion | undefined,
+  budget: WorkBudget,
+): boolean {
+  return satisfies(compare.result, compareWith(state, compare.operand, version, budget));
 }
 
 /** Sign of the key's property minus the operand. */
@@ -140,7 +152,7 @@ function compareWith(
   state: KeyValueState,
   operand: CompareOperand,
   version: KeyVersion | undefined,
-  pace: Pace,
+  budget: WorkBudget,
 ): number {
   switch (operand.target) {
     case "version":
@@ -156,7 +168,7 @@ function compareWith(
     case "value": {
       if (version === undefined) return 0;
       const value = state.mvcc.valueOf(version);
-      pace.spend(0, value.length);
+      budget.spend(0, value.length);
       return Buffer.compare(value, operand.value);
     }
     case "unknown":

@@ -2,7 +2,7 @@
 // small envelope: what was parsed once is neither encoded again nor can it come out differently on another member.
 //
 //   envelope := format 1 (= 1), kind 1, proposer 4, sequence 4, body                                accounts did not count
-//   envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, author length 2, author, body       they did
+//   envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, principal length 2, principal, body       they did
 //
 // `proposer` and `sequence` name the proposal, so that the member whose client waits recognises its own command when
 // it comes to be applied. This format is on disk: kinds keep their numbers, and a new kind requires a new
@@ -20,8 +20,8 @@ import {
 import { assert } from "../lib/assert.ts";
 import { byteStringFrom, writeByteString } from "../lib/byte-string.ts";
 import { WireReader } from "../lib/wire-reader.ts";
+import { type AuthCommand, authCommandKinds, type Principal } from "./auth/auth-command.ts";
 import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.ts";
-import { type AuthCommand, type Author, authCommandKinds } from "./auth/auth-command.ts";
 import type { AlarmType, Command } from "./command.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeTxn } from "./request-codec.ts";
 
@@ -34,12 +34,12 @@ export interface ProposalId {
 
 export interface CommandEnvelope {
   readonly id: ProposalId;
-  readonly author: Author;
+  readonly principal: Principal;
   readonly command: Command;
 }
 
 const format = 1;
-const formatWithAuthor = 2;
+const formatWithPrincipal = 2;
 const headerBytes = 10;
 
 const kindNumbers = {
@@ -83,29 +83,34 @@ const alarmNumbers: { readonly [T in AlarmType]: number } = { "no-space": 1, cor
 type WireCommandKind = "put" | "delete-range" | "txn" | "compact";
 
 /** Envelope around a request of the KV service as it came over the wire. */
-export function encodeWireCommand(id: ProposalId, author: Author, kind: WireCommandKind, request: Uint8Array): Buffer {
-  return encodeEnvelope(id, author, kind, request);
+export function encodeWireCommand(
+  id: ProposalId,
+  principal: Principal,
+  kind: WireCommandKind,
+  request: Uint8Array,
+): Buffer {
+  return encodeEnvelope(id, principal, kind, request);
 }
 
 /** Envelope around a command that the members themselves make. */
 export function encodeInternalCommand(
   id: ProposalId,
-  author: Author,
+  principal: Principal,
   command: Exclude<Command, { kind: WireCommandKind }>,
 ): Buffer {
-  return encodeEnvelope(id, author, command.kind, encodeInternalBody(command));
+  return encodeEnvelope(id, principal, command.kind, encodeInternalBody(command));
 }
 
-function encodeEnvelope(id: ProposalId, author: Author, kind: Command["kind"], body: Uint8Array): Buffer {
-  const bodyAt = author === undefined ? headerBytes : headerBytes + 2 + author.length;
+function encodeEnvelope(id: ProposalId, principal: Principal, kind: Command["kind"], body: Uint8Array): Buffer {
+  const bodyAt = principal === undefined ? headerBytes : headerBytes + 2 + principal.length;
   const bytes = Buffer.allocUnsafe(bodyAt + body.length);
-  bytes[0] = author === undefined ? format : formatWithAuthor;
+  bytes[0] = principal === undefined ? format : formatWithPrincipal;
   bytes[1] = kindNumbers[kind];
   bytes.writeUInt32LE(id.proposer, 2);
   bytes.writeUInt32LE(id.sequence, 6);
-  if (author !== undefined) {
-    bytes.writeUInt16LE(author.length, headerBytes);
-    writeByteString(bytes, author, headerBytes + 2);
+  if (principal !== undefined) {
+    bytes.writeUInt16LE(principal.length, headerBytes);
+    writeByteString(bytes, principal, headerBytes + 2);
   }
   bytes.set(body, bodyAt);
   return bytes;
@@ -162,7 +167,7 @@ export function isGrantOrRevoke(data: Uint8Array): boolean {
 }
 
 /** Who asked for the command that an entry of the log carries, without decoding it. */
-export function authorOf(data: Uint8Array): Author {
+export function principalOf(data: Uint8Array): Principal {
   if (data[0] === format) return undefined;
   const length = (data[headerBytes] as number) | ((data[headerBytes + 1] as number) << 8);
   return byteStringFrom(data, headerBytes + 2, headerBytes + 2 + length);
@@ -174,11 +179,11 @@ export function authorOf(data: Uint8Array): Author {
  */
 export function decodeEnvelope(data: Uint8Array): CommandEnvelope {
   const bytes = asBuffer(data);
-  const isKnown = bytes[0] === format || bytes[0] === formatWithAuthor;
+  const isKnown = bytes[0] === format || bytes[0] === formatWithPrincipal;
   assert(bytes.length >= headerBytes && isKnown, () => `log entry of unknown format ${bytes[0]}`);
-  const author = authorOf(bytes);
-  const bodyAt = author === undefined ? headerBytes : headerBytes + 2 + author.length;
-  return { id: proposalIdOf(bytes), author, command: decodeBody(bytes[1] as number, bytes, bodyAt) };
+  const principal = principalOf(bytes);
+  const bodyAt = principal === undefined ? headerBytes : headerBytes + 2 + principal.length;
+  return { id: proposalIdOf(bytes), principal, command: decodeBody(bytes[1] as number, bytes, bodyAt) };
 }
 
 function decodeBody(kindNumber: number, bytes: Buffer, bodyAt: number): Command {

@@ -1,6 +1,6 @@
 // A deletion of more keys than one turn of the event loop has time for: of a range, or of what hangs on a lease. It
 // happens at once for whoever reads, and is carried out in steps while other commands go on, as long as they leave its
-// keys alone. So nobody waits behind it, and every member comes to the same state whatever its pace is: which events it
+// keys alone. So nobody waits behind it, and every member comes to the same state whatever its budget is: which events it
 // has, and in what order, does not depend on what was applied in between.
 import type { ByteString } from "../lib/byte-string.ts";
 import { deleteVersion, type KeyValueState, previousField, writeRows } from "./apply-kv.ts";
@@ -11,15 +11,15 @@ import { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
-import type { Pace, Steps } from "./work-budget.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Keys that are read in one go, to be deleted one after the other. */
 const chunkKeys = 128;
 
-export class WideDeletion {
+export class IncrementalDelete {
   readonly #state: KeyValueState;
   readonly #touches: (key: ByteString) => boolean;
-  readonly #carryOut: (pace: Pace) => Steps<CommandResult>;
+  readonly #run: (budget: WorkBudget) => Steps<CommandResult>;
   readonly #txn: WriteTxn;
   readonly #lease: bigint | undefined;
 
@@ -28,31 +28,31 @@ export class WideDeletion {
     lease: bigint | undefined,
     txn: WriteTxn,
     touches: (key: ByteString) => boolean,
-    carryOut: (pace: Pace) => Steps<CommandResult>,
+    run: (budget: WorkBudget) => Steps<CommandResult>,
   ) {
     this.#state = state;
     this.#txn = txn;
     this.#lease = lease;
     this.#touches = touches;
-    this.#carryOut = carryOut;
+    this.#run = run;
   }
 
   /** Deletes a range that has keys. */
-  static ofRange(state: KeyValueState, { range, wantsPrevious }: DeleteRangeOperation): WideDeletion {
+  static ofRange(state: KeyValueState, { range, wantsPrevious }: DeleteRangeOperation): IncrementalDelete {
     const { mvcc } = state;
     const includes = (key: ByteString): boolean => rangeIncludes(range, key);
     const txn = mvcc.beginDeletion(({ key }) => includes(key), range);
-    return new WideDeletion(state, undefined, txn, includes, function* (pace) {
+    return new IncrementalDelete(state, undefined, txn, includes, function* (budget) {
       let deleted = 0;
-      const previous = new KeyValueBlocks(previousField, pace);
+      const previous = new KeyValueBlocks(previousField, budget);
       for (let rest: KeyRange | undefined = range; rest !== undefined; ) {
         const versions: readonly KeyVersion[] = mvcc.storedIn(rest, chunkKeys);
         for (const version of versions) {
           const bytesBefore = previous.sizeBytes;
-          if (wantsPrevious && pace.mayRespond()) previous.add(mvcc.locateKeyValue(version));
+          if (wantsPrevious && budget.mayRespond()) previous.add(mvcc.locateKeyValue(version));
           deleteVersion(state, txn, version);
           deleted++;
-          if (pace.spend(writeRows, previous.sizeBytes - bytesBefore)) yield;
+          if (budget.spend(writeRows, previous.sizeBytes - bytesBefore)) yield;
         }
         const last = versions.at(-1);
         rest = last && range.kind === "interval" ? { ...range, from: `${last.key}\0` } : undefined;
@@ -62,7 +62,7 @@ export class WideDeletion {
   }
 
   /** Ends a lease that has keys. It is gone at once, they follow. */
-  static ofLease(state: KeyValueState, id: bigint): WideDeletion {
+  static ofLease(state: KeyValueState, id: bigint): IncrementalDelete {
     const { mvcc, leases } = state;
     const isAttached = (version: KeyVersion): boolean => version.lease === id;
     const txn = mvcc.beginDeletion(isAttached, undefined);
@@ -71,29 +71,29 @@ export class WideDeletion {
       const version = mvcc.stored(key);
       return version !== undefined && version.modRevision < txn.revision && isAttached(version);
     };
-    return new WideDeletion(state, id, txn, touches, function* (pace) {
-      for (const key of yield* leases.keysOf(id, pace)) {
+    return new IncrementalDelete(state, id, txn, touches, function* (budget) {
+      for (const key of yield* leases.keysOf(id, budget)) {
         const version = mvcc.stored(key);
         // A damaged row here would delete somebody else's key.
         if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
         deleteVersion(state, txn, version);
-        if (pace.spend(writeRows)) yield;
+        if (budget.spend(writeRows)) yield;
       }
       return { kind: "lease-revoke", id, revision: txn.revision };
     });
   }
 
-  *steps(pace: Pace): Steps<ApplyOutcome> {
-    const result = yield* this.#carryOut(pace);
+  *steps(budget: WorkBudget): Steps<ApplyOutcome> {
+    const result = yield* this.#run(budget);
     return { result, events: this.#txn.end() };
   }
 
   /**
    * Whether a command must wait until the deletion is over: it changes one of its keys, or might. Everything behind it waits
    * as well, so a few rows are looked at to find out.
-   * @param wideKeysMin Keys above which a command would be a deletion like this one, of which there is one at a time.
+   * @param incrementalDeleteThreshold Keys above which a command would be a deletion like this one, of which there is one at a time.
    */
-  blocks(command: Command, wideKeysMin: number): boolean {
+  blocks(command: Command, incrementalDeleteThreshold: number): boolean {
     const { mvcc, leases } = this.#state;
     switch (command.kind) {
       case "put":
@@ -103,15 +103,15 @@ export class WideDeletion {
         if (range.kind === "key") return this.#touches(range.key);
         // Previous values can make a deletion wide that has few keys.
         if (wantsPrevious) return true;
-        const versions = mvcc.storedIn(range, wideKeysMin + 1);
-        return versions.length > wideKeysMin || versions.some(({ key }) => this.#touches(key));
+        const versions = mvcc.storedIn(range, incrementalDeleteThreshold + 1);
+        return versions.length > incrementalDeleteThreshold || versions.some(({ key }) => this.#touches(key));
       }
       case "txn":
-        return !isNarrow(command, this.#touches);
+        return !isSingleKeyTxn(command, this.#touches);
       case "lease-revoke": {
         // Such as the one whose keys go, revoked once more by a client that tries again.
         if (!leases.has(command.id)) return false;
-        const keys = leases.fewKeysOf(command.id, wideKeysMin);
+        const keys = leases.fewKeysOf(command.id, incrementalDeleteThreshold);
         return keys === undefined || keys.some(this.#touches);
       }
       // The keys of the lease that was would be taken for those of the new one.
@@ -127,9 +127,9 @@ export class WideDeletion {
 }
 
 /** Whether a txn is made of single keys, of which it changes none that the deletion touches. */
-function isNarrow(txn: TxnOperation, touches: (key: ByteString) => boolean): boolean {
-  const isNarrowOperation = (operation: Operation): boolean => {
-    if (operation.kind === "txn") return isNarrow(operation, touches);
+function isSingleKeyTxn(txn: TxnOperation, touches: (key: ByteString) => boolean): boolean {
+  const isSingleKeyOperation = (operation: Operation): boolean => {
+    if (operation.kind === "txn") return isSingleKeyTxn(operation, touches);
     if (operation.kind === "put") return !touches(operation.key);
     if (operation.kind === "empty") return true;
     const { range } = operation;
@@ -138,7 +138,7 @@ function isNarrow(txn: TxnOperation, touches: (key: ByteString) => boolean): boo
   return (
     txn.success.length + txn.failure.length <= chunkKeys &&
     txn.compares.every(({ range }) => range.kind === "key") &&
-    txn.success.every(isNarrowOperation) &&
-    txn.failure.every(isNarrowOperation)
+    txn.success.every(isSingleKeyOperation) &&
+    txn.failure.every(isSingleKeyOperation)
   );
 }

@@ -2,40 +2,40 @@
 // compaction leaves what it needs.
 import { StateReplacedError } from "./errors.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
-import { Pace, type Steps } from "./work-budget.ts";
+import { type Steps, WorkBudget } from "./work-budget.ts";
 
-export class SteppedRead<Result> {
+export class IncrementalRead<Result> {
   readonly #store: MvccStore;
   readonly #generation: number;
   readonly #oldestRevision: number;
-  readonly #pace = new Pace();
+  readonly #budget = new WorkBudget();
   readonly #steps: Steps<Result>;
   /** The same read once more, of the state as it is then. */
-  readonly again: () => SteppedRead<Result>;
+  readonly restart: () => IncrementalRead<Result>;
   #release: (() => void) | undefined;
 
   /** @param oldestRevision What is read is nowhere older than this. */
   constructor(
     store: MvccStore,
     oldestRevision: number,
-    work: (pace: Pace) => Steps<Result>,
-    again: () => SteppedRead<Result>,
+    work: (budget: WorkBudget) => Steps<Result>,
+    restart: () => IncrementalRead<Result>,
   ) {
-    this.again = again;
+    this.restart = restart;
     this.#store = store;
     this.#generation = store.generation;
     this.#oldestRevision = oldestRevision;
-    this.#steps = work(this.#pace);
+    this.#steps = work(this.#budget);
   }
 
   /** Memory that the response holds so far. */
   get responseBytes(): number {
-    return this.#pace.responseBytes;
+    return this.#budget.responseBytes;
   }
 
   /** To be called before anything else is done between two steps, or before the first. Ends with the last step. */
-  hold(): void {
-    this.#release ??= this.#store.hold(this.#oldestRevision);
+  pin(): void {
+    this.#release ??= this.#store.pin(this.#oldestRevision);
   }
 
   /**
@@ -44,7 +44,7 @@ export class SteppedRead<Result> {
    */
   step(rowsMax: number): Result | undefined {
     if (this.#store.generation !== this.#generation) throw new StateReplacedError();
-    this.#pace.begin(rowsMax);
+    this.#budget.begin(rowsMax);
     const { done, value } = this.#steps.next();
     if (done !== true) return undefined;
     this.close();

@@ -53,7 +53,7 @@ export type CommandResult =
   /** The command was out of date when it came to be applied, and did nothing. */
   | { readonly kind: "ignored"; readonly reason: string }
   /** The command was refused, and did nothing. */
-  | { readonly kind: "refused"; readonly error: StateError };
+  | { readonly kind: "rejected"; readonly error: StateError };
 
 export interface ApplyOutcome {
   readonly result: CommandResult;

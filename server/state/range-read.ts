@@ -4,14 +4,14 @@
 import type { ByteString } from "../lib/byte-string.ts";
 import type { RangeOperation } from "./command.ts";
 import { StateReplacedError } from "./errors.ts";
-import { SteppedRead } from "./incremental-read.ts";
+import { IncrementalRead } from "./incremental-read.ts";
 import { encodeKeyValue } from "./mvcc/key-value.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
 import { SortedRange } from "./sorted-range.ts";
-import { FirstRows } from "./top-n.ts";
-import type { Pace, Steps } from "./work-budget.ts";
+import { TopN } from "./top-n.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 export interface RangeResult {
   /** Blocks are made of the fields of a RangeResponse. */
@@ -36,7 +36,7 @@ export interface RangeReadOptions {
   /** The newest revision that the reader may see; by default the store's current one. */
   readonly newestRevision?: number;
   /** The caller holds the revision asked for, so it can be read whatever was compacted since. False by default. */
-  readonly isHeld?: boolean;
+  readonly isPinned?: boolean;
 }
 
 export class RangeRead {
@@ -48,7 +48,7 @@ export class RangeRead {
   readonly #isCounted: boolean;
   #hasMore = false;
   /** For what needs a walk. */
-  #walk: SteppedRead<RangeResult> | undefined;
+  #walk: IncrementalRead<RangeResult> | undefined;
 
   /** @throws StateError `future-revision`, `compacted` */
   constructor(store: MvccStore, operation: RangeOperation, options: RangeReadOptions = {}) {
@@ -56,19 +56,19 @@ export class RangeRead {
     this.#operation = operation;
     this.#headerRevision = options.newestRevision ?? store.currentRevision;
     this.#revision =
-      options.isHeld === true ? operation.revision : store.resolveRevision(operation.revision, this.#headerRevision);
+      options.isPinned === true ? operation.revision : store.resolveRevision(operation.revision, this.#headerRevision);
     this.#generation = store.generation;
     this.#isCounted = options.isCounted ?? true;
   }
 
   /**
    * Does about `rowsMax` rows of work. Returns the answer once it is complete. Between two steps commands may be applied:
-   * the read stays at its revision. See {@link SteppedRead}.
+   * the read stays at its revision. See {@link IncrementalRead}.
    * @throws StateReplacedError
    */
   step(rowsMax: number): RangeResult | undefined {
     if (this.#store.generation !== this.#generation) throw new StateReplacedError();
-    const known = this.#walk === undefined ? this.#answerAtOnce() : undefined;
+    const known = this.#walk === undefined ? this.#tryFastPath() : undefined;
     if (known !== undefined) return known;
     return this.#walked.step(rowsMax);
   }
@@ -77,7 +77,7 @@ export class RangeRead {
    * The same read of the state that took the place of this one: at the revision asked for, or at the newest.
    * @throws StateError `compacted`
    */
-  again(): RangeRead {
+  restart(): RangeRead {
     return new RangeRead(this.#store, this.#operation, { isCounted: this.#isCounted });
   }
 
@@ -86,39 +86,39 @@ export class RangeRead {
     return this.#operation.range.kind === "key";
   }
 
-  /** See {@link SteppedRead.responseBytes}. */
+  /** See {@link IncrementalRead.responseBytes}. */
   get responseBytes(): number {
     return this.#walk?.responseBytes ?? 0;
   }
 
-  get #walked(): SteppedRead<RangeResult> {
+  get #walked(): IncrementalRead<RangeResult> {
     // Whoever meets the end of the state begins with this read again, not with its walk.
-    this.#walk ??= new SteppedRead(
+    this.#walk ??= new IncrementalRead(
       this.#store,
       this.#revision,
-      (pace) => this.answer(pace),
-      () => this.again().#walked,
+      (budget) => this.execute(budget),
+      () => this.restart().#walked,
     );
     return this.#walk;
   }
 
-  /** See {@link SteppedRead.hold}. */
-  hold(): void {
-    this.#walked.hold();
+  /** See {@link IncrementalRead.pin}. */
+  pin(): void {
+    this.#walked.pin();
   }
 
-  /** See {@link SteppedRead.close}. */
+  /** See {@link IncrementalRead.close}. */
   close(): void {
     this.#walk?.close();
   }
 
   /** The answer, for whoever is cut into steps itself and sees to it that the revision stays readable. */
-  *answer(pace: Pace): Steps<RangeResult> {
-    const known = this.#answerAtOnce();
+  *execute(budget: WorkBudget): Steps<RangeResult> {
+    const known = this.#tryFastPath();
     if (known !== undefined) {
       const bytes = sizeBytesOf(known.keyValues);
-      pace.retain(bytes);
-      pace.spend(1, bytes);
+      budget.retain(bytes);
+      budget.spend(1, bytes);
       return known;
     }
     const { range, isCountOnly } = this.#operation;
@@ -128,27 +128,27 @@ export class RangeRead {
       isCounted: this.#isCounted,
     });
     if (isCountOnly) {
-      yield* scan.walk(pace);
-      return this.#answer([], scan.count);
+      yield* scan.walk(budget);
+      return this.#result([], scan.count);
     }
-    const keyValues = new KeyValueBlocks(keyValuesField, pace);
+    const keyValues = new KeyValueBlocks(keyValuesField, budget);
     if (isInKeyOrder(this.#operation)) {
-      for (let part = yield* scan.part(pace); part !== undefined; part = yield* scan.part(pace))
-        yield* this.#copy(this.#filter(part), keyValues, pace);
+      for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget))
+        yield* this.#copy(this.#filter(part), keyValues, budget);
     } else {
-      const Sorted = FirstRows.suits(this.#operation) ? FirstRows : SortedRange;
+      const Sorted = TopN.suits(this.#operation) ? TopN : SortedRange;
       const sorted = new Sorted(this.#store, this.#operation);
-      for (let part = yield* scan.part(pace); part !== undefined; part = yield* scan.part(pace))
-        yield* sorted.add(this.#filter(part), pace);
-      yield* sorted.copyTo(keyValues, pace);
-      this.#hasMore = sorted.isCut;
+      for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget))
+        yield* sorted.add(this.#filter(part), budget);
+      yield* sorted.copyTo(keyValues, budget);
+      this.#hasMore = sorted.isTruncated;
     }
-    yield* this.#keep(keyValues, pace);
-    return this.#answer(keyValues, scan.count);
+    yield* this.#keep(keyValues, budget);
+    return this.#result(keyValues, scan.count);
   }
 
   /** Adds versions to the answer, as many as are wanted. */
-  *#copy(versions: readonly KeyVersion[], keyValues: KeyValueBlocks, pace: Pace): Steps<void> {
+  *#copy(versions: readonly KeyVersion[], keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     const { limit, isKeysOnly } = this.#operation;
     let isStepOver = false;
     for (const version of versions) {
@@ -161,22 +161,22 @@ export class RangeRead {
       // etcd 3.5 and 3.6 keep the lease in a keys-only answer, and so do we.
       if (isKeysOnly) keyValues.encode({ ...version, value: noValue });
       else keyValues.add(this.#store.locateKeyValue(version));
-      isStepOver = pace.spend(1, keyValues.sizeBytes - bytesBefore);
+      isStepOver = budget.spend(1, keyValues.sizeBytes - bytesBefore);
     }
   }
 
   /** The answer where it takes no walk: for a single key, and for a range that is kept. */
-  #answerAtOnce(): RangeResult | undefined {
+  #tryFastPath(): RangeResult | undefined {
     const { range, isCountOnly } = this.#operation;
     if (range.kind === "interval") {
       const isCacheable = this.#isNewest && isPlain(this.#operation);
       const cached = isCacheable ? this.#store.rangeCache.find(range.from, range.to) : undefined;
-      return cached && this.#answerFrom(cached);
+      return cached && this.#resultFromCache(cached);
     }
     const version = this.#store.versionAt(range.key, this.#revision);
-    if (version === undefined) return this.#answer([], 0);
-    const isAnswered = !isCountOnly && passes(this.#operation, version);
-    return this.#answer(isAnswered ? [this.#keyValueOf(version)] : [], 1);
+    if (version === undefined) return this.#result([], 0);
+    const isIncluded = !isCountOnly && passes(this.#operation, version);
+    return this.#result(isIncluded ? [this.#keyValueOf(version)] : [], 1);
   }
 
   /** Whether the tables show the revision as it is, and it is the one that the answer's header names. */
@@ -184,31 +184,32 @@ export class RangeRead {
     return this.#revision === this.#headerRevision && this.#revision === this.#store.tableRevision;
   }
 
-  #answer(keyValues: KeyValueList, count: number, isShared = false): RangeResult {
+  #result(keyValues: KeyValueList, count: number, isShared = false): RangeResult {
     return { keyValues, isShared, count, hasMore: this.#hasMore, revision: this.#headerRevision };
   }
 
-  #answerFrom(keyValues: readonly Uint8Array[]): RangeResult {
+  #resultFromCache(keyValues: readonly Uint8Array[]): RangeResult {
     const { limit, isCountOnly } = this.#operation;
     const count = keyValues.length;
-    if (isCountOnly) return this.#answer([], count);
-    if (limit <= 0 || count <= limit) return this.#answer(keyValues, count, true);
+    if (isCountOnly) return this.#result([], count);
+    if (limit <= 0 || count <= limit) return this.#result(keyValues, count, true);
     this.#hasMore = true;
-    return this.#answer(keyValues.slice(0, limit), count);
+    return this.#result(keyValues.slice(0, limit), count);
   }
 
   /** Lets the store keep the answer, if it is still true. */
-  *#keep(keyValues: KeyValueBlocks, pace: Pace): Steps<void> {
+  *#keep(keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     const { range } = this.#operation;
     const { rangeCache } = this.#store;
-    if (range.kind === "key" || !this.#isNewest || !isPlain(this.#operation) || !isWhole(this.#operation)) return;
-    if (!rangeCache.hasRoomFor(keyValues) || !rangeCache.isWanted(range.from, range.to)) return;
+    if (range.kind === "key" || !this.#isNewest || !isPlain(this.#operation) || !readsEntireRange(this.#operation))
+      return;
+    if (!rangeCache.fits(keyValues) || !rangeCache.isWanted(range.from, range.to)) return;
     const keys: ByteString[] = [];
     const ownKeyValues: Uint8Array[] = [];
     for (const keyValue of keyValues) {
       keys.push(keyOfKeyValue(keyValue));
       ownKeyValues.push(new Uint8Array(keyValue));
-      if (pace.spend(1, keyValue.length)) yield;
+      if (budget.spend(1, keyValue.length)) yield;
     }
     if (this.#isNewest) rangeCache.keep(range.from, range.to, keys, ownKeyValues);
   }
@@ -235,7 +236,7 @@ function isPlain(operation: RangeOperation): boolean {
 }
 
 /** A plain read that loads all there is. */
-function isWhole(operation: RangeOperation): boolean {
+function readsEntireRange(operation: RangeOperation): boolean {
   return operation.limit <= 0 && !operation.isCountOnly;
 }
 

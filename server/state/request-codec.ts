@@ -117,9 +117,9 @@ export function decodeTxn(reader: WireReader, depth = 0): TxnOperation {
       continue;
     }
     const outerEnd = reader.enter();
-    if (tag === 10) compares = withOneMore(compares, decodeCompare(reader));
-    else if (tag === 18) success = withOneMore(success, decodeOperation(reader, depth));
-    else failure = withOneMore(failure, decodeOperation(reader, depth));
+    if (tag === 10) compares = appended(compares, decodeCompare(reader));
+    else if (tag === 18) success = appended(success, decodeOperation(reader, depth));
+    else failure = appended(failure, decodeOperation(reader, depth));
     reader.leave(outerEnd);
   }
   return { kind: "txn", compares, success, failure };
@@ -128,7 +128,7 @@ export function decodeTxn(reader: WireReader, depth = 0): TxnOperation {
 const none: readonly never[] = [];
 
 /** Most lists have one member: a list of one is made for it, not one with room for more. */
-function withOneMore<T>(list: readonly T[], member: T): readonly T[] {
+function appended<T>(list: readonly T[], member: T): readonly T[] {
   if (list.length === 0) return [member];
   (list as T[]).push(member);
   return list;

@@ -21,7 +21,7 @@ import { checkPrefixRow } from "./mvcc/key-space.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { decodeEventRow, decodeVersionRow, type KeyVersion, keyOfKeyValue } from "./mvcc/record.ts";
 import { eventKeyOf, type Revision, revisionOfEventKey } from "./mvcc/revision.ts";
-import type { Pace, Steps } from "./work-budget.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Checks a row; without one, what is there to say when the table is at its end. */
 type RowCheck = (row: Row | undefined) => void;
@@ -30,13 +30,13 @@ type RowCheck = (row: Row | undefined) => void;
  * Checks all rows once, in steps; others may write in between.
  * @throws CorruptRecordError
  */
-export function* scrub(store: MvccStore, pace: Pace): Steps<void> {
+export function* scrub(store: MvccStore, budget: WorkBudget): Steps<void> {
   const checks = checksOf(store);
   for (const table of tableNames) {
     const check = checks[table];
     let from: ByteString | undefined = "";
     while (from !== undefined) {
-      from = checkSome(store, table, from, check, pace);
+      from = checkSome(store, table, from, check, budget);
       if (from !== undefined) yield;
     }
   }
@@ -48,11 +48,11 @@ function checkSome(
   table: TableName,
   from: ByteString,
   check: RowCheck,
-  pace: Pace,
+  budget: WorkBudget,
 ): ByteString | undefined {
   for (const row of store.backend.scan(table, from, undefined)) {
     check(row);
-    if (pace.spend(1, row.value.length)) return `${row.key}\0`;
+    if (budget.spend(1, row.value.length)) return `${row.key}\0`;
   }
   check(undefined);
   return undefined;

@@ -1,6 +1,6 @@
 // Sorts more than one turn of the event loop has time for: runs are sorted natively, then merged pair by pair. What is
 // sorted are numbers of rows, in memory that the garbage collector does not look into.
-import type { Pace, Steps } from "./work-budget.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 const runLength = 512;
 /** Comparing and moving an item costs a fraction of reading a row. */
@@ -13,19 +13,19 @@ const itemsPerRow = 4;
 export function* orderInSteps(
   count: number,
   compare: (a: number, b: number) => number,
-  pace: Pace,
+  budget: WorkBudget,
 ): Steps<Uint32Array> {
   let order = new Uint32Array(count);
   for (let from = 0; from < count; from += runLength) {
     const run = Array.from({ length: Math.min(runLength, count - from) }, (_, i) => from + i);
     order.set(run.sort(compare), from);
-    if (pace.spend(run.length / itemsPerRow)) yield;
+    if (budget.spend(run.length / itemsPerRow)) yield;
   }
   let merged = new Uint32Array(count > runLength ? count : 0);
   for (let width = runLength; width < count; width *= 2) {
     for (let from = 0; from < count; from += width * 2) {
       const middle = Math.min(from + width, count);
-      yield* merge(order, merged, from, middle, Math.min(middle + width, count), compare, pace);
+      yield* merge(order, merged, from, middle, Math.min(middle + width, count), compare, budget);
     }
     [order, merged] = [merged, order];
   }
@@ -40,7 +40,7 @@ function* merge(
   middle: number,
   to: number,
   compare: (a: number, b: number) => number,
-  pace: Pace,
+  budget: WorkBudget,
 ): Steps<void> {
   let left = from;
   let right = middle;
@@ -50,7 +50,7 @@ function* merge(
   while (!isInOrder && left < middle && right < to) {
     const isLeft = compare(source[left] as number, source[right] as number) <= 0;
     target[at++] = source[isLeft ? left++ : right++] as number;
-    if (at % runLength === 0 && pace.spend(runLength / itemsPerRow)) yield;
+    if (at % runLength === 0 && budget.spend(runLength / itemsPerRow)) yield;
   }
   target.set(source.subarray(left, middle), at);
   target.set(source.subarray(right, to), at + middle - left);
@@ -60,8 +60,8 @@ function* merge(
 export function* sortInSteps<Item>(
   items: readonly Item[],
   compare: (a: Item, b: Item) => number,
-  pace: Pace,
+  budget: WorkBudget,
 ): Steps<Item[]> {
   const compareRows = (a: number, b: number): number => compare(items[a] as Item, items[b] as Item) || a - b;
-  return Array.from(yield* orderInSteps(items.length, compareRows, pace), (row) => items[row] as Item);
+  return Array.from(yield* orderInSteps(items.length, compareRows, budget), (row) => items[row] as Item);
 }

@@ -2,7 +2,7 @@
 // and are sorted by their numbers: a hundred thousand objects that live until the answer is sent would keep the garbage
 // collector busy for longer than a turn may take. Of a range that is cut, no more is kept than might be in the answer.
 import { readUint48 } from "../lib/wire-get.ts";
-import { RowBlocks } from "../storage/arena.ts";
+import { Arena } from "../storage/arena.ts";
 import type { RowSpan } from "../storage/backend.ts";
 import type { RangeOperation } from "./command.ts";
 import { decodeKeyValue, encodeKeyValue, valueWithin } from "./mvcc/key-value.ts";
@@ -11,7 +11,7 @@ import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import { orderInSteps } from "./sort-in-steps.ts";
 import { sortNumberOf } from "./top-n.ts";
-import type { Pace, Steps } from "./work-budget.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** Rows beyond twice the limit that are collected before those that have no chance are left out. */
 const spareRows = 2000;
@@ -33,7 +33,7 @@ const rowOverheadBytes = 96;
 const rankBytes = 6;
 
 class Rows {
-  readonly blocks = new RowBlocks();
+  readonly blocks = new Arena();
   /**
    * What rows are sorted by, two numbers each: of a value its first bytes and those behind them. They decide nearly every
    * comparison, and lie close together, since sorting goes back and forth among them.
@@ -47,13 +47,13 @@ class Rows {
   add(rank: number, nextRank: number, keyValue: RowSpan, value: RowSpan | undefined, sub: number): void {
     const at = this.count * columns;
     if (at === this.#numbers.length) {
-      this.#numbers = twiceAsLong(this.#numbers);
-      this.ranks = twiceAsLong(this.ranks);
+      this.#numbers = doubled(this.#numbers);
+      this.ranks = doubled(this.ranks);
     }
     this.ranks[this.count * 2] = rank;
     this.ranks[this.count * 2 + 1] = nextRank;
     const { bytes, at: from, length } = keyValue;
-    const place = this.blocks.take(length);
+    const place = this.blocks.allocate(length);
     this.blocks.blockAt(place).set(bytes.subarray(from, from + length), this.blocks.offsetAt(place));
     this.#numbers[at + column.place] = place;
     this.#numbers[at + column.length] = length;
@@ -80,7 +80,7 @@ class Rows {
   }
 }
 
-function twiceAsLong(numbers: Float64Array): Float64Array {
+function doubled(numbers: Float64Array): Float64Array {
   const longer = new Float64Array(numbers.length * 2);
   longer.set(numbers);
   return longer;
@@ -96,7 +96,7 @@ export class SortedRange {
   #rows = new Rows();
   /** Of the rows that were kept when some were left out, the one that comes last. What is behind it has no chance. */
   #last: number | undefined;
-  #isCut = false;
+  #isTruncated = false;
 
   constructor(store: MvccStore, operation: RangeOperation) {
     this.#store = store;
@@ -107,19 +107,19 @@ export class SortedRange {
   }
 
   /** Whether the answer has fewer key-values than were added. */
-  get isCut(): boolean {
-    return this.#isCut;
+  get isTruncated(): boolean {
+    return this.#isTruncated;
   }
 
   /** Adds versions, which come in the order of their keys. */
-  *add(versions: readonly KeyVersion[], pace: Pace): Steps<void> {
+  *add(versions: readonly KeyVersion[], budget: WorkBudget): Steps<void> {
     const { limit } = this.#operation;
     for (const version of versions) {
       const sizeBefore = this.#rows.sizeBytes;
       const bytes = this.#add(version);
-      pace.retain(this.#rows.sizeBytes - sizeBefore);
-      if (limit > 0 && this.#rows.count >= limit * 2 + spareRows) yield* this.#leaveOut(pace);
-      if (pace.spend(1, bytes)) yield;
+      budget.retain(this.#rows.sizeBytes - sizeBefore);
+      if (limit > 0 && this.#rows.count >= limit * 2 + spareRows) yield* this.#prune(budget);
+      if (budget.spend(1, bytes)) yield;
     }
   }
 
@@ -129,13 +129,13 @@ export class SortedRange {
       const keyValue = this.#store.locateKeyValue(version);
       const value = valueWithin(keyValue);
       const [rank, nextRank] = [rankOf(value, 0), rankOf(value, rankBytes)];
-      if (this.#hasChance(rank, nextRank, value)) this.#rows.add(rank, nextRank, keyValue, value, 0);
+      if (this.#canQualify(rank, nextRank, value)) this.#rows.add(rank, nextRank, keyValue, value, 0);
       return keyValue.length;
     }
     const rank = this.#rankOfVersion(version);
-    if (!this.#hasChance(rank, 0, undefined)) return 0;
-    const isWhole = this.#isComplete && !this.#operation.isKeysOnly;
-    const keyValue = isWhole
+    if (!this.#canQualify(rank, 0, undefined)) return 0;
+    const needsValue = this.#isComplete && !this.#operation.isKeysOnly;
+    const keyValue = needsValue
       ? this.#store.locateKeyValue(version)
       : spanOf(encodeKeyValue({ ...version, value: noValue }));
     this.#rows.add(rank, 0, keyValue, undefined, version.sub);
@@ -149,19 +149,19 @@ export class SortedRange {
 
   #keysSeen = 0;
 
-  #hasChance(rank: number, nextRank: number, value: RowSpan | undefined): boolean {
+  #canQualify(rank: number, nextRank: number, value: RowSpan | undefined): boolean {
     if (this.#last === undefined) return true;
     const { ranks } = this.#rows;
     const last = this.#last * 2;
     let difference = rank - (ranks[last] as number) || nextRank - (ranks[last + 1] as number);
     if (difference === 0 && value !== undefined) difference = compareBytes(value, this.#rows.locateValue(this.#last));
     // Its key is greater, so among equals it comes behind.
-    const hasChance = difference * this.#sign < 0;
-    this.#isCut ||= !hasChance;
-    return hasChance;
+    const canQualify = difference * this.#sign < 0;
+    this.#isTruncated ||= !canQualify;
+    return canQualify;
   }
 
-  #order(pace: Pace): Steps<Uint32Array> {
+  #order(budget: WorkBudget): Steps<Uint32Array> {
     const rows = this.#rows;
     const { ranks } = rows;
     const sign = this.#sign;
@@ -173,13 +173,13 @@ export class SortedRange {
       if (difference !== 0) return difference * sign;
       return (isByValue && compareBytes(rows.locateValue(a), rows.locateValue(b)) * sign) || a - b;
     };
-    return orderInSteps(rows.count, compare, pace);
+    return orderInSteps(rows.count, compare, budget);
   }
 
   /** Keeps as many rows as the answer can have, in the order in which they came. */
-  *#leaveOut(pace: Pace): Steps<void> {
+  *#prune(budget: WorkBudget): Steps<void> {
     const { limit } = this.#operation;
-    const order = yield* this.#order(pace);
+    const order = yield* this.#order(budget);
     const rows = this.#rows;
     const isKept = new Uint8Array(rows.count);
     for (let i = 0; i < limit; i++) isKept[order[i] as number] = 1;
@@ -191,20 +191,20 @@ export class SortedRange {
       const value = this.#isByValue ? rows.locateValue(row) : undefined;
       const [rank, nextRank] = [rows.ranks[row * 2] as number, rows.ranks[row * 2 + 1] as number];
       kept.add(rank, nextRank, rows.locate(row), value, rows.get(row, "sub"));
-      if (pace.spend(1, rows.get(row, "length"))) yield;
+      if (budget.spend(1, rows.get(row, "length"))) yield;
     }
-    pace.retain(kept.sizeBytes - rows.sizeBytes);
+    budget.retain(kept.sizeBytes - rows.sizeBytes);
     this.#rows = kept;
-    this.#isCut = true;
+    this.#isTruncated = true;
   }
 
   /** Puts what comes first into the answer. */
-  *copyTo(keyValues: KeyValueBlocks, pace: Pace): Steps<void> {
+  *copyTo(keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     const { limit, isKeysOnly } = this.#operation;
-    const order = yield* this.#order(pace);
+    const order = yield* this.#order(budget);
     const rows = this.#rows;
     const count = limit > 0 ? Math.min(limit, order.length) : order.length;
-    this.#isCut ||= count < order.length;
+    this.#isTruncated ||= count < order.length;
     for (let i = 0; i < count; i++) {
       const row = order[i] as number;
       const keyValue = rows.locate(row);
@@ -215,9 +215,9 @@ export class SortedRange {
         if (isKeysOnly) keyValues.encode({ ...known, value: noValue });
         else keyValues.add(this.#store.locateKeyValue({ ...known, sub: rows.get(row, "sub") }));
       }
-      if (pace.spend(1, length) && i + 1 < count) yield;
+      if (budget.spend(1, length) && i + 1 < count) yield;
     }
-    pace.retain(-rows.sizeBytes);
+    budget.retain(-rows.sizeBytes);
   }
 }
 

@@ -3,11 +3,11 @@
 // configured or what time it is.
 import { assert } from "../lib/assert.ts";
 import type { Backend } from "../storage/backend.ts";
-import { type Applier, appliers, type Begun, done, failureOf } from "./appliers.ts";
+import { type Applier, appliers, type BeginResult, done, failureOf } from "./appliers.ts";
 import { checkTxnPath, chooseTxnPath, runTxnPath } from "./apply-txn.ts";
-import type { Author } from "./auth/auth-command.ts";
+import type { Principal } from "./auth/auth-command.ts";
 import { AuthStore } from "./auth/auth-store.ts";
-import { checkAuthor, dependsOnLeaseKeys } from "./auth/authorize.ts";
+import { authorizeCommand, dependsOnLeaseKeys } from "./auth/authorize.ts";
 import { AlarmTable } from "./cluster/alarm-table.ts";
 import type { Member } from "./cluster/member-codec.ts";
 import { MemberTable } from "./cluster/member-table.ts";
@@ -15,8 +15,8 @@ import type { Command, RangeOperation, TxnOperation } from "./command.ts";
 import { StateError } from "./errors.ts";
 import { checkApplicable } from "./feature-version.ts";
 import { checkAlarms } from "./guards.ts";
-import { WideDeletion } from "./incremental-delete.ts";
-import { SteppedRead } from "./incremental-read.ts";
+import { IncrementalDelete } from "./incremental-delete.ts";
+import { IncrementalRead } from "./incremental-read.ts";
 import { readLeaseKeys } from "./lease/lease-keys-read.ts";
 import { LeaseStore } from "./lease/lease-store.ts";
 import {
@@ -37,7 +37,7 @@ import { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult, TxnResult } from "./outcome.ts";
 import { RangeRead, type RangeReadOptions } from "./range-read.ts";
-import { Pace, type Steps } from "./work-budget.ts";
+import { type Steps, WorkBudget } from "./work-budget.ts";
 
 /**
  * How a command stands that is not over:
@@ -47,11 +47,11 @@ import { Pace, type Steps } from "./work-budget.ts";
  *   other commands may come in between.
  * - `blocked`: it has to wait until such a deletion is over. Nothing was done.
  */
-export type Unfinished = "stepping" | "deleting" | "blocked";
+export type ApplyProgress = "stepping" | "deleting" | "blocked";
 
 export interface StateMachineOptions {
   /** A deletion of more keys than this is carried out in steps. */
-  readonly wideKeysMin: number;
+  readonly incrementalDeleteThreshold: number;
   /** What one step does at most, in rows read; a tenth of a millisecond for every hundred or so. */
   readonly stepRows: number;
   /** Steps in one turn of the event loop, however little time they seem to take. */
@@ -60,19 +60,24 @@ export interface StateMachineOptions {
   readonly eventsKeptMax: number;
 }
 
-const defaults: StateMachineOptions = { wideKeysMin: 256, stepRows: 500, turnSteps: 16, eventsKeptMax: 1000 };
+const defaults: StateMachineOptions = {
+  incrementalDeleteThreshold: 256,
+  stepRows: 500,
+  turnSteps: 16,
+  eventsKeptMax: 1000,
+};
 
 /**
  * A refusal comes before the first write. Anything else means that the state cannot be trusted any more.
  * @throws Whatever was no refusal.
  */
-function refusalOf(error: unknown): ApplyOutcome {
-  if (error instanceof StateError) return done({ kind: "refused", error });
+function rejectionOf(error: unknown): ApplyOutcome {
+  if (error instanceof StateError) return done({ kind: "rejected", error });
   throw error;
 }
 
 interface UnfinishedDeletion {
-  readonly deletion: WideDeletion;
+  readonly deletion: IncrementalDelete;
   readonly steps: Steps<ApplyOutcome>;
   /** Whether the next command was found to wait for it. It is asked for again every turn, and finding out takes time. */
   isAwaited: boolean;
@@ -86,9 +91,9 @@ export class StateMachine {
   readonly auth: AuthStore;
   readonly options: StateMachineOptions;
   /** Cuts the command that is being applied into steps. */
-  readonly pace = new Pace();
+  readonly budget = new WorkBudget();
   readonly #backend: Backend;
-  readonly deletionPace = new Pace();
+  readonly deletionBudget = new WorkBudget();
   /** Ranges that clients have asked for, for those who count. */
   rangesRead = 0;
   #appliedIndex: number;
@@ -117,7 +122,7 @@ export class StateMachine {
 
   /** Takes up a state that a snapshot has put in the place of this one. */
   reload(): void {
-    assert(this.isWhole, "a snapshot came in the middle of a command");
+    assert(this.isAtCommandBoundary, "a snapshot came in the middle of a command");
     this.#featureVersion = checkApplicable(readFeatureVersion(this.#backend));
     const position = readPosition(this.#backend);
     this.#appliedIndex = position.appliedIndex;
@@ -183,7 +188,7 @@ export class StateMachine {
   }
 
   /** Whether no command is half done. Only then may the rows be flushed, swept or replaced. */
-  get isWhole(): boolean {
+  get isAtCommandBoundary(): boolean {
     return this.#running === undefined && this.#deletion === undefined;
   }
 
@@ -193,11 +198,11 @@ export class StateMachine {
   }
 
   /** Applies the entry after the last one, whatever it takes. See {@link StateMachine.begin}. */
-  apply(index: number, term: number, command: Command | undefined, author?: Author): ApplyOutcome {
-    let outcome = this.begin(index, term, command, author);
+  apply(index: number, term: number, command: Command | undefined, principal?: Principal): ApplyOutcome {
+    let outcome = this.begin(index, term, command, principal);
     if (outcome === "blocked") {
       while (this.stepDeletion() === undefined);
-      outcome = this.begin(index, term, command, author);
+      outcome = this.begin(index, term, command, principal);
     }
     while (typeof outcome === "string") {
       outcome = (outcome === "deleting" ? this.stepDeletion() : this.step()) ?? outcome;
@@ -209,7 +214,7 @@ export class StateMachine {
    * Begins to apply the entry after the last one, which nearly always ends it, too. A command that is refused changes
    * nothing but the position.
    * @param command Undefined for an entry that carries none: a leader's first, or a change of membership.
-   * @param author Who asked for it.
+   * @param principal Who asked for it.
    * @param stepRows As for {@link StateMachine.step}.
    * @param maxResponseBytes Key-values beyond this are omitted from the outcome; 0 if no client waits for it. The state
    *   and the events do not depend on it.
@@ -218,42 +223,44 @@ export class StateMachine {
     index: number,
     term: number,
     command: Command | undefined,
-    author?: Author,
+    principal?: Principal,
     stepRows = this.options.stepRows,
     maxResponseBytes = Number.POSITIVE_INFINITY,
-  ): ApplyOutcome | Unfinished {
+  ): ApplyOutcome | ApplyProgress {
     assert(this.#running === undefined, () => `entry ${index} while another one is half applied`);
     assert(index === this.#appliedIndex + 1, () => `entry ${index} after ${this.#appliedIndex}`);
     assert(term >= this.#appliedTerm, () => `entry ${index} of term ${term} after term ${this.#appliedTerm}`);
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
-        this.#deletion.deletion.blocks(command, this.options.wideKeysMin);
+        this.#deletion.deletion.blocks(command, this.options.incrementalDeleteThreshold);
       if (this.#deletion.isAwaited) return "blocked";
     }
     const begun =
-      command === undefined ? done({ kind: "ignored", reason: "no command" }) : this.#run(command, author, term, index);
-    if (begun instanceof WideDeletion) {
-      this.deletionPace.beginResponse(maxResponseBytes);
-      this.#deletion = { deletion: begun, steps: begun.steps(this.deletionPace), isAwaited: false };
+      command === undefined
+        ? done({ kind: "ignored", reason: "no command" })
+        : this.#run(command, principal, term, index);
+    if (begun instanceof IncrementalDelete) {
+      this.deletionBudget.beginResponse(maxResponseBytes);
+      this.#deletion = { deletion: begun, steps: begun.steps(this.deletionBudget), isAwaited: false };
     } else if (!("result" in begun)) {
-      this.pace.beginResponse(maxResponseBytes);
+      this.budget.beginResponse(maxResponseBytes);
       this.#running = { index, term, steps: begun };
       return this.step(stepRows) ?? "stepping";
     }
     this.#appliedIndex = index;
     this.#appliedTerm = term;
-    return begun instanceof WideDeletion ? "deleting" : begun;
+    return begun instanceof IncrementalDelete ? "deleting" : begun;
   }
 
-  #run(command: Command, author: Author, term: number, index: number): Begun {
+  #run(command: Command, principal: Principal, term: number, index: number): BeginResult {
     try {
       checkAlarms(this.alarms, command);
-      if (this.auth.isEnabled) checkAuthor(this, command, author);
+      if (this.auth.isEnabled) authorizeCommand(this, command, principal);
       const applier = appliers[command.kind] as Applier<Command["kind"]>;
       return applier(this, command as never, term, index);
     } catch (error) {
-      return refusalOf(error);
+      return rejectionOf(error);
     }
   }
 
@@ -264,7 +271,7 @@ export class StateMachine {
   step(stepRows = this.options.stepRows): ApplyOutcome | undefined {
     assert(this.#running !== undefined, "no command is half applied");
     const { index, term, steps } = this.#running;
-    const outcome = this.#stepOf(steps, this.pace, stepRows);
+    const outcome = this.#stepOf(steps, this.budget, stepRows);
     if (outcome === undefined) return undefined;
     this.#running = undefined;
     this.#appliedIndex = index;
@@ -275,19 +282,19 @@ export class StateMachine {
   /** {@link StateMachine.step} for the deletion under way. */
   stepDeletion(stepRows = this.options.stepRows): ApplyOutcome | undefined {
     assert(this.#deletion !== undefined, "no deletion is under way");
-    const outcome = this.#stepOf(this.#deletion.steps, this.deletionPace, stepRows);
+    const outcome = this.#stepOf(this.#deletion.steps, this.deletionBudget, stepRows);
     if (outcome !== undefined) this.#deletion = undefined;
     return outcome;
   }
 
-  #stepOf(steps: Steps<ApplyOutcome>, pace: Pace, stepRows: number): ApplyOutcome | undefined {
-    pace.begin(stepRows);
+  #stepOf(steps: Steps<ApplyOutcome>, budget: WorkBudget, stepRows: number): ApplyOutcome | undefined {
+    budget.begin(stepRows);
     try {
       const { done: isOver, value } = steps.next();
       if (isOver !== true) return undefined;
-      return pace.endResponse() ? value : { ...value, isResponseDropped: true };
+      return budget.endResponse() ? value : { ...value, isResponseDropped: true };
     } catch (error) {
-      return refusalOf(error);
+      return rejectionOf(error);
     }
   }
 
@@ -317,25 +324,25 @@ export class StateMachine {
   }
 
   /** A txn that writes nothing, which needs no log entry, to be read in steps. */
-  readTxn(txn: TxnOperation): SteppedRead<TxnResult> {
+  readTxn(txn: TxnOperation): IncrementalRead<TxnResult> {
     const { mvcc, leases } = this;
     const state = { mvcc, leases, revision: mvcc.currentRevision };
     // Its ranges may ask for any revision that is not compacted now.
-    const work = function* (pace: Pace): Steps<TxnResult> {
-      const path = yield* chooseTxnPath(state, txn, pace);
+    const work = function* (budget: WorkBudget): Steps<TxnResult> {
+      const path = yield* chooseTxnPath(state, txn, budget);
       checkTxnPath(state, path);
-      return yield* runTxnPath(state, undefined, path, pace);
+      return yield* runTxnPath(state, undefined, path, budget);
     };
-    return new SteppedRead(mvcc, mvcc.compactRevision, work, () => this.readTxn(txn));
+    return new IncrementalRead(mvcc, mvcc.compactRevision, work, () => this.readTxn(txn));
   }
 
   /**
    * The keys that hang on a lease, in byte order, as fields of a LeaseTimeToLiveResponse: all as of one revision, whatever
    * is applied while a long list is read.
    */
-  readLeaseKeys(id: bigint): SteppedRead<KeyValueBlocks> {
-    const work = (pace: Pace): Steps<KeyValueBlocks> => readLeaseKeys(this, id, pace);
-    return new SteppedRead(this.mvcc, this.mvcc.currentRevision, work, () => this.readLeaseKeys(id));
+  readLeaseKeys(id: bigint): IncrementalRead<KeyValueBlocks> {
+    const work = (budget: WorkBudget): Steps<KeyValueBlocks> => readLeaseKeys(this, id, budget);
+    return new IncrementalRead(this.mvcc, this.mvcc.currentRevision, work, () => this.readLeaseKeys(id));
   }
 
   /**

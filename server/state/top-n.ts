@@ -4,7 +4,7 @@ import type { RangeOperation } from "./command.ts";
 import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
-import type { Pace, Steps } from "./work-budget.ts";
+import type { Steps, WorkBudget } from "./work-budget.ts";
 
 /** What a version is sorted by; `undefined` for its key, whose order the versions come in. */
 export function sortNumberOf(version: KeyVersion, target: RangeOperation["sortTarget"]): number | undefined {
@@ -17,13 +17,13 @@ export function sortNumberOf(version: KeyVersion, target: RangeOperation["sortTa
 const limitMax = 64;
 const noValue = new Uint8Array(0);
 
-export class FirstRows {
+export class TopN {
   readonly #store: MvccStore;
   readonly #operation: RangeOperation;
   readonly #sign: number;
   /** In the answer's order. */
   readonly #first: KeyVersion[] = [];
-  #isCut = false;
+  #isTruncated = false;
 
   constructor(store: MvccStore, operation: RangeOperation) {
     this.#store = store;
@@ -37,15 +37,15 @@ export class FirstRows {
   }
 
   /** Whether the answer has fewer key-values than were added. */
-  get isCut(): boolean {
-    return this.#isCut;
+  get isTruncated(): boolean {
+    return this.#isTruncated;
   }
 
   /** Adds versions, which come in the order of their keys. */
-  *add(versions: readonly KeyVersion[], pace: Pace): Steps<void> {
+  *add(versions: readonly KeyVersion[], budget: WorkBudget): Steps<void> {
     for (const version of versions) {
       this.#add(version);
-      if (pace.spend(1)) yield;
+      if (budget.spend(1)) yield;
     }
   }
 
@@ -56,7 +56,7 @@ export class FirstRows {
     if (at < this.#operation.limit) first.splice(at, 0, version);
     if (at === this.#operation.limit || first.length > this.#operation.limit) {
       first.length = this.#operation.limit;
-      this.#isCut = true;
+      this.#isTruncated = true;
     }
   }
 
@@ -69,12 +69,12 @@ export class FirstRows {
   }
 
   /** Puts what comes first into the answer. */
-  *copyTo(keyValues: KeyValueBlocks, pace: Pace): Steps<void> {
+  *copyTo(keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     for (const [index, version] of this.#first.entries()) {
       const bytesBefore = keyValues.sizeBytes;
       if (this.#operation.isKeysOnly) keyValues.encode({ ...version, value: noValue });
       else keyValues.add(this.#store.locateKeyValue(version));
-      if (pace.spend(1, keyValues.sizeBytes - bytesBefore) && index + 1 < this.#first.length) yield;
+      if (budget.spend(1, keyValues.sizeBytes - bytesBefore) && index + 1 < this.#first.length) yield;
     }
   }
 }

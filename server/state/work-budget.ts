@@ -1,4 +1,4 @@
-// How large work is cut into steps. Whoever walks, sorts or changes much tells the pace what it did, and gives its turn
+// How large work is cut into steps. Whoever walks, sorts or changes much tells the budget what it did, and gives its turn
 // back where the step is used up. What is small never notices: it ends within its first step.
 
 /** Work that gives its turn back from time to time, and comes to a result. */
@@ -7,7 +7,7 @@ export type Steps<Result> = Generator<undefined, Result, undefined>;
 /** Values weigh as rows of this size: copying large ones takes time, too. */
 const rowBytes = 1024;
 
-export class Pace {
+export class WorkBudget {
   #rowsLeft = 0;
   #responseBytes = 0;
   #maxResponseBytes = Number.POSITIVE_INFINITY;

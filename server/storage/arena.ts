@@ -6,7 +6,7 @@ const blockBytes = 64 * 1024;
 const offsetBits = 16;
 const firstBlockBytes = 4 * 1024;
 
-export class RowBlocks {
+export class Arena {
   readonly #blocks: Buffer[] = [];
   /** Bytes taken of each block. */
   readonly #taken: number[] = [];
@@ -14,7 +14,7 @@ export class RowBlocks {
    * Takes `length` bytes, right behind the ones before where there is room, and returns their place. They are not
    * cleared, never move, and are never given to anybody else: views of them may be kept, but keep the whole block.
    */
-  take(length: number): number {
+  allocate(length: number): number {
     const last = this.#blocks.length - 1;
     const offset = last < 0 ? 0 : (this.#taken[last] as number);
     if (last >= 0 && offset + length <= Math.min((this.#blocks[last] as Buffer).length, blockBytes)) {

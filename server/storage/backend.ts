@@ -41,7 +41,7 @@ export interface RowSpan extends RowSpace {
 }
 
 /** Undefined when the rows stand between two commands; else resolves when they may do so, and is asked again. */
-export type UntilWhole = () => Promise<void> | undefined;
+export type WaitForCommandBoundary = () => Promise<void> | undefined;
 
 /**
  * The store as the state machine uses it. Every method is synchronous, and reads see all earlier writes. Nothing is
@@ -76,17 +76,17 @@ export interface Backend extends TableReader {
    * Makes everything written so far durable, together. Writes may go on meanwhile; they belong to the next flush.
    * One flush runs at a time: a call during a flush waits for it and then flushes what has come since.
    * @param onSeal Called at the moment that decides what belongs to this flush; what it writes still does.
-   * @param untilWhole Puts that moment off, where commands are carried out in steps.
+   * @param waitForBoundary Puts that moment off, where commands are carried out in steps.
    * @throws StorageError The buffered rows stay readable, and the next call tries them again.
    */
-  flush(onSeal: () => void, untilWhole?: UntilWhole): Promise<void>;
+  flush(onSeal: () => void, waitForBoundary?: WaitForCommandBoundary): Promise<void>;
   /**
    * Flushes, and opens a view of exactly what that flush made durable, which later writes do not change.
    * If the disk has no space for the flush, the view includes the buffered rows instead. See {@link Backend.flush}.
    * @param tables What is in it, one table after the other; all by default.
    * @throws StorageError
    */
-  dump(onSeal: () => void, untilWhole?: UntilWhole, tables?: readonly TableName[]): Promise<TableDump>;
+  dump(onSeal: () => void, waitForBoundary?: WaitForCommandBoundary, tables?: readonly TableName[]): Promise<TableDump>;
   /**
    * Replaces everything, buffered rows included, by the rows of a dump, atomically and durably. Until then reads show the
    * old rows; nothing may be written, or it goes with them. When the promise rejects, everything is as it was.
@@ -108,9 +108,9 @@ export interface Backend extends TableReader {
   close(): Promise<void>;
 }
 
-/** Rows of a store at one moment, in pieces of some hundred KiB that only a store's `load` understands. */
+/** Rows of a store at one moment, in chunks of some hundred KiB that only a store's `load` understands. */
 export interface TableDump {
-  /** The pieces, from the first one at every call; one walk at a time. Each is good until the next is asked for. */
+  /** The chunks, from the first one at every call; one walk at a time. Each is good until the next is asked for. */
   chunks(): AsyncIterable<Uint8Array>;
   /** Gives the view up. Twice is fine. */
   close(): Promise<void>;
@@ -129,7 +129,7 @@ export interface TableStore extends TableReader {
   locate(table: TableName, key: ByteString): RowSpan | undefined;
   /**
    * Applies all changes, or none, and resolves when they are durable. Called again only after it settled.
-   * @param batch The changes in batch form (batch-codec.ts), whole ones in each piece.
+   * @param batch The changes in batch form (batch-codec.ts), whole ones in each chunk.
    * @param onVisible Called once, when reads begin to show the batch: before it they show nothing of it, from then on
    *   all of it. What lies over the store goes at that very moment, or a count would see a row twice.
    * @throws StorageError
@@ -153,7 +153,7 @@ export interface TableStore extends TableReader {
 /**
  * - `no-space`: the disk or the map is full; nothing of the batch was written, a later try may succeed.
  * - `rolled-back`: rewriting the store failed before its commit point; the store is unchanged.
- * - `locked`: another process has the folder open.
+ * - `locked`: another process has the dir open.
  * - `corrupt`: bytes on disk are not what was written. The process must not serve from this store.
  * - `io`: any other failure; what is on disk is unknown, so the process must stop.
  */

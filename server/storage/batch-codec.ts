@@ -1,5 +1,5 @@
 // A batch of changes as one block of memory that can be handed to the writer thread without copying, or sent to another
-// member as a piece of a snapshot. Numbers of tables are positions in tables.ts, so new tables go to its end.
+// member as a chunk of a snapshot. Numbers of tables are positions in tables.ts, so new tables go to its end.
 //
 //   change := table (1 byte), kind (1 byte: bit 0 for a put; without it the row goes; other bits say nothing here),
 //             key length (2 bytes), value length (4 bytes), key, value

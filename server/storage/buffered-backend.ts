@@ -18,15 +18,15 @@ import {
   type TableDump,
   type TableReader,
   type TableStore,
-  type UntilWhole,
+  type WaitForCommandBoundary,
 } from "./backend.ts";
-import { EmptyStretches, stretchRowsMin } from "./deleted-ranges.ts";
-import { LayerTable, type LayerWalk, type MemoryMeter } from "./memtable.ts";
+import { DeletedRanges, deletedRangeRowsMin } from "./deleted-ranges.ts";
+import { type MemoryMeter, Memtable, type MemtableCursor } from "./memtable.ts";
 import { overlayDump } from "./overlay-dump.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 /** More rows than this, in the store or in memory, are not gone through to learn that a trail of removals left none. */
-const trailLookRowsMax = 1024;
+const emptyCheckRowsMax = 1024;
 
 const mergeRowsPerTurn = 1000;
 
@@ -36,8 +36,8 @@ const unindexed: ReadonlySet<TableName> = new Set(["events", "history", "longHis
 class Layer implements MemoryMeter {
   bytes = 0;
   readonly tables = Object.fromEntries(
-    tableNames.map((name, number) => [name, new LayerTable(number, !unindexed.has(name), this)]),
-  ) as { readonly [T in TableName]: LayerTable };
+    tableNames.map((name, number) => [name, new Memtable(number, !unindexed.has(name), this)]),
+  ) as { readonly [T in TableName]: Memtable };
   readonly #all = Object.values(this.tables);
 
   get isEmpty(): boolean {
@@ -77,8 +77,8 @@ export class BufferedBackend implements Backend {
   #merging: Layer | undefined;
   #sealed: Layer | undefined;
   readonly #yieldToEventLoop: () => Promise<void>;
-  readonly #emptyStretches = Object.fromEntries(tableNames.map((name) => [name, new EmptyStretches()])) as {
-    readonly [T in TableName]: EmptyStretches;
+  readonly #deletedRanges = Object.fromEntries(tableNames.map((name) => [name, new DeletedRanges()])) as {
+    readonly [T in TableName]: DeletedRanges;
   };
   #working: Promise<unknown> | undefined;
   #isClosed = false;
@@ -129,7 +129,7 @@ export class BufferedBackend implements Backend {
     const rows = this.#active.tables[table];
     const row = rows.find(key);
     rows.rowsAdded++;
-    this.#emptyStretches[table].add(key);
+    this.#deletedRanges[table].add(key);
     if (row === -1) return rows.add(key, valueBytes, true);
     if (rows.hasValue(row)) throw new InvariantError(`insert over a row of ${table}`);
     return rows.change(row, key, valueBytes);
@@ -150,7 +150,7 @@ export class BufferedBackend implements Backend {
   set(table: TableName, key: ByteString, value: Uint8Array): void {
     const rows = this.#active.tables[table];
     const row = rows.find(key);
-    this.#emptyStretches[table].add(key);
+    this.#deletedRanges[table].add(key);
     fill(row === -1 ? rows.add(key, value.length, false) : rows.change(row, key, value.length), value);
   }
 
@@ -165,42 +165,42 @@ export class BufferedBackend implements Backend {
       if (rows.isNew(row)) rows.delete(key);
       else rows.change(row, key, undefined);
     }
-    const trailFrom = this.#emptyStretches[table].remove(key);
-    if (trailFrom !== undefined) this.#noteIfEmpty(table, trailFrom, `${key}\0`);
+    const runFrom = this.#deletedRanges[table].remove(key);
+    if (runFrom !== undefined) this.#noteIfEmpty(table, runFrom, `${key}\0`);
   }
 
   /** Looks at a bounded number of rows: what lies between removals may itself be a wide range of removed rows. */
   #noteIfEmpty(table: TableName, from: ByteString, to: ByteString): void {
-    const below = this.#store.count(table, from, to, trailLookRowsMax);
+    const below = this.#store.count(table, from, to, emptyCheckRowsMax);
     let { rows } = below;
     let looked = 0;
     for (const layerRows of this.#layersWith(table, from, to)) {
       for (const walk = layerRows.walk(from, to); walk.row !== -1; walk.next()) {
-        if (++looked > trailLookRowsMax) return;
+        if (++looked > emptyCheckRowsMax) return;
         rows += rowsAddedBy(layerRows, walk.row);
       }
     }
-    if (below.next === undefined && rows === 0) this.#emptyStretches[table].note(from, to);
+    if (below.next === undefined && rows === 0) this.#deletedRanges[table].note(from, to);
   }
 
   scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
-    const { hasNone } = this.#emptyStretches[table];
+    const { hasNone } = this.#deletedRanges[table];
     return hasNone ? this.#scanThrough(table, from, to) : this.#scanAround(table, from, to);
   }
 
   #scanThrough(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
     const layers = this.#layersWith(table, from, to);
     if (layers.length === 0) return this.#store.scan(table, from, to);
-    return mergeScan(layers, this.#store, table, from, to, this.#emptyStretches[table]);
+    return mergeScan(layers, this.#store, table, from, to, this.#deletedRanges[table]);
   }
 
-  /** Leaves out the stretches that are known to be empty. */
+  /** Leaves out the ranges that are known to be empty. */
   *#scanAround(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
-    const stretches = this.#emptyStretches[table];
-    for (let start = stretches.begin(from, to); start !== undefined; ) {
-      const end = stretches.end(start, to);
+    const ranges = this.#deletedRanges[table];
+    for (let start = ranges.begin(from, to); start !== undefined; ) {
+      const end = ranges.end(start, to);
       yield* this.#scanThrough(table, start, end);
-      start = end === to || end === undefined ? undefined : stretches.begin(end, to);
+      start = end === to || end === undefined ? undefined : ranges.begin(end, to);
     }
   }
 
@@ -222,8 +222,8 @@ export class BufferedBackend implements Backend {
   }
 
   /** The layers that say anything about [from, to), newest first. */
-  #layersWith(table: TableName, from: ByteString, to: ByteString | undefined): LayerTable[] {
-    const found: LayerTable[] = [];
+  #layersWith(table: TableName, from: ByteString, to: ByteString | undefined): Memtable[] {
+    const found: Memtable[] = [];
     for (const layer of [this.#active, this.#merging, this.#sealed]) {
       const rows = layer?.tables[table];
       if (rows?.hasAny(from, to) === true) found.push(rows);
@@ -231,17 +231,21 @@ export class BufferedBackend implements Backend {
     return found;
   }
 
-  flush(onSeal: () => void, untilWhole?: UntilWhole): Promise<void> {
-    return this.#enqueue(() => this.#flushNow(onSeal, untilWhole));
+  flush(onSeal: () => void, waitForBoundary?: WaitForCommandBoundary): Promise<void> {
+    return this.#enqueue(() => this.#flushNow(onSeal, waitForBoundary));
   }
 
-  dump(onSeal: () => void, untilWhole?: UntilWhole, tables: readonly TableName[] = tableNames): Promise<TableDump> {
+  dump(
+    onSeal: () => void,
+    waitForBoundary?: WaitForCommandBoundary,
+    tables: readonly TableName[] = tableNames,
+  ): Promise<TableDump> {
     return this.#enqueue(async () => {
       try {
-        await this.#flushNow(onSeal, untilWhole);
+        await this.#flushNow(onSeal, waitForBoundary);
       } catch (error) {
         if (!isNoSpace(error)) throw error;
-        return this.#dumpUnflushed(onSeal, untilWhole, tables);
+        return this.#dumpUnflushed(onSeal, waitForBoundary, tables);
       }
       return this.#store.openDump(tables);
     });
@@ -249,10 +253,10 @@ export class BufferedBackend implements Backend {
 
   async #dumpUnflushed(
     onSeal: () => void,
-    untilWhole: UntilWhole | undefined,
+    waitForBoundary: WaitForCommandBoundary | undefined,
     tables: readonly TableName[],
   ): Promise<TableDump> {
-    for (let command = untilWhole?.(); command !== undefined; command = untilWhole?.()) await command;
+    for (let command = waitForBoundary?.(); command !== undefined; command = waitForBoundary?.()) await command;
     onSeal();
     // The bytes of a buffered row never change, so views of them are a stable copy of the layer.
     const layers = [this.#sealed, this.#active].map((layer) =>
@@ -266,7 +270,7 @@ export class BufferedBackend implements Backend {
     const onVisible = (): void => {
       this.#active = new Layer();
       this.#sealed = undefined;
-      for (const stretches of Object.values(this.#emptyStretches)) stretches.clear();
+      for (const ranges of Object.values(this.#deletedRanges)) ranges.clear();
       onLoaded();
     };
     return this.#enqueue(() => this.#store.load(chunks, onVisible));
@@ -284,12 +288,12 @@ export class BufferedBackend implements Backend {
     return working;
   }
 
-  async #flushNow(onSeal: () => void, untilWhole?: UntilWhole): Promise<void> {
+  async #flushNow(onSeal: () => void, waitForBoundary?: WaitForCommandBoundary): Promise<void> {
     await this.#writeSealed().catch((error: unknown) => {
       // A batch that does not fit would never fit on its own. Merged with a compaction that removes its rows, it may.
       if (!isNoSpace(error) || !this.#active.tables.events.hasRemovals) throw error;
     });
-    for (let wait = untilWhole?.(); wait !== undefined; wait = untilWhole?.()) await wait;
+    for (let wait = waitForBoundary?.(); wait !== undefined; wait = waitForBoundary?.()) await wait;
     onSeal();
     if (this.#active.isEmpty && this.#sealed === undefined) return;
     const newer = this.#active;
@@ -317,7 +321,7 @@ export class BufferedBackend implements Backend {
     if (this.#sealed === undefined) return;
     await this.#store.write(this.#sealed.batch(), () => {
       this.#sealed = undefined;
-      for (const table of tableNames) if (!this.#active.tables[table].hasRemovals) this.#emptyStretches[table].clear();
+      for (const table of tableNames) if (!this.#active.tables[table].hasRemovals) this.#deletedRanges[table].clear();
     });
   }
 
@@ -352,7 +356,7 @@ export class BufferedBackend implements Backend {
 const isNoSpace = (error: unknown): boolean => error instanceof StorageError && error.code === "no-space";
 
 /** By how many rows a layer's row changes the number of those that the layers below have: 1, 0 or -1. */
-function rowsAddedBy(rows: LayerTable, row: number): number {
+function rowsAddedBy(rows: Memtable, row: number): number {
   if (!rows.hasValue(row)) return -1;
   return rows.isNew(row) ? 1 : 0;
 }
@@ -363,18 +367,18 @@ function fill({ bytes, at }: RowSpace, value: Uint8Array): void {
 
 /** Merges layers (newest first) over the store: for one key the newest word counts. */
 function* mergeScan(
-  layers: readonly LayerTable[],
+  layers: readonly Memtable[],
   store: TableReader,
   table: TableName,
   from: ByteString,
   to: ByteString | undefined,
-  stretches: EmptyStretches,
+  ranges: DeletedRanges,
 ): IterableIterator<Row> {
   const walks = layers.map((rows) => rows.walk(from, to));
   const below = store.scan(table, from, to);
   try {
     yield* mergeRows(walks, below, (last, next) => {
-      stretches.note(last === undefined ? from : `${last}\0`, next ?? to);
+      ranges.note(last === undefined ? from : `${last}\0`, next ?? to);
     });
   } finally {
     // A walk over the store that is not ended keeps its view of the store alive, and every page in it.
@@ -384,7 +388,7 @@ function* mergeScan(
 
 /** @param onGap Is told of many removed rows in a row, with the keys of the rows before and behind them. */
 function* mergeRows(
-  walks: readonly LayerWalk[],
+  walks: readonly MemtableCursor[],
   below: IterableIterator<Row>,
   onGap: (last: ByteString | undefined, next: ByteString | undefined) => void,
 ): IterableIterator<Row> {
@@ -393,7 +397,7 @@ function* mergeRows(
   let removed = 0;
   for (;;) {
     let smallest: ByteString | undefined = stored.done === true ? undefined : stored.value.key;
-    let newest: LayerWalk | undefined;
+    let newest: MemtableCursor | undefined;
     for (const walk of walks) {
       const { key } = walk;
       if (key === undefined || (smallest !== undefined && key > smallest)) continue;
@@ -404,7 +408,7 @@ function* mergeRows(
     const value = newest?.table.valueOf(newest.row);
     if (smallest !== undefined && newest !== undefined && value === undefined) removed++;
     else {
-      if (removed >= stretchRowsMin) onGap(last, smallest);
+      if (removed >= deletedRangeRowsMin) onGap(last, smallest);
       if (smallest === undefined) return;
       yield value === undefined ? (stored.value as Row) : { key: smallest, value };
       last = smallest;

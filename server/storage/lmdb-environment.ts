@@ -58,14 +58,14 @@ function allocateReadBuffer(root: LmdbEnvironment["root"]): void {
 }
 
 /**
- * Opens the store in `folder`, creating it and any missing table. With `readOnly`, missing tables are left out instead.
+ * Opens the store in `dir`, creating it and any missing table. With `readOnly`, missing tables are left out instead.
  * @throws StorageError
  */
-export function openLmdbEnvironment(folder: string, { readOnly = false } = {}): LmdbEnvironment {
+export function openLmdbEnvironment(dir: string, { readOnly = false } = {}): LmdbEnvironment {
   let root: LmdbEnvironment["root"] | undefined;
   try {
     const rootOptions = {
-      path: folder,
+      path: dir,
       // By default, a path with an extension names a file instead of a directory.
       noSubdir: false,
       readOnly,
@@ -86,7 +86,7 @@ export function openLmdbEnvironment(folder: string, { readOnly = false } = {}): 
   } catch (cause) {
     // Closes at once, since there are no asynchronous writes to wait for.
     void root?.close();
-    throw toStorageError(cause, `failed to open the store in ${folder}`);
+    throw toStorageError(cause, `failed to open the store in ${dir}`);
   }
 }
 

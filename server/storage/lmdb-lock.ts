@@ -14,19 +14,19 @@ const tableBytes = 4096;
  * it meets half a file. Only one at a time may do so.
  */
 export async function createLmdbLock(path: string): Promise<void> {
-  const half = `${path}-half`;
-  rmSync(half, { recursive: true, force: true });
-  mkdirSync(half, { mode: 0o700 });
+  const temporary = `${path}-half`;
+  rmSync(temporary, { recursive: true, force: true });
+  mkdirSync(temporary, { mode: 0o700 });
   // With bytes in it: writing to a hole in a mapped file, on a disk that is full, ends the process as well.
-  writeFileSync(join(half, "lock.mdb"), Buffer.alloc(tableBytes), { mode: 0o600 });
-  await openEmpty(half).close();
-  const descriptor = openSync(join(half, "data.mdb"), "r+");
+  writeFileSync(join(temporary, "lock.mdb"), Buffer.alloc(tableBytes), { mode: 0o600 });
+  await openEmpty(temporary).close();
+  const descriptor = openSync(join(temporary, "data.mdb"), "r+");
   try {
     fsyncSync(descriptor);
   } finally {
     closeSync(descriptor);
   }
-  renameSync(half, path);
+  renameSync(temporary, path);
 }
 
 function openEmpty(path: string): RootDatabase {

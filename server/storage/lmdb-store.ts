@@ -21,21 +21,21 @@ import {
   sizeOf,
   toStorageError,
 } from "./lmdb-environment.ts";
-import { LmdbWriter, type Piece } from "./lmdb-writer.ts";
+import { type Chunk, LmdbWriter } from "./lmdb-writer.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
 // Copying a batch is cut into turns of the event loop of about this size: some hundred microseconds each. A row takes as
 // long as this many bytes, however small it is.
 const copyTurnBytes = 256 * 1024;
 const copyRowBytes = 128;
-/** A batch goes to the thread in pieces of this size, of which two exist at a time. A larger row is a larger piece. */
-const pieceBytes = 1024 * 1024;
+/** A batch goes to the thread in chunks of this size, of which two exist at a time. A larger row is a larger chunk. */
+const chunkBytes = 1024 * 1024;
 /** LMDB counts in 32 bits. */
 const rowsPerCountMax = 0xffff_ffff;
 
 export interface LmdbStoreOptions {
   /** Created when it does not exist. */
-  readonly folder: string;
+  readonly dir: string;
   readonly clock: Clock;
   readonly metrics: Metrics;
   /** Default: nothing is logged. */
@@ -43,9 +43,9 @@ export interface LmdbStoreOptions {
 }
 
 export class LmdbStore implements TableStore {
-  readonly #folder: string;
+  readonly #dir: string;
   /** The directory of the current generation. */
-  #filesFolder: string;
+  #generationDir: string;
   readonly #clock: Clock;
   readonly #commitSeconds: Histogram;
   #environment: LmdbEnvironment;
@@ -68,15 +68,15 @@ export class LmdbStore implements TableStore {
 
   /** @throws StorageError */
   constructor(options: LmdbStoreOptions) {
-    this.#folder = options.folder;
+    this.#dir = options.dir;
     this.#clock = options.clock;
     this.#commitSeconds = options.metrics.histogram("etcd_disk_backend_commit_duration_seconds");
     this.#logger = options.logger ?? silentLogger;
-    mkdirSync(options.folder, { recursive: true });
-    this.#filesFolder = currentGeneration(options.folder);
-    mkdirSync(this.#filesFolder, { recursive: true, mode: 0o700 });
-    this.#environment = openLmdbEnvironment(this.#filesFolder);
-    this.#writer = new LmdbWriter(this.#filesFolder);
+    mkdirSync(options.dir, { recursive: true });
+    this.#generationDir = currentGeneration(options.dir);
+    mkdirSync(this.#generationDir, { recursive: true, mode: 0o700 });
+    this.#environment = openLmdbEnvironment(this.#generationDir);
+    this.#writer = new LmdbWriter(this.#generationDir);
     this.#view = this.#newestView();
   }
 
@@ -126,18 +126,18 @@ export class LmdbStore implements TableStore {
 
   async write(batch: Iterable<Uint8Array>, onVisible: () => void): Promise<void> {
     this.#checkWritable();
-    this.#commitSeconds.observe(await this.#writer.write(false, (spares) => this.#pieces(batch, spares)));
+    this.#commitSeconds.observe(await this.#writer.write(false, (spares) => this.#chunks(batch, spares)));
     this.#showNewest();
     onVisible();
   }
 
-  /** The batch as pieces for the thread, in buffers that came back from it where there are some. */
-  async *#pieces(batch: Iterable<Uint8Array>, spares: ArrayBuffer[]): AsyncIterable<Piece> {
-    const createEncoder = (): BatchEncoder => new BatchEncoder(spares.pop() ?? new ArrayBuffer(pieceBytes));
+  /** The batch as chunks for the thread, in buffers that came back from it where there are some. */
+  async *#chunks(batch: Iterable<Uint8Array>, spares: ArrayBuffer[]): AsyncIterable<Chunk> {
+    const createEncoder = (): BatchEncoder => new BatchEncoder(spares.pop() ?? new ArrayBuffer(chunkBytes));
     let encoder = createEncoder();
     let turnBytes = 0;
     for (const changes of batch) {
-      if (!encoder.isEmpty && encoder.length + changes.length > pieceBytes) {
+      if (!encoder.isEmpty && encoder.length + changes.length > chunkBytes) {
         yield encoder.finish();
         encoder = createEncoder();
       }
@@ -161,10 +161,10 @@ export class LmdbStore implements TableStore {
       async *chunks() {
         let buffer = new ArrayBuffer(0);
         for (let isFirst = true; ; isFirst = false) {
-          const answer = await writer.read({ kind: "dump-next", dumpId, isFirst, buffer });
-          if (answer.kind !== "chunk" || answer.length === 0) return;
-          yield new Uint8Array(answer.buffer, 0, answer.length);
-          buffer = answer.buffer;
+          const response = await writer.read({ kind: "dump-next", dumpId, isFirst, buffer });
+          if (response.kind !== "chunk" || response.length === 0) return;
+          yield new Uint8Array(response.buffer, 0, response.length);
+          buffer = response.buffer;
         }
       },
       close: async () => {
@@ -194,19 +194,19 @@ export class LmdbStore implements TableStore {
   async defragment(signal?: AbortSignal): Promise<void> {
     this.#checkWritable();
     const old = {
-      folder: this.#filesFolder,
+      dir: this.#generationDir,
       environment: this.#environment,
       writer: this.#writer,
       view: this.#view,
     };
     let isCommitted = false;
     try {
-      this.#filesFolder = await createGeneration(this.#folder, (targetDir) =>
-        copyStore({ sourceDir: old.folder, targetDir, isLegacy: false, logger: this.#logger, signal }),
+      this.#generationDir = await createGeneration(this.#dir, (targetDir) =>
+        copyStore({ sourceDir: old.dir, targetDir, isLegacy: false, logger: this.#logger, signal }),
       );
       isCommitted = true;
       // Both generations hold the same rows, so the switch is invisible to readers.
-      this.#environment = openLmdbEnvironment(this.#filesFolder);
+      this.#environment = openLmdbEnvironment(this.#generationDir);
     } catch (cause) {
       if (!isCommitted && cause instanceof StorageError && cause.code !== "io") throw cause;
       this.#failure = new StorageError("io", `${(cause as Error).message}; check the disk and restart the member`, {
@@ -214,7 +214,7 @@ export class LmdbStore implements TableStore {
       });
       throw this.#failure;
     }
-    this.#writer = new LmdbWriter(this.#filesFolder);
+    this.#writer = new LmdbWriter(this.#generationDir);
     this.#view = this.#newestView();
     this.#lookedUp = undefined;
     const dumps = [...this.#dumps];
@@ -224,12 +224,12 @@ export class LmdbStore implements TableStore {
       await old.writer.close();
       old.view.transaction.done();
       await closeLmdbEnvironment(old.environment);
-      await rm(old.folder, { recursive: true, force: true });
+      await rm(old.dir, { recursive: true, force: true });
     };
     const retiring = retire()
       .catch((error: unknown) => {
         this.#logger.log("warn", "failed to remove the previous store; the next start will retry", {
-          path: old.folder,
+          path: old.dir,
           error: String(error),
         });
       })
@@ -262,17 +262,17 @@ export class LmdbStore implements TableStore {
     try {
       await closeLmdbEnvironment(this.#environment);
     } catch (cause) {
-      throw toStorageError(cause, `cannot close the store in ${this.#folder}`);
+      throw toStorageError(cause, `cannot close the store in ${this.#dir}`);
     }
   }
 }
 
 /** What is handed over to the thread is lost to its owner, so it must be a copy. */
-async function* copiesOf(chunks: AsyncIterable<Uint8Array>, spares: ArrayBuffer[]): AsyncIterable<Piece> {
+async function* copiesOf(chunks: AsyncIterable<Uint8Array>, spares: ArrayBuffer[]): AsyncIterable<Chunk> {
   for await (const chunk of chunks) {
     const { length } = chunk;
     let buffer = spares.pop();
-    if (buffer === undefined || buffer.byteLength < length) buffer = new ArrayBuffer(Math.max(length, pieceBytes));
+    if (buffer === undefined || buffer.byteLength < length) buffer = new ArrayBuffer(Math.max(length, chunkBytes));
     new Uint8Array(buffer).set(chunk);
     yield { buffer, length };
   }

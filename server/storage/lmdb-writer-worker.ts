@@ -1,5 +1,5 @@
-// The thread that writes LMDB, and reads it in bulk: batches and loads arrive in pieces and are one synced transaction
-// each, dumps are read piece by piece from a snapshot. It decides nothing: order, retries and what a failure means belong
+// The thread that writes LMDB, and reads it in bulk: batches and loads arrive in chunks and are one synced transaction
+// each, dumps are read chunk by chunk from a snapshot. It decides nothing: order, retries and what a failure means belong
 // to its caller (lmdb-writer.ts).
 import { statfsSync, statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
@@ -14,25 +14,25 @@ import { type LmdbTable, openLmdbEnvironment, sizeOf, synchronousCommit, toStora
 import { type TableName, tableNames } from "./tables.ts";
 
 export interface WriterWorkerData {
-  readonly folder: string;
+  readonly dir: string;
 }
 
 /** Requests are answered one by one, in order. */
 export type WriterRequest =
   /** Opens a transaction. `isReplacing`: all rows go first. */
   | { readonly kind: "write-begin"; readonly isReplacing: boolean }
-  | { readonly kind: "write-piece"; readonly buffer: ArrayBuffer; readonly length: number }
+  | { readonly kind: "write-chunk"; readonly buffer: ArrayBuffer; readonly length: number }
   /** Commits what came since the beginning, or gives it up. */
   | { readonly kind: "write-end"; readonly isComplete: boolean }
   | { readonly kind: "dump-open"; readonly dumpId: number; readonly tables: readonly TableName[] }
-  /** The next piece, in this buffer or, where it needs more room, in a larger one. */
+  /** The next chunk, in this buffer or, where it needs more room, in a larger one. */
   | { readonly kind: "dump-next"; readonly dumpId: number; readonly isFirst: boolean; readonly buffer: ArrayBuffer }
   | { readonly kind: "dump-close"; readonly dumpId: number };
 
-export type WriterAnswer =
+export type WriterResponse =
   /** `spare`: the buffer of the request, to be used again. */
   | { readonly kind: "done"; readonly seconds: number; readonly spare: ArrayBuffer | undefined }
-  /** A piece of a dump; empty at its end. */
+  /** A chunk of a dump; empty at its end. */
   | { readonly kind: "chunk"; readonly buffer: ArrayBuffer; readonly length: number }
   | { readonly kind: "failed"; readonly code: StorageErrorCode; readonly message: string };
 
@@ -56,10 +56,10 @@ class Aborted extends Error {}
 const port = parentPort;
 if (port !== null) {
   lowerThreadPriority();
-  const { folder } = workerData as WriterWorkerData;
-  const { root, tables } = openLmdbEnvironment(folder);
+  const { dir } = workerData as WriterWorkerData;
+  const { root, tables } = openLmdbEnvironment(dir);
   const freeBytes = (): number => {
-    const { bavail, bsize } = statfsSync(folder);
+    const { bavail, bsize } = statfsSync(dir);
     return bavail * bsize;
   };
   const byNumber = tableNames.map((name): LmdbTable => tables[name]);
@@ -99,7 +99,7 @@ if (port !== null) {
   const beginWrite = (isReplacing: boolean): void => {
     assert(writing === undefined, "a batch was begun within another one");
     const end = createDeferred<void>();
-    // The transaction stays open until the promise settles: pieces arrive as messages of their own.
+    // The transaction stays open until the promise settles: chunks arrive as messages of their own.
     const committed = root.transactionSync(() => {
       if (isReplacing) for (const table of byNumber) table.clearSync();
       return end.promise;
@@ -126,7 +126,7 @@ if (port !== null) {
    */
   const trimFile = (): string => {
     try {
-      const path = join(folder, "data.mdb");
+      const path = join(dir, "data.mdb");
       const { total } = sizeOf({ root, tables });
       if (statSync(path).size > total) truncateSync(path, total);
       return "";
@@ -135,14 +135,14 @@ if (port !== null) {
     }
   };
 
-  const carryOut = async (request: WriterRequest): Promise<BatchEncoder | undefined> => {
+  const execute = async (request: WriterRequest): Promise<BatchEncoder | undefined> => {
     switch (request.kind) {
       case "write-begin":
         beginWrite(request.isReplacing);
         return undefined;
-      case "write-piece":
+      case "write-chunk":
         // Outside a transaction every row would be a commit of its own.
-        assert(writing !== undefined, "a piece of a batch that was not begun");
+        assert(writing !== undefined, "a chunk of a batch that was not begun");
         applyChanges(request.buffer, request.length);
         return undefined;
       case "write-end":
@@ -168,23 +168,23 @@ if (port !== null) {
     }
   };
 
-  const answer = async (request: WriterRequest): Promise<void> => {
+  const respond = async (request: WriterRequest): Promise<void> => {
     const startedMs = performance.now();
     try {
-      const chunk = await carryOut(request);
+      const chunk = await execute(request);
       if (chunk === undefined) {
         const seconds = (performance.now() - startedMs) / 1000;
-        const spare = request.kind === "write-piece" ? request.buffer : undefined;
-        port.postMessage({ kind: "done", seconds, spare } satisfies WriterAnswer, spare === undefined ? [] : [spare]);
+        const spare = request.kind === "write-chunk" ? request.buffer : undefined;
+        port.postMessage({ kind: "done", seconds, spare } satisfies WriterResponse, spare === undefined ? [] : [spare]);
         return;
       }
       const { buffer, length } = chunk.finish();
-      port.postMessage({ kind: "chunk", buffer, length } satisfies WriterAnswer, [buffer]);
+      port.postMessage({ kind: "chunk", buffer, length } satisfies WriterResponse, [buffer]);
     } catch (cause) {
       const { code, message } = toStorageError(cause, `${request.kind} failed`, freeBytes);
       const remark = code === "no-space" && request.kind === "write-end" ? trimFile() : "";
-      port.postMessage({ kind: "failed", code, message: message + remark } satisfies WriterAnswer);
+      port.postMessage({ kind: "failed", code, message: message + remark } satisfies WriterResponse);
     }
   };
-  port.on("message", (request: WriterRequest) => void answer(request));
+  port.on("message", (request: WriterRequest) => void respond(request));
 }

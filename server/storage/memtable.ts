@@ -4,7 +4,7 @@
 // chunk; a table that is looked up by key all the time has an index as well. Tables whose keys only grow take new rows
 // at the end, at no cost, and their blocks are a batch as they lie.
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
-import { RowBlocks } from "./arena.ts";
+import { Arena } from "./arena.ts";
 import type { RowSpace, RowSpan } from "./backend.ts";
 import { changeHeadBytes, keyLengthAt, putChangeHead, valueLengthAt } from "./batch-codec.ts";
 import { RowIndex } from "./row-index.ts";
@@ -25,10 +25,10 @@ const placesMin = 64;
 const putKind = 1;
 const newKind = 2;
 
-export class LayerTable implements RowSpan {
+export class Memtable implements RowSpan {
   readonly #tableNumber: number;
   readonly #meter: MemoryMeter;
-  readonly #blocks = new RowBlocks();
+  readonly #blocks = new Arena();
   /** Where the record of each row is, by the row's number, which it keeps. */
   #places = new Int32Array(placesMin);
   #rowCount = 0;
@@ -211,7 +211,7 @@ export class LayerTable implements RowSpan {
 
   #write(row: number, key: ByteString, valueBytes: number | undefined, isNew: boolean): void {
     const recordBytes = changeHeadBytes + key.length + (valueBytes ?? 0);
-    const place = this.#blocks.take(recordBytes);
+    const place = this.#blocks.allocate(recordBytes);
     this.#places[row] = place;
     this.#meter.bytes += recordBytes;
     if (valueBytes === undefined) this.#hasRemovals = true;
@@ -258,11 +258,11 @@ export class LayerTable implements RowSpan {
   }
 
   /** Walks the rows in [from, to) in key order. None may be added or taken out meanwhile, though they may change. */
-  walk(from: ByteString, to: ByteString | undefined): LayerWalk {
-    if (this.#greatestKey === undefined || from > this.#greatestKey) return new LayerWalk(this, [], 0, 0, to);
+  walk(from: ByteString, to: ByteString | undefined): MemtableCursor {
+    if (this.#greatestKey === undefined || from > this.#greatestKey) return new MemtableCursor(this, [], 0, 0, to);
     const chunkIndex = from === "" ? 0 : this.#chunkFor(from);
     const at = from === "" ? 0 : this.#lowerBound(this.#chunks[chunkIndex] as number[], from);
-    return new LayerWalk(this, this.#chunks, chunkIndex, at, to);
+    return new MemtableCursor(this, this.#chunks, chunkIndex, at, to);
   }
 
   /** Whether a row's key is below `key`. */
@@ -313,9 +313,9 @@ export class LayerTable implements RowSpan {
 }
 
 /** Where a walk stands: `row` is the number of its row, -1 at the end. */
-export class LayerWalk {
+export class MemtableCursor {
   row = -1;
-  readonly table: LayerTable;
+  readonly table: Memtable;
   readonly #chunks: readonly (readonly number[])[];
   readonly #to: ByteString | undefined;
   #chunkIndex: number;
@@ -323,7 +323,7 @@ export class LayerWalk {
   #key: ByteString | undefined;
 
   constructor(
-    table: LayerTable,
+    table: Memtable,
     chunks: readonly (readonly number[])[],
     chunkIndex: number,
     at: number,

@@ -43,10 +43,10 @@ export function overlayDump(base: TableDump, tables: readonly TableName[], chang
 
 const compareKeys = (a: ByteString, b: ByteString): number => (a === b ? 0 : a < b ? -1 : 1);
 
-function* changesIn(pieces: readonly Uint8Array[]): Generator<TableChange, undefined> {
-  for (const piece of pieces) {
+function* changesIn(chunks: readonly Uint8Array[]): Generator<TableChange, undefined> {
+  for (const chunk of chunks) {
     const changes: TableChange[] = [];
-    decodeBatch(Buffer.from(piece.buffer, piece.byteOffset, piece.length), (tableNumber, key, value) => {
+    decodeBatch(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length), (tableNumber, key, value) => {
       changes.push({ table: tableNames[tableNumber] as TableName, key: byteStringFrom(key), value });
     });
     yield* changes;

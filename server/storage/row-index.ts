@@ -81,7 +81,7 @@ export class RowIndex {
   /** Adds a row, of whose key there is none. */
   add(key: ByteString, row: number): void {
     const hash = hashOf(key);
-    while (this.#partOf(hash).isFull) this.#makeRoom(hash);
+    while (this.#partOf(hash).isFull) this.#grow(hash);
     this.#partOf(hash).place(hash, row + 1);
   }
 
@@ -93,7 +93,7 @@ export class RowIndex {
   }
 
   /** Replaces the part of this hash by one with room for twice its rows, or by two; what was deleted is left out. */
-  #makeRoom(hash: number): void {
+  #grow(hash: number): void {
     const old = this.#partOf(hash);
     let rows = 0;
     for (const entry of old.slots) if (entry > 0) rows++;

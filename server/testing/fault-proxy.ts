@@ -6,12 +6,12 @@ import { breakOff, type Link, linkSockets } from "../proxy/tcp/link.ts";
 
 const host = "127.0.0.1";
 
-export class Gate {
+export class FaultProxy {
   readonly #server: Server;
   readonly #links = new Set<Link>();
   #memberPort: number | undefined;
   #isHeld = false;
-  #isCut = false;
+  #isReset = false;
 
   private constructor(server: Server) {
     this.#server = server;
@@ -19,14 +19,14 @@ export class Gate {
   }
 
   /** Listens on a free port of the loopback address. Until there is a member, connections are broken off. */
-  static async open(): Promise<Gate> {
+  static async open(): Promise<FaultProxy> {
     // Half of a connection may end before the other.
     const server = createServer({ allowHalfOpen: true, noDelay: true });
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
       server.listen({ host, port: 0 }, resolve);
     });
-    return new Gate(server);
+    return new FaultProxy(server);
   }
 
   get url(): string {
@@ -34,7 +34,7 @@ export class Gate {
   }
 
   /** Where new connections lead from now on; undefined for nowhere. */
-  leadTo(memberUrl: string | undefined): void {
+  setUpstream(memberUrl: string | undefined): void {
     this.#memberPort = memberUrl === undefined ? undefined : Number(new URL(memberUrl).port);
   }
 
@@ -43,19 +43,19 @@ export class Gate {
    * @param rule.isHeld They stay, and nothing passes on them until they are not held any more.
    * @param rule.isCut They are broken off. The port stays taken, or another process could get it meanwhile.
    */
-  setRule({ isHeld, isCut }: { readonly isHeld: boolean; readonly isCut: boolean }): void {
+  setRule({ isHeld, isReset }: { readonly isHeld: boolean; readonly isReset: boolean }): void {
     this.#isHeld = isHeld;
-    this.#isCut = isCut;
+    this.#isReset = isReset;
     for (const link of this.#links) {
       if (isHeld) link.hold();
       else link.release();
     }
-    if (isCut) this.breakOff();
+    if (isReset) this.breakOff();
   }
 
   #accept(client: Socket): void {
     client.on("error", () => undefined);
-    if (this.#isCut || this.#memberPort === undefined) {
+    if (this.#isReset || this.#memberPort === undefined) {
       breakOff(client);
       return;
     }

@@ -109,7 +109,7 @@ export class MemberClock implements Clock {
   }
 
   /** Time goes on from where it stood. Fine when it never stopped. */
-  go(): void {
+  start(): void {
     this.nowMs();
     this.#isStopped = false;
     this.#setWake();

@@ -11,7 +11,7 @@
 //   keeps any of its sectors (512 bytes, aligned in the file) and loses the others. So it is with a write of either
 //   kind that was under way. A sector is never torn, and never holds anything but one of the versions it had.
 // - The size of a file is durable like its bytes: up to the furthest sector that survived.
-// - `open` with "create", `rename` and `remove` change names, which are durable once a `syncFolder` of that folder that
+// - `open` with "create", `rename` and `remove` change names, which are durable once a `syncDir` of that folder that
 //   began later has completed. Until then a crash keeps any of them and loses the others, each as a whole: a rename
 //   has happened or has not. A new folder is a name in the folder above.
 // - A failed `sync` loses its file's unsynced writes, as Linux does: reads show them still, no later sync brings them down.
@@ -24,7 +24,7 @@ import type { Random } from "../lib/random.ts";
 
 const sectorBytes = 512;
 
-export type DiskOperationKind = "write" | "write-durably" | "sync" | "sync-folder" | "close";
+export type DiskOperationKind = "write" | "write-durably" | "sync" | "sync-dir" | "close";
 
 /** An operation that waits to be completed. */
 export interface DiskOperation {
@@ -54,7 +54,7 @@ interface UnsyncedWrite {
 
 /** What a file holds, whatever it is called. */
 class Node {
-  readonly isFolder: boolean;
+  readonly isDirectory: boolean;
   /** As reads see it. */
   bytes: Buffer;
   /** As a crash leaves it at least. */
@@ -62,8 +62,8 @@ class Node {
   /** Completed and not synced, in order. */
   unsynced: UnsyncedWrite[] = [];
 
-  constructor(isFolder: boolean, bytes: Buffer = Buffer.alloc(0)) {
-    this.isFolder = isFolder;
+  constructor(isDirectory: boolean, bytes: Buffer = Buffer.alloc(0)) {
+    this.isDirectory = isDirectory;
     this.bytes = bytes;
     this.durable = Buffer.from(bytes);
   }
@@ -71,11 +71,11 @@ class Node {
 
 /** A change of names that a crash may undo, as a whole. */
 interface UnsyncedName {
-  readonly folder: string;
+  readonly dir: string;
   readonly apply: (names: Map<string, Node>) => void;
 }
 
-interface UnderWay {
+interface InFlight {
   readonly operation: DiskOperation;
   readonly node: Node;
   readonly write: { readonly bytes: Uint8Array; readonly offset: number } | undefined;
@@ -86,7 +86,7 @@ export class MemoryDisk implements Disk {
   readonly #names: Map<string, Node>;
   readonly #durableNames: Map<string, Node>;
   #unsyncedNames: UnsyncedName[] = [];
-  readonly #underWay = new Set<UnderWay>();
+  readonly #inFlight = new Set<InFlight>();
   #isDown = false;
 
   constructor(options: MemoryDiskOptions, names: ReadonlyMap<string, Node> = new Map([["/", new Node(true)]])) {
@@ -95,20 +95,20 @@ export class MemoryDisk implements Disk {
     this.#durableNames = new Map(names);
   }
 
-  makeFolder(path: string): void {
+  makeDir(path: string): void {
     this.#assertUp();
-    if (this.#names.get(path)?.isFolder === true) return;
-    if (path !== dirname(path)) this.makeFolder(dirname(path));
+    if (this.#names.get(path)?.isDirectory === true) return;
+    if (path !== dirname(path)) this.makeDir(dirname(path));
     const node = new Node(true);
     this.#change(dirname(path), (names) => names.set(path, node));
   }
 
-  list(folder: string): string[] {
+  list(dir: string): string[] {
     this.#assertUp();
-    if (this.#names.get(folder)?.isFolder !== true) throw failure("ENOENT", folder);
+    if (this.#names.get(dir)?.isDirectory !== true) throw failure("ENOENT", dir);
     return [...this.#names.keys()]
-      .filter((path) => path !== folder && dirname(path) === folder)
-      .map((path) => path.slice(folder === "/" ? 1 : folder.length + 1))
+      .filter((path) => path !== dir && dirname(path) === dir)
+      .map((path) => path.slice(dir === "/" ? 1 : dir.length + 1))
       .sort();
   }
 
@@ -117,12 +117,12 @@ export class MemoryDisk implements Disk {
     const found = this.#names.get(path);
     if (mode === "create") {
       if (found !== undefined) throw failure("EEXIST", path);
-      if (this.#names.get(dirname(path))?.isFolder !== true) throw failure("ENOENT", path);
+      if (this.#names.get(dirname(path))?.isDirectory !== true) throw failure("ENOENT", path);
       const node = new Node(false);
       this.#change(dirname(path), (names) => names.set(path, node));
       return new MemoryFile(this, path, node);
     }
-    if (found === undefined || found.isFolder) throw failure("ENOENT", path);
+    if (found === undefined || found.isDirectory) throw failure("ENOENT", path);
     return new MemoryFile(this, path, found);
   }
 
@@ -146,16 +146,16 @@ export class MemoryDisk implements Disk {
     });
   }
 
-  #change(folder: string, apply: (names: Map<string, Node>) => void): void {
+  #change(dir: string, apply: (names: Map<string, Node>) => void): void {
     apply(this.#names);
-    this.#unsyncedNames.push({ folder, apply });
+    this.#unsyncedNames.push({ dir, apply });
   }
 
-  async syncFolder(path: string): Promise<void> {
+  async syncDir(path: string): Promise<void> {
     const node = this.#names.get(path);
     if (node === undefined) throw failure("ENOENT", path);
-    const before = this.#unsyncedNames.filter(({ folder }) => folder === path);
-    await this.run({ kind: "sync-folder", path, bytes: 0 }, node, undefined, () => {
+    const before = this.#unsyncedNames.filter(({ dir }) => dir === path);
+    await this.run({ kind: "sync-dir", path, bytes: 0 }, node, undefined, () => {
       for (const change of before) change.apply(this.#durableNames);
       this.#unsyncedNames = this.#unsyncedNames.filter((change) => !before.includes(change));
     });
@@ -179,21 +179,21 @@ export class MemoryDisk implements Disk {
   run(
     operation: DiskOperation,
     node: Node,
-    write: UnderWay["write"],
-    carryOut: () => void,
+    write: InFlight["write"],
+    execute: () => void,
     fail: () => void = () => undefined,
   ): Promise<void> {
     this.#assertUp();
-    const underWay: UnderWay = { operation, node, write };
-    this.#underWay.add(underWay);
+    const inFlight: InFlight = { operation, node, write };
+    this.#inFlight.add(inFlight);
     return new Promise((resolve, reject) => {
       const complete = (): void => {
         // After a crash nothing completes any more, and nobody is there to be told.
-        if (this.#isDown || !this.#underWay.delete(underWay)) return;
+        if (this.#isDown || !this.#inFlight.delete(inFlight)) return;
         const fault = this.#options.faultOf?.(operation);
         try {
           if (fault !== undefined) throw failure(fault, operation.path);
-          carryOut();
+          execute();
         } catch (error) {
           if ((error as NodeJS.ErrnoException).code === "EIO") fail();
           reject(error);
@@ -226,7 +226,7 @@ export class MemoryDisk implements Disk {
 
   /** What waits to be completed, oldest first. */
   get waiting(): readonly DiskOperation[] {
-    return [...this.#underWay].map(({ operation }) => operation);
+    return [...this.#inFlight].map(({ operation }) => operation);
   }
 
   /**
@@ -240,17 +240,19 @@ export class MemoryDisk implements Disk {
     const { random } = this.#options;
     const names = new Map(this.#durableNames);
     for (const change of this.#unsyncedNames) if (random.below(2) === 0) change.apply(names);
-    const writesUnderWay = [...this.#underWay].filter(({ write }) => write !== undefined);
+    const writesInFlight = [...this.#inFlight].filter(({ write }) => write !== undefined);
     const survivors = new Map<Node, Node>();
     for (const node of new Set(names.values())) {
       let bytes = node.durable;
       for (const write of node.unsynced) bytes = this.tear(bytes, write);
-      for (const other of writesUnderWay) {
-        if (other.node === node) bytes = this.tear(bytes, other.write as NonNullable<UnderWay["write"]>);
+      for (const other of writesInFlight) {
+        if (other.node === node) bytes = this.tear(bytes, other.write as NonNullable<InFlight["write"]>);
       }
-      survivors.set(node, new Node(node.isFolder, Buffer.from(bytes)));
+      survivors.set(node, new Node(node.isDirectory, Buffer.from(bytes)));
     }
-    const kept = [...names].filter(([path]) => pathsAbove(path).every((above) => names.get(above)?.isFolder === true));
+    const kept = [...names].filter(([path]) =>
+      ancestorsOf(path).every((above) => names.get(above)?.isDirectory === true),
+    );
     return new MemoryDisk(options, new Map(kept.map(([path, node]) => [path, survivors.get(node) as Node])));
   }
 
@@ -271,7 +273,7 @@ export class MemoryDisk implements Disk {
   /** A disk of its own with the same files, all of them durable. */
   copy(options: MemoryDiskOptions = this.#options): MemoryDisk {
     const copies = [...this.#names].map(
-      ([path, node]) => [path, new Node(node.isFolder, Buffer.from(node.bytes))] as const,
+      ([path, node]) => [path, new Node(node.isDirectory, Buffer.from(node.bytes))] as const,
     );
     return new MemoryDisk(options, new Map(copies));
   }
@@ -309,12 +311,7 @@ class MemoryFile implements DiskFile {
     });
   }
 
-  async #write(
-    kind: "write" | "write-durably",
-    bytes: Uint8Array,
-    offset: number,
-    carryOut: () => void,
-  ): Promise<void> {
+  async #write(kind: "write" | "write-durably", bytes: Uint8Array, offset: number, execute: () => void): Promise<void> {
     this.#assertOpen();
     if (this.#isRetired) throw failure("EBADF", this.#path);
     const node = this.#node;
@@ -325,7 +322,7 @@ class MemoryFile implements DiskFile {
       () => {
         this.#disk.reserve(this.#path, offset + bytes.length - node.bytes.length);
         node.bytes = overwrite(node.bytes, bytes, offset);
-        carryOut();
+        execute();
       },
       () => {
         node.bytes = this.#disk.tear(node.bytes, { bytes, offset });
@@ -405,8 +402,8 @@ function without(write: UnsyncedWrite, from: number, to: number): UnsyncedWrite[
   return parts;
 }
 
-function pathsAbove(path: string): string[] {
-  return path === dirname(path) ? [] : [dirname(path), ...pathsAbove(dirname(path))];
+function ancestorsOf(path: string): string[] {
+  return path === dirname(path) ? [] : [dirname(path), ...ancestorsOf(dirname(path))];
 }
 
 function failure(code: string, path: string): NodeJS.ErrnoException {

@@ -1,4 +1,4 @@
-// A member's ground in memory: what a member leaves on it is there for its next life, and gone with the process.
+// A member's env in memory: what a member leaves on it is there for its next life, and gone with the process.
 import { tmpdir } from "node:os";
 import { join, sep } from "node:path";
 import { createRandom } from "../lib/random.ts";
@@ -10,7 +10,7 @@ import { MemoryDisk } from "./memory-disk.ts";
 
 const kibibyte = 1024;
 
-export class MemoryGround implements Ground {
+export class MemoryEnv implements Ground {
   readonly clock: MemberClock;
   readonly disk: MemoryDisk;
   /** The clients are in this process, or next to it: their clocks are this one. */
@@ -28,7 +28,7 @@ export class MemoryGround implements Ground {
 
   async openFolders(): Promise<MemberFolders> {
     const folder = join(sep, "member");
-    this.disk.makeFolder(folder);
+    this.disk.makeDir(folder);
     return { folder, logFolder: undefined, spoolFolder: tmpdir() };
   }
 
@@ -36,12 +36,12 @@ export class MemoryGround implements Ground {
     return new MemoryStore({ image: this.#image });
   }
 
-  /** What a process leaves that is killed now: the next one's ground. This one may go on and changes nothing there. */
-  copy(): MemoryGround {
+  /** What a process leaves that is killed now: the next one's env. This one may go on and changes nothing there. */
+  copy(): MemoryEnv {
     const image = createMemoryImage();
     // Values are never changed in place.
     for (const name of tableNames) for (const [key, value] of this.#image[name].entries()) image[name].set(key, value);
-    return new MemoryGround(this.clock, this.disk.copy(), image);
+    return new MemoryEnv(this.clock, this.disk.copy(), image);
   }
 }
 

@@ -4,11 +4,11 @@ import { type Logger, silentLogger } from "../lib/logger.ts";
 import { encodeCompactionRequest } from "../replica/maintenance/auto-compactor.ts";
 import type { Replica } from "../replica/replica.ts";
 import { type OpenMember, startMemberOn } from "../server.ts";
-import { byMembers } from "../state/auth/auth-command.ts";
-import { Gate } from "./fault-proxy.ts";
+import { systemUser } from "../state/auth/auth-command.ts";
+import { FaultProxy } from "./fault-proxy.ts";
 import { MemberClock } from "./member-clock.ts";
 import { memberConfigOf, type TestSettings } from "./member-config.ts";
-import { MemoryGround } from "./memory-env.ts";
+import { MemoryEnv } from "./memory-env.ts";
 
 export interface TestServerOptions {
   /** Gets what the server logs. Default: nobody does. */
@@ -50,9 +50,9 @@ export class TestServer implements AsyncDisposable {
   /** Where clients connect to: `http://127.0.0.1:port`. It stays the same for as long as the server lives. */
   readonly endpoint: string;
   readonly #options: TestServerOptions;
-  readonly #gate: Gate;
+  readonly #proxy: FaultProxy;
   readonly #clock = new MemberClock();
-  #ground = new MemoryGround(this.#clock);
+  #env = new MemoryEnv(this.#clock);
   /** The member of now, or the one that is about to come. */
   #member: Promise<OpenMember>;
   #isPaused = false;
@@ -61,20 +61,20 @@ export class TestServer implements AsyncDisposable {
   #failure: Error | undefined;
   #closing: Promise<void> | undefined;
 
-  private constructor(gate: Gate, options: TestServerOptions) {
-    this.#gate = gate;
+  private constructor(proxy: FaultProxy, options: TestServerOptions) {
+    this.#proxy = proxy;
     this.#options = options;
-    this.endpoint = gate.url;
+    this.endpoint = proxy.url;
     this.#member = this.#startMember();
   }
 
   /** @internal */
   static async start(options: TestServerOptions): Promise<TestServer> {
-    const server = new TestServer(await Gate.open(), options);
+    const server = new TestServer(await FaultProxy.open(), options);
     try {
       await server.#member;
     } catch (error) {
-      await server.#gate.close();
+      await server.#proxy.close();
       server.#clock.close();
       throw error;
     }
@@ -99,7 +99,7 @@ export class TestServer implements AsyncDisposable {
    */
   async advance(duration: Duration): Promise<void> {
     const byMs = toMs(duration, "duration");
-    const { lessor } = await this.#awake("advance");
+    const { lessor } = await this.#activeReplica("advance");
     await this.#clock.advance(byMs);
     while (lessor.hasEnded && this.#failure === undefined && this.#closing === undefined) {
       await new Promise<void>((resolve) => this.#clock.nextTurn(resolve));
@@ -122,13 +122,13 @@ export class TestServer implements AsyncDisposable {
    * await assert.rejects(write, LockLostError);
    */
   async expire(leaseId: bigint): Promise<void> {
-    const replica = await this.#awake("expire");
+    const replica = await this.#activeReplica("expire");
     const { term } = replica.roleState;
     const { result } = await replica.proposeInternal(
       { kind: "lease-revoke", id: leaseId, expiry: { term } },
-      byMembers,
+      systemUser,
     );
-    if (result.kind !== "refused") return;
+    if (result.kind !== "rejected") return;
     if (result.error.code !== "lease-not-found") throw result.error;
     throw new Error(`there is no lease ${leaseId.toString(16)} on this server: it has ended, or was granted elsewhere`);
   }
@@ -146,13 +146,13 @@ export class TestServer implements AsyncDisposable {
    * await assert.rejects(client.kv.get("a", { revision }), CompactedError);
    */
   async compact(): Promise<bigint> {
-    const replica = await this.#awake("compact");
+    const replica = await this.#activeReplica("compact");
     const { mvcc } = replica.machine;
     const revision = mvcc.currentRevision;
     if (revision > mvcc.compactRevision) {
       const request = encodeCompactionRequest(revision);
-      const { result } = await replica.propose({ kind: "compact", revision, isPhysical: false }, request, byMembers);
-      if (result.kind === "refused") throw result.error;
+      const { result } = await replica.propose({ kind: "compact", revision, isPhysical: false }, request, systemUser);
+      if (result.kind === "rejected") throw result.error;
     }
     return BigInt(revision);
   }
@@ -180,7 +180,7 @@ export class TestServer implements AsyncDisposable {
   resume(): void {
     this.#assertOpen();
     this.#isPaused = false;
-    this.#clock.go();
+    this.#clock.start();
     this.#setRule();
   }
 
@@ -210,9 +210,9 @@ export class TestServer implements AsyncDisposable {
   }
 
   #setRule(): void {
-    this.#gate.setRule({
+    this.#proxy.setRule({
       isHeld: this.#isPaused || this.#partition === "silence",
-      isCut: this.#partition === "reset",
+      isReset: this.#partition === "reset",
     });
   }
 
@@ -233,8 +233,8 @@ export class TestServer implements AsyncDisposable {
     this.resume();
     await this.#replaceMember(async (member) => {
       // From here on the old member changes nothing that anybody sees, and may end in its own time.
-      this.#ground = this.#ground.copy();
-      this.#gate.breakOff();
+      this.#env = this.#env.copy();
+      this.#proxy.breakOff();
       await member.close();
     });
   }
@@ -242,7 +242,7 @@ export class TestServer implements AsyncDisposable {
   /** One at a time, in the order of the calls. */
   async #replaceMember(end: (member: OpenMember) => Promise<void>): Promise<void> {
     this.#member = this.#member.then(async (member) => {
-      this.#gate.leadTo(undefined);
+      this.#proxy.setUpstream(undefined);
       await end(member);
       this.#assertOpen();
       return this.#startMember();
@@ -252,20 +252,20 @@ export class TestServer implements AsyncDisposable {
 
   async #startMember(): Promise<OpenMember> {
     const { logger = silentLogger, settings = {} } = this.#options;
-    const member = await startMemberOn(this.#ground, memberConfigOf(this.endpoint, settings), {
+    const member = await startMemberOn(this.#env, memberConfigOf(this.endpoint, settings), {
       logger,
       onFailed: (error) => this.#onFailed(error),
       onRemoved: () => this.#onFailed(new Error("it was removed from its cluster")),
     });
-    this.#gate.leadTo(member.clientUrls[0]);
+    this.#proxy.setUpstream(member.clientUrls[0]);
     return member;
   }
 
   /** In production the process would end here. Its clients see the same, and whoever runs the test is told why. */
   #onFailed(cause: unknown): void {
     this.#failure = new Error(`the test server cannot go on: ${(cause as Error).message}`, { cause });
-    this.#gate.leadTo(undefined);
-    this.#gate.breakOff();
+    this.#proxy.setUpstream(undefined);
+    this.#proxy.breakOff();
   }
 
   #assertOpen(): void {
@@ -276,7 +276,7 @@ export class TestServer implements AsyncDisposable {
   }
 
   /** What the member consists of, if it can do anything. */
-  async #awake(call: string): Promise<Replica> {
+  async #activeReplica(call: string): Promise<Replica> {
     this.#assertOpen();
     const { replica } = await this.#member;
     this.#assertOpen();
@@ -295,8 +295,8 @@ export class TestServer implements AsyncDisposable {
   }
 
   async #close(): Promise<void> {
-    this.#clock.go();
-    await this.#gate.close();
+    this.#clock.start();
+    await this.#proxy.close();
     await this.#member.then(
       (member) => member.close(),
       () => undefined,

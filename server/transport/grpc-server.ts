@@ -101,7 +101,7 @@ export class GrpcServer {
   /** Whether waiting responses fill half of one of their pools. */
   get isCrowded(): boolean {
     const { small, large } = this.#pools.room;
-    return small.isCrowded || large.isCrowded;
+    return small.isUnderPressure || large.isUnderPressure;
   }
 
   get limits(): TransportLimits {

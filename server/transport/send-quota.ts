@@ -52,30 +52,30 @@ export class ResponseRoom implements ClientRoom {
   }
 
   get isCrowded(): boolean {
-    return this.#small.isCrowded || this.#large.isCrowded || this.#serverLarge.isCrowded;
+    return this.#small.isUnderPressure || this.#large.isUnderPressure || this.#serverLarge.isUnderPressure;
   }
 
   get isFlooded(): boolean {
-    return this.#small.isCrowded;
+    return this.#small.isUnderPressure;
   }
 
   whenCalm(callback: () => void): void {
-    const crowded = [this.#small, this.#large, this.#serverLarge].find((budget) => budget.isCrowded);
+    const crowded = [this.#small, this.#large, this.#serverLarge].find((budget) => budget.isUnderPressure);
     if (crowded === undefined) callback();
-    else crowded.whenCalm(callback);
+    else crowded.onPressureRelieved(callback);
   }
 
   delays(bytes: number, callback: () => void): boolean {
     const own = this.budgetFor(bytes);
     if (bytes <= smallMessageBytesMax) return false;
-    const crowded = [own, this.#poolOf(own)].find((budget) => budget.isCrowded);
-    crowded?.whenCalm(callback);
+    const crowded = [own, this.#poolOf(own)].find((budget) => budget.isUnderPressure);
+    crowded?.onPressureRelieved(callback);
     return crowded !== undefined;
   }
 
   /** Whether the responses of all clients in the pool of `budget` take so much that no client may stall. */
   isServerCrowded(budget: MemoryBudget): boolean {
-    return this.#poolOf(budget).isCrowded;
+    return this.#poolOf(budget).isUnderPressure;
   }
 
   #poolOf(budget: MemoryBudget): MemoryBudget {
@@ -94,11 +94,11 @@ export class ResponseRoom implements ClientRoom {
   /** Counts a response that waits. False where too much waits already. A single one may be larger than the limit. */
   take(budget: MemoryBudget, bytes: number): boolean {
     // How large a response becomes is known only once it is there. It was begun while there was room.
-    if (!this.isLarge(budget) && budget.take(bytes)) return true;
+    if (!this.isLarge(budget) && budget.tryReserve(bytes)) return true;
     const isOver = this.isLarge(budget) ? budget.isFull : budget.usedBytes > 0;
     const pool = this.#poolOf(budget);
     if (isOver || (pool.usedBytes > 0 && pool.availableBytes <= 0)) return false;
-    budget.force(bytes);
+    budget.reserve(bytes);
     return true;
   }
 }

@@ -96,9 +96,9 @@ export class LogStore implements LogReader {
   /** @throws LogError `corrupt`; nothing was changed then. `io` when there is no room for the first file. */
   static async open(options: LogStoreOptions): Promise<LogStore> {
     const { disk, folder, logger } = options;
-    disk.makeFolder(folder);
+    disk.makeDir(folder);
     // What is durable in a folder whose own name is not, is not durable.
-    await disk.syncFolder(dirname(folder));
+    await disk.syncDir(dirname(folder));
     const recovered = recoverLog(disk, folder, options.bootstrap);
     const segments = [...recovered.segments];
     const last = segments.at(-1);
@@ -110,7 +110,7 @@ export class LogStore implements LogReader {
       await last.file.writeDurably(Buffer.alloc(recovered.tornBytes), recovered.endOffset);
     }
     // The previous process may have stopped between renaming a segment and the fsync of this directory.
-    if (last !== undefined) await disk.syncFolder(folder);
+    if (last !== undefined) await disk.syncDir(folder);
     const pool = new SegmentPool({ ...options, segmentBytes: options.segmentBytes ?? segmentBytesDefault });
     const end = { offset: recovered.endOffset, checksum: recovered.lastChecksum };
     const store = new LogStore(options, pool, recovered.index, segments, end);
@@ -360,7 +360,7 @@ export class LogStore implements LogReader {
       if (this.#state === "closed") continue;
       this.#options.disk.remove(segment.path);
       // One by one, oldest first: two names that are not yet synced might go in either order, and leave a gap.
-      await this.#options.disk.syncFolder(this.#options.folder);
+      await this.#options.disk.syncDir(this.#options.folder);
     }
   }
 

@@ -113,7 +113,7 @@ export class SegmentPool {
     await file.writeDurably(header, 0);
     const path = join(folder, segmentName(sequence));
     disk.rename(join(folder, spareName), path);
-    await disk.syncFolder(folder);
+    await disk.syncDir(folder);
     return { path, file };
   }
 

@@ -62,7 +62,7 @@ export class SnapshotStore {
     this.#disk = disk;
     this.#folder = folder;
     this.#clock = clock;
-    disk.makeFolder(folder);
+    disk.makeDir(folder);
   }
 
   /** Whether the file of a received snapshot exists. */
@@ -149,8 +149,8 @@ class FileWriter implements SnapshotWriter {
     try {
       for await (const _ of file.pieces());
       await this.#file.sync();
-      await this.#disk.syncFolder(this.#folder);
-      await this.#disk.syncFolder(dirname(this.#folder));
+      await this.#disk.syncDir(this.#folder);
+      await this.#disk.syncDir(dirname(this.#folder));
       return file;
     } catch (error) {
       await file.dispose();

@@ -13,7 +13,7 @@ import { WatcherIndex } from "./watcher-index.ts";
 /** An entry in an array that grows, with the garbage that growing leaves. */
 const referenceBytes = 32;
 /** Encoding this many bytes takes as long as offering an event to a watcher. */
-const bytesPerLook = 64;
+const bytesPerMatch = 64;
 
 /** Watchers that receive the same events. */
 export class WatcherGroup implements EncodedEvents {
@@ -34,7 +34,7 @@ export class WatcherGroup implements EncodedEvents {
   }
 }
 
-export class WideReplay {
+export class ChunkedReplay {
   readonly revision: number;
   readonly #source: WatchSource;
   readonly #floor: number;
@@ -49,7 +49,7 @@ export class WideReplay {
   #eventBytes = 0;
   #references = 0;
   #sub = 0;
-  #looks = 0;
+  #matches = 0;
   #stepEvents: number;
 
   /**
@@ -61,7 +61,7 @@ export class WideReplay {
     this.revision = revision;
     this.#floor = floor;
     this.#limits = limits;
-    this.#release = source.hold(revision - 1);
+    this.#release = source.pin(revision - 1);
     for (const watcher of watchers) {
       const first = this.#index.findEquivalent(watcher);
       if (first !== undefined) this.#groups.get(first)?.watchers.push(watcher);
@@ -70,7 +70,7 @@ export class WideReplay {
         this.#groups.set(watcher, new WatcherGroup(watcher));
       }
     }
-    this.#stepEvents = Math.min(64, limits.catchUpLooksMax / this.#groups.size);
+    this.#stepEvents = Math.min(64, limits.catchUpMatchesMax / this.#groups.size);
   }
 
   get groups(): Iterable<WatcherGroup> {
@@ -79,15 +79,15 @@ export class WideReplay {
 
   /** Reads some more events. Returns whether the replay is over. */
   step(): boolean {
-    const { catchUpRevisionsMax, catchUpLooksMax } = this.#limits;
+    const { catchUpRevisionsMax, catchUpMatchesMax } = this.#limits;
     const eventsMax = Math.min(catchUpRevisionsMax, Math.ceil(this.#stepEvents));
     const { events, nextSub } = this.#source.readEventsOf(this.revision, this.#sub, eventsMax);
-    this.#looks = 1;
+    this.#matches = 1;
     for (const event of events) {
       this.#collect(event);
       this.#enforceLimit();
     }
-    this.#stepEvents = eventsMax * Math.min(4, catchUpLooksMax / this.#looks);
+    this.#stepEvents = eventsMax * Math.min(4, catchUpMatchesMax / this.#matches);
     this.#sub = nextSub ?? 0;
     return nextSub === undefined || this.#index.isEmpty;
   }
@@ -96,11 +96,11 @@ export class WideReplay {
     let plain: Uint8Array | undefined;
     let withPrevious: Uint8Array | undefined;
     const blocked: WatcherGroup[] = [];
-    this.#index.visitConcerned(event, (first) => {
+    this.#index.visitMatching(event, (first) => {
       const group = this.#groups.get(first) as WatcherGroup;
-      this.#looks++;
+      this.#matches++;
       if (group.events.length === 0) {
-        if (!group.watchers.some(({ stream }) => stream.requestRoom())) {
+        if (!group.watchers.some(({ stream }) => stream.requestSpace())) {
           blocked.push(group);
           return;
         }
@@ -119,7 +119,7 @@ export class WideReplay {
   #encode(event: Event, previous: Uint8Array | undefined): Uint8Array {
     const encoded = encodeEvent(event, previous);
     this.#eventBytes += encoded.length + eventOverheadBytes;
-    this.#looks += encoded.length / bytesPerLook;
+    this.#matches += encoded.length / bytesPerMatch;
     return encoded;
   }
 

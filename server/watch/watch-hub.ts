@@ -5,7 +5,7 @@ import { assert } from "../lib/assert.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
 import type { Event, EventBatch } from "../state/mvcc/events.ts";
-import { type WatcherGroup, WideReplay } from "./chunked-replay.ts";
+import { ChunkedReplay, type WatcherGroup } from "./chunked-replay.ts";
 import {
   type Offer,
   QueueMemory,
@@ -38,7 +38,7 @@ export interface WatchCounts {
 const emptyRangeReason = "mvcc: watcher range is empty";
 const duplicateIdReason = "mvcc: duplicate watch ID provided on the WatchStream";
 const negativeRevisionReason = "etcdserver: mvcc: required revision has been compacted";
-const noRoomReason = "etcdserver: too many requests";
+const tooManyRequestsReason = "etcdserver: too many requests";
 const tooLargeReason = "etcdserver: the events of one revision exceed the member's memory budget";
 
 /** Positions in a batch of one event. One array for all, so that its events are encoded and joined once. */
@@ -51,10 +51,10 @@ export class WatchHub {
   readonly #streams = new Set<WatchStream>();
   readonly #synced = new WatcherIndex();
   readonly #unsynced = new Set<Watcher>();
-  /** Watchers that were up to date before a wide revision, and what is kept for them until they are again. */
+  /** Watchers that were up to date before a chunked revision, and what is kept for them until they are again. */
   #displaced: { readonly floor: number; release(): void; readonly watchers: Set<Watcher> } | undefined;
-  /** The wide revision that is being read. */
-  #wide: WideReplay | undefined;
+  /** The chunked revision that is being read. */
+  #chunked: ChunkedReplay | undefined;
   #watcherCount = 0;
   #watcherBytes = 0;
   readonly #queueMemory: QueueMemory;
@@ -107,9 +107,9 @@ export class WatchHub {
 
   /** Makes a watcher, or says on the stream why not. */
   create(stream: WatchStream, request: WatchCreate): void {
-    const refusal = this.#refusalOf(stream, request);
-    if (refusal !== undefined) {
-      this.refuse(stream, refusal);
+    const reason = this.#rejectionReason(stream, request);
+    if (reason !== undefined) {
+      this.reject(stream, reason);
       return;
     }
     const watchId = request.watchId === 0n ? stream.nextFreeId() : request.watchId;
@@ -127,16 +127,16 @@ export class WatchHub {
   }
 
   /** Says on the stream that a watcher was not made. */
-  refuse(stream: WatchStream, reason: string): void {
+  reject(stream: WatchStream, reason: string): void {
     const revision = this.#notifiedRevision;
     stream.push({ kind: "canceled", watchId: -1n, isCreation: true, revision, reason, compactRevision: 0 });
   }
 
-  #refusalOf(stream: WatchStream, request: WatchCreate): string | undefined {
+  #rejectionReason(stream: WatchStream, request: WatchCreate): string | undefined {
     if (isEmptyRange(request.range)) return emptyRangeReason;
     if (request.watchId !== 0n && stream.watchers.has(request.watchId)) return duplicateIdReason;
     if (request.startRevision < 0) return negativeRevisionReason;
-    if (this.#watcherBytes + sizeOfWatcher(request) > this.#limits.watchersBytesMax) return noRoomReason;
+    if (this.#watcherBytes + sizeOfWatcher(request) > this.#limits.watchersBytesMax) return tooManyRequestsReason;
     return undefined;
   }
 
@@ -188,43 +188,42 @@ export class WatchHub {
       this.#displaceAll(revision);
       return;
     }
-    const concerned = events.length === 1 ? undefined : this.#concernedBy(events);
-    if (concerned === "too-many") {
+    const matching = events.length === 1 ? undefined : this.#matchingWatchers(events);
+    if (matching === "too-many") {
       this.#displaceAll(revision);
       return;
     }
     const watched = new WatchedBatch(this.#source, revision, events);
-    const refused: [Watcher, Offer][] = [];
+    const notQueued: [Watcher, Offer][] = [];
     const offer = (watcher: Watcher, eventIndexes: readonly number[]): void => {
       if (watcher.nextRevision > revision) return;
       const offered = watcher.stream.offer(watcher, watched, eventIndexes, revision);
       if (offered === "queued") watcher.nextRevision = revision + 1;
-      else refused.push([watcher, offered]);
+      else notQueued.push([watcher, offered]);
     };
     // A watcher has one range, so a single event finds it once.
-    if (concerned === undefined)
-      this.#synced.visitConcerned(events[0] as Event, (watcher) => offer(watcher, firstOnly));
-    else for (const [watcher, eventIndexes] of concerned) offer(watcher, eventIndexes);
-    for (const [watcher, offered] of refused) {
+    if (matching === undefined) this.#synced.visitMatching(events[0] as Event, (watcher) => offer(watcher, firstOnly));
+    else for (const [watcher, eventIndexes] of matching) offer(watcher, eventIndexes);
+    for (const [watcher, offered] of notQueued) {
       this.#synced.remove(watcher);
       this.#stopAt(watcher, revision, offered);
     }
   }
 
   /** Watchers that match any of these events, with the positions of their matches, unless that is too much work for one turn. */
-  #concernedBy(events: readonly Event[]): Map<Watcher, number[]> | "too-many" {
-    const concerned = new Map<Watcher, number[]>();
-    let looks = 0;
+  #matchingWatchers(events: readonly Event[]): Map<Watcher, number[]> | "too-many" {
+    const matching = new Map<Watcher, number[]>();
+    let matches = 0;
     for (const [index, event] of events.entries()) {
-      if (looks > this.#limits.catchUpLooksMax) return "too-many";
-      this.#synced.visitConcerned(event, (watcher) => {
-        looks++;
-        const indexes = concerned.get(watcher);
-        if (indexes === undefined) concerned.set(watcher, [index]);
+      if (matches > this.#limits.catchUpMatchesMax) return "too-many";
+      this.#synced.visitMatching(event, (watcher) => {
+        matches++;
+        const indexes = matching.get(watcher);
+        if (indexes === undefined) matching.set(watcher, [index]);
         else indexes.push(index);
       });
     }
-    return concerned;
+    return matching;
   }
 
   /**
@@ -232,7 +231,7 @@ export class WatchHub {
    * That they are behind is our doing, so compaction leaves them what they need.
    */
   #displaceAll(revision: number): void {
-    this.#displaced ??= { floor: revision - 1, release: this.#source.hold(revision - 1), watchers: new Set() };
+    this.#displaced ??= { floor: revision - 1, release: this.#source.pin(revision - 1), watchers: new Set() };
     for (const stream of this.#streams) {
       for (const watcher of stream.watchers.values()) {
         if (watcher.state !== "synced" || watcher.nextRevision > revision) continue;
@@ -256,14 +255,14 @@ export class WatchHub {
    * up now, and those for whom it is compacted are cancelled.
    */
   onStateReplaced(): void {
-    this.#endWide();
+    this.#endChunkedReplay();
     this.#endDisplacement();
-    const told = this.#notifiedRevision;
+    const previous = this.#notifiedRevision;
     this.#notifiedRevision = this.#source.currentRevision;
     for (const stream of this.#streams) {
       for (const watcher of stream.watchers.values()) {
         if (watcher.state !== "synced") continue;
-        watcher.nextRevision = Math.max(watcher.nextRevision, told + 1);
+        watcher.nextRevision = Math.max(watcher.nextRevision, previous + 1);
         if (watcher.nextRevision > this.#notifiedRevision) continue;
         this.#synced.remove(watcher);
         watcher.state = "unsynced";
@@ -276,46 +275,46 @@ export class WatchHub {
   /** Lets watchers that are behind read a piece of history. Returns whether more is left to do. */
   catchUp(): boolean {
     this.#cancelCompacted();
-    if (this.#wide !== undefined) this.#replayWide(this.#wide);
+    if (this.#chunked !== undefined) this.#replayChunked(this.#chunked);
     else this.#replaySome();
     // Nobody may be left who waits for it.
-    if (this.#unsynced.size === 0) this.#endWide();
+    if (this.#unsynced.size === 0) this.#endChunkedReplay();
     return this.#unsynced.size > 0;
   }
 
-  #endWide(): void {
-    this.#wide?.close();
-    this.#wide = undefined;
+  #endChunkedReplay(): void {
+    this.#chunked?.close();
+    this.#chunked = undefined;
   }
 
   #replaySome(): void {
     let from = Number.POSITIVE_INFINITY;
     for (const watcher of this.#unsynced) from = Math.min(from, watcher.nextRevision);
     if (from === Number.POSITIVE_INFINITY) return;
-    const { catchUpRevisionsMax, catchUpBytesMax, catchUpLooksMax } = this.#limits;
+    const { catchUpRevisionsMax, catchUpBytesMax, catchUpMatchesMax } = this.#limits;
     const batches: WatchedBatch[] = [];
-    let looksPerWatcher = 1;
+    let matchesPerWatcher = 1;
     for (const { revision, events } of this.#source.readEvents(from, catchUpRevisionsMax, catchUpBytesMax)) {
       // The store can be ahead of the hub. Later revisions arrive through notify(), so no event is newer than its header.
       if (revision > this.#notifiedRevision) break;
       if (events === undefined) {
         const watchers = [...this.#unsynced].filter(({ nextRevision }) => nextRevision <= revision);
-        this.#wide = new WideReplay(this.#source, revision, watchers, this.#floor, this.#limits);
+        this.#chunked = new ChunkedReplay(this.#source, revision, watchers, this.#floor, this.#limits);
         return;
       }
       batches.push(new WatchedBatch(this.#source, revision, events, this.#floor));
-      looksPerWatcher += events.length;
+      matchesPerWatcher += events.length;
     }
     // Compaction may have removed whole revisions; having read to the end means having seen all there is.
     const last = batches.at(-1);
     const isAtEnd = last === undefined || last.revision >= this.#notifiedRevision;
     const readTo = isAtEnd ? this.#notifiedRevision : last.revision;
-    let looks = 0;
+    let matches = 0;
     for (const watcher of this.#unsynced) {
       if (watcher.nextRevision > readTo && !isAtEnd) continue;
       this.#replay(watcher, batches, readTo);
       // The others are the furthest behind then, and come next.
-      if ((looks += looksPerWatcher) >= catchUpLooksMax) return;
+      if ((matches += matchesPerWatcher) >= catchUpMatchesMax) return;
     }
   }
 
@@ -339,18 +338,18 @@ export class WatchHub {
     this.#synced.add(watcher);
   }
 
-  #replayWide(wide: WideReplay): void {
-    if (!wide.step()) return;
-    this.#endWide();
-    for (const group of wide.groups) {
+  #replayChunked(chunked: ChunkedReplay): void {
+    if (!chunked.step()) return;
+    this.#endChunkedReplay();
+    for (const group of chunked.groups) {
       for (const watcher of group.watchers) {
         if (watcher.state !== "unsynced") continue;
-        watcher.nextRevision = wide.revision;
+        watcher.nextRevision = chunked.revision;
         const offered = this.#offerGroup(watcher, group);
-        if (offered === "queued") watcher.nextRevision = wide.revision + 1;
+        if (offered === "queued") watcher.nextRevision = chunked.revision + 1;
         else if (offered !== undefined) {
           this.#leaveUnsynced(watcher);
-          this.#stopAt(watcher, wide.revision, offered);
+          this.#stopAt(watcher, chunked.revision, offered);
         }
       }
     }
@@ -359,7 +358,7 @@ export class WatchHub {
   /** Undefined if the watcher needs another pass. */
   #offerGroup(watcher: Watcher, group: WatcherGroup): Offer | undefined {
     if (group.outcome === "too-large") return "too-large";
-    if (group.outcome !== "complete") return watcher.stream.requestRoom() ? undefined : "full";
+    if (group.outcome !== "complete") return watcher.stream.requestSpace() ? undefined : "full";
     return group.events.length === 0 ? "queued" : watcher.stream.offerEncoded(watcher, group, this.#notifiedRevision);
   }
 
@@ -382,7 +381,7 @@ export class WatchHub {
 
   /** Ends everybody who still has to read history, because it cannot be read. */
   cancelUnsynced(reason: string): void {
-    this.#endWide();
+    this.#endChunkedReplay();
     for (const watcher of [...this.#unsynced]) {
       const { id: watchId, stream } = watcher;
       this.#drop(watcher);

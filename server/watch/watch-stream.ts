@@ -12,7 +12,7 @@ export interface WatchLimits {
   readonly queueBytesMax: number;
   /** Bytes of events that may wait on all streams together before each has only this much room. */
   readonly allQueuesBytesMax: number;
-  readonly crowdedQueueBytesMax: number;
+  readonly reducedQueueBytesMax: number;
   /** Memory for the events of one revision. A watcher whose events alone exceed it is cancelled. */
   readonly revisionBytesMax: number;
   /** What all watchers together may take. One more is refused. */
@@ -25,20 +25,20 @@ export interface WatchLimits {
   readonly catchUpRevisionsMax: number;
   readonly catchUpBytesMax: number;
   /** Events that are compared with watchers' ranges at a time. */
-  readonly catchUpLooksMax: number;
+  readonly catchUpMatchesMax: number;
 }
 
 export const watchLimitsDefault: WatchLimits = {
   queueBytesMax: 4 * 1024 * 1024,
   allQueuesBytesMax: 256 * 1024 * 1024,
-  crowdedQueueBytesMax: 64 * 1024,
+  reducedQueueBytesMax: 64 * 1024,
   revisionBytesMax: 1024 * 1024 * 1024,
   watchersBytesMax: 128 * 1024 * 1024,
   queueMessagesMax: 10_000,
   joinBytesMax: 256 * 1024,
   catchUpRevisionsMax: 1000,
   catchUpBytesMax: 1024 * 1024,
-  catchUpLooksMax: 100_000,
+  catchUpMatchesMax: 100_000,
 };
 
 export type WatchMessage =
@@ -185,28 +185,28 @@ export class QueueMemory {
   hold(encoded: EncodedEvents): void {
     const isFirst = encoded.holders++ === 0;
     if (isFirst) this.#bytes += encoded.bytes;
-    this.pool.force(holderBytes + (isFirst ? memoryOf(encoded) : 0));
+    this.pool.reserve(holderBytes + (isFirst ? memoryOf(encoded) : 0));
   }
 
   release(encoded: EncodedEvents): void {
     const isLast = --encoded.holders === 0;
     if (isLast) this.#bytes -= encoded.bytes;
-    this.pool.giveBack(holderBytes + (isLast ? memoryOf(encoded) : 0));
+    this.pool.release(holderBytes + (isLast ? memoryOf(encoded) : 0));
   }
 }
 
-/** `full`: `onRoom` is called when to try again. `too-large`: the events exceed `revisionBytesMax`. */
+/** `full`: `onDrain` is called when to try again. `too-large`: the events exceed `revisionBytesMax`. */
 export type Offer = "queued" | "full" | "too-large";
 
 type QueuedMessage = Exclude<WatchMessage, EventsMessage> | QueuedEvents;
 
 /** A queue that had more places than this gives them back once it is empty. */
-const queuePlacesKept = 1024;
+const queueSlotsKept = 1024;
 
 export class WatchStream {
   readonly watchers = new Map<bigint, Watcher>();
   readonly #onReadable: () => void;
-  readonly #onRoom: (stream: WatchStream) => void;
+  readonly #onDrain: (stream: WatchStream) => void;
   readonly #limits: WatchLimits;
   readonly #memory: QueueMemory;
   /** What waits stands from #head to before #tail. */
@@ -219,7 +219,7 @@ export class WatchStream {
   /** Progress notices that were ever queued. */
   #notices = 0;
   #nextId = 0n;
-  #isRoomAwaited = false;
+  #isDrainAwaited = false;
   #isPoolAwaited = false;
   /** The events queued last, while they are certain to be in the queue. */
   #lastQueued: EncodedEvents | undefined;
@@ -227,12 +227,17 @@ export class WatchStream {
 
   /**
    * @param onReadable Called when a message waits and none did before.
-   * @param onRoom Called when the queue was full, and is no more.
+   * @param onDrain Called when the queue was full, and is no more.
    * @param memory Shared by all streams.
    */
-  constructor(onReadable: () => void, onRoom: (stream: WatchStream) => void, limits: WatchLimits, memory: QueueMemory) {
+  constructor(
+    onReadable: () => void,
+    onDrain: (stream: WatchStream) => void,
+    limits: WatchLimits,
+    memory: QueueMemory,
+  ) {
     this.#onReadable = onReadable;
-    this.#onRoom = onRoom;
+    this.#onDrain = onDrain;
     this.#limits = limits;
     this.#memory = memory;
   }
@@ -265,10 +270,10 @@ export class WatchStream {
     this.#add(message);
   }
 
-  /** Whether the queue takes more events. If not, `onRoom` is called when it does. */
-  requestRoom(): boolean {
-    if (this.#queuedBytes < this.#roomBytes) return true;
-    this.#isRoomAwaited = true;
+  /** Whether the queue takes more events. If not, `onDrain` is called when it does. */
+  requestSpace(): boolean {
+    if (this.#queuedBytes < this.#capacityBytes) return true;
+    this.#isDrainAwaited = true;
     return false;
   }
 
@@ -278,7 +283,7 @@ export class WatchStream {
    * @param headerRevision Revision of the store now.
    */
   offer(watcher: Watcher, batch: WatchedBatch, eventIndexes: readonly number[], headerRevision: number): Offer {
-    if (!this.requestRoom()) return "full";
+    if (!this.requestSpace()) return "full";
     // All of them before any is queued: one that cannot be read must not leave half a revision behind.
     const encoded = batch.encode(eventIndexes, watcher.options.wantsPrevious, this.#limits.revisionBytesMax);
     return encoded === undefined ? "too-large" : this.offerEncoded(watcher, encoded, headerRevision);
@@ -286,10 +291,10 @@ export class WatchStream {
 
   /** The same for events that are in wire form already. */
   offerEncoded(watcher: Watcher, encoded: EncodedEvents, headerRevision: number): Offer {
-    if (this.#queuedBytes >= this.#roomBytes && encoded === this.#lastQueued) {
+    if (this.#queuedBytes >= this.#capacityBytes && encoded === this.#lastQueued) {
       // The events are in this queue already, so they cost nothing unless they are copied into a joined message.
       watcher.open = undefined;
-    } else if (!this.requestRoom() || !this.#requestMemory(encoded)) return "full";
+    } else if (!this.requestSpace() || !this.#requestMemory(encoded)) return "full";
     this.#join(watcher, encoded, headerRevision);
     this.#lastQueued = encoded;
     watcher.hasSentEvents = true;
@@ -299,22 +304,22 @@ export class WatchStream {
   /** An empty queue takes a revision of any size, so large ones must also wait while the shared pool is full. */
   #requestMemory({ bytes, holders }: EncodedEvents): boolean {
     const { pool } = this.#memory;
-    if (!pool.isFull || holders > 0 || bytes <= this.#limits.crowdedQueueBytesMax) return true;
+    if (!pool.isFull || holders > 0 || bytes <= this.#limits.reducedQueueBytesMax) return true;
     if (this.#isPoolAwaited) return false;
     this.#isPoolAwaited = true;
-    pool.whenCalm(() => {
+    pool.onPressureRelieved(() => {
       this.#isPoolAwaited = false;
-      this.#onRoom(this);
+      this.#onDrain(this);
     });
     return false;
   }
 
   /** What may wait now. Never nothing: whoever waits for room hears of it when this stream's own queue gets shorter. */
-  get #roomBytes(): number {
-    const { queueBytesMax, allQueuesBytesMax, crowdedQueueBytesMax } = this.#limits;
+  get #capacityBytes(): number {
+    const { queueBytesMax, allQueuesBytesMax, reducedQueueBytesMax } = this.#limits;
     return this.#memory.bytes < allQueuesBytesMax && this.#memory.pool.spareBytes > 0
       ? queueBytesMax
-      : crowdedQueueBytesMax;
+      : reducedQueueBytesMax;
   }
 
   #join(watcher: Watcher, encoded: EncodedEvents, revision: number): void {
@@ -338,8 +343,8 @@ export class WatchStream {
     if (this.#head === this.#tail) {
       this.#head = 0;
       this.#tail = 0;
-      if (this.#queue.length > queuePlacesKept) this.#queue = [];
-    } else if (this.#head > queuePlacesKept) {
+      if (this.#queue.length > queueSlotsKept) this.#queue = [];
+    } else if (this.#head > queueSlotsKept) {
       // A queue that never runs empty must not grow with all that ever went through it.
       this.#queue = this.#queue.slice(this.#head, this.#tail);
       this.#tail -= this.#head;
@@ -358,9 +363,9 @@ export class WatchStream {
     message.release(this.#memory);
     assert(this.#queuedBytes >= 0, "a watch stream gave out more than it took");
     // Half empty, so that a slow reader causes few large reads of history instead of many small ones.
-    if (!this.#isRoomAwaited || this.#queuedBytes > this.#roomBytes / 2) return;
-    this.#isRoomAwaited = false;
-    this.#onRoom(this);
+    if (!this.#isDrainAwaited || this.#queuedBytes > this.#capacityBytes / 2) return;
+    this.#isDrainAwaited = false;
+    this.#onDrain(this);
   }
 
   #add(message: QueuedMessage): void {

@@ -7,7 +7,7 @@ import type { MvccStore } from "../state/mvcc/mvcc-store.ts";
 /** What watching needs of the store. */
 export type WatchSource = Pick<
   MvccStore,
-  "currentRevision" | "compactRevision" | "readEvents" | "readEventsOf" | "previousKeyValueOf" | "hold"
+  "currentRevision" | "compactRevision" | "readEvents" | "readEventsOf" | "previousKeyValueOf" | "pin"
 >;
 
 /** Some events of one revision, mvccpb.Event each, in wire form. */

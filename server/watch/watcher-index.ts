@@ -74,7 +74,7 @@ export class WatcherIndex {
   }
 
   /** Calls `visit` with every watcher that hears of the event. It must not add or remove any. */
-  visitConcerned(event: Event, visit: (watcher: Watcher) => void): void {
+  visitMatching(event: Event, visit: (watcher: Watcher) => void): void {
     const isPut = event.kind === "put";
     const visitAll = (watchers: Set<Watcher>): void => {
       for (const watcher of watchers) {

@@ -1,6 +1,6 @@
 // Runs a test that needs an empty store against our in-memory member and against a real etcd, if there is one.
 import { type TestContext, test } from "node:test";
-import { Gate } from "../../server/testing/fault-proxy.ts";
+import { FaultProxy } from "../../server/testing/fault-proxy.ts";
 import { startTestServer } from "../../server/testing/index.ts";
 import { fastArgs } from "../sdk/harness.ts";
 import { isEtcdOnly, type Target, targets } from "./server-under-test.ts";
@@ -14,12 +14,12 @@ export interface Store extends AsyncDisposable {
 
 async function startEtcd(target: Target): Promise<Store> {
   const server = await target.start({ args: fastArgs });
-  const gate = await Gate.open();
-  gate.leadTo(server.endpoint);
+  const gate = await FaultProxy.open();
+  gate.setUpstream(server.endpoint);
   return {
     endpoint: gate.url,
-    partition: (options) => gate.setRule({ isHeld: options !== undefined, isCut: options === undefined }),
-    heal: () => gate.setRule({ isHeld: false, isCut: false }),
+    partition: (options) => gate.setRule({ isHeld: options !== undefined, isReset: options === undefined }),
+    heal: () => gate.setRule({ isHeld: false, isReset: false }),
     async [Symbol.asyncDispose]() {
       await gate.close();
       await server.kill();

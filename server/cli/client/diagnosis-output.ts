@@ -1,6 +1,6 @@
 // How `doctor` and `explain` print: sentences on a terminal, JSON elsewhere, and advice that can be typed as it stands.
 import type { Finding } from "../../diagnostics/index.ts";
-import { shellWord } from "../../lib/shell-quote.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import type { Answer } from "../printers/answer.ts";
 import { findingsText } from "../printers/findings.ts";
 import { createPrinter } from "../printers/printer.ts";
@@ -49,7 +49,7 @@ export function adviceWithFlags({ flags }: CommandContext, advice: string): stri
     const login = needsRoot ? "root" : flags.isTyped("user") ? user : "";
     const words = [...typed, ...(login === "" ? [] : [["user", login] as const])]
       .filter(([name]) => !command.includes(`--${name}=`))
-      .map(([name, value]) => `--${name}=${shellWord(value)}`);
+      .map(([name, value]) => `--${name}=${shellQuote(value)}`);
     return ["quorate", ...words, command.slice("quorate ".length)].join(" ");
   };
   return advice.split(" && ").map(complete).join(" && ");

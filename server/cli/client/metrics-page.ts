@@ -1,6 +1,6 @@
 // Reads one number from a member's /metrics, over the connection settings of the other calls.
 import type { TlsOptions } from "../../../sdk/index.ts";
-import { fetchPage } from "../../lib/system-http-get.ts";
+import { httpGetText } from "../../lib/system-http-get.ts";
 
 /** The value of a metric without labels; undefined where the member does not tell. */
 export async function readMetric(
@@ -9,7 +9,7 @@ export async function readMetric(
   tls: TlsOptions | undefined,
 ): Promise<number | undefined> {
   try {
-    const page = await fetchPage(endpoint, "/metrics", tls);
+    const page = await httpGetText(endpoint, "/metrics", tls);
     const found = new RegExp(`^${name} (\\S+)$`, "m").exec(page)?.[1];
     return found === undefined ? undefined : Number(found);
   } catch {

@@ -1,6 +1,6 @@
 // `snapshot status`, `snapshot restore` and `hashkv`: what can be done with a snapshot without any member.
 import { statSync } from "node:fs";
-import { DamagedFileError, EtcdFileReader } from "../../bbolt/file-reader.ts";
+import { BboltReader, CorruptFileError } from "../../bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { openForReading } from "../../lib/system-read-file.ts";
@@ -96,7 +96,7 @@ function pathIn({ args }: CommandContext, command: string): string {
 }
 
 /** @throws CommandError when there is no such file, or it is damaged */
-function readFile<T>(path: string, read: (file: EtcdFileReader) => T): T {
+function readFile<T>(path: string, read: (file: BboltReader) => T): T {
   let file: ReturnType<typeof openForReading>;
   try {
     file = openForReading(path);
@@ -104,9 +104,9 @@ function readFile<T>(path: string, read: (file: EtcdFileReader) => T): T {
     throw new CommandError(`cannot read ${path}: ${(cause as Error).message}`, undefined, { cause });
   }
   try {
-    return read(new EtcdFileReader(file));
+    return read(new BboltReader(file));
   } catch (cause) {
-    if (cause instanceof DamagedFileError)
+    if (cause instanceof CorruptFileError)
       throw new CommandError(`${path} is damaged: ${cause.message}`, undefined, { cause });
     throw cause;
   } finally {

@@ -31,7 +31,7 @@ export async function run(context: CommandContext): Promise<void> {
     await file.sync();
     await file.close();
     await rename(partPath, path);
-    await syncFolder(dirname(path));
+    await syncDir(dirname(path));
   } catch (error) {
     await file.close();
     await rm(partPath, { force: true });
@@ -74,7 +74,7 @@ async function copy(
   if (!hash.digest().equals(tail)) throw new CommandError("the snapshot was damaged on its way", exitStatus.io);
 }
 
-async function syncFolder(folder: string): Promise<void> {
+async function syncDir(folder: string): Promise<void> {
   const handle = await open(folder, "r");
   try {
     await handle.sync();

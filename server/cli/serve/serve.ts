@@ -1,7 +1,7 @@
 // Runs a member until a signal or a failure ends it. Loads the server only once the settings are known to be good.
 
 import type { MemberConfig } from "../../config.ts";
-import { type Logger, LogLevelDial } from "../../lib/logger.ts";
+import { type Logger, MutableLogLevel } from "../../lib/logger.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { createSystemLogger } from "../../lib/system-logger.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
@@ -56,7 +56,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
     return failureStatus;
   }
   const format = chooseFormat(config.log, process.stderr.isTTY === true);
-  const logLevel = new LogLevelDial(leastLevel(config.log, format));
+  const logLevel = new MutableLogLevel(leastLevel(config.log, format));
   const logger = createSystemLogger({
     get level() {
       return logLevel.level;

@@ -1,7 +1,7 @@
 // SIGTERM and SIGINT: the first asks for an orderly end, a second one ends the process at once. Either way the process
 // ends by the signal itself, so that whoever sent it sees exit status 143 or 130; process 1, which the kernel shields
 // from its own signals, exits with 0.
-import type { Logger, LogLevelDial } from "../../lib/logger.ts";
+import type { Logger, MutableLogLevel } from "../../lib/logger.ts";
 
 const signals = ["SIGTERM", "SIGINT"] as const;
 export type StopSignal = (typeof signals)[number];
@@ -24,7 +24,7 @@ export function onStopSignal(onStop: (signal: StopSignal) => void): () => void {
 }
 
 /** SIGUSR2 has the log say everything, and a second one as much as before. */
-export function switchLevelOnSignal(logLevel: LogLevelDial, logger: Logger): void {
+export function switchLevelOnSignal(logLevel: MutableLogLevel, logger: Logger): void {
   const usual = logLevel.level;
   process.on("SIGUSR2", () => {
     logLevel.set(logLevel.level === "debug" ? usual : "debug");

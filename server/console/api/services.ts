@@ -2,7 +2,7 @@
 import type { Endpoint, InstanceInspection, InstanceRef } from "../../../recipes/index.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { pause } from "../../lib/sleep.ts";
+import { sleep } from "../../lib/sleep.ts";
 import { readablePrefixes } from "../accounts/readable-prefixes.ts";
 import { ApiError } from "../http/api-error.ts";
 import type { Route, Visit } from "../http/routes.ts";
@@ -136,7 +136,7 @@ async function* followList(
     for (const name of line.gone) shown.delete(name);
     yield line;
     // What happens meanwhile is told together.
-    await pause(clock, newsEveryMs, signal);
+    await sleep(clock, newsEveryMs, signal);
   }
 }
 
@@ -144,7 +144,7 @@ async function* followList(
 async function untilTouched(touched: Touched, name: string, patienceMs: number, waiting: Waiting): Promise<void> {
   const { clock, signal } = waiting;
   const endMs = clock.nowMs() + patienceMs;
-  await pause(clock, newsEveryMs, signal);
+  await sleep(clock, newsEveryMs, signal);
   while (!signal.aborted && clock.nowMs() < endMs) {
     if ((await touched.next(clock, endMs - clock.nowMs(), signal)).has(name)) return;
   }

@@ -12,7 +12,7 @@ import {
 } from "../../diagnostics/index.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { pause } from "../../lib/sleep.ts";
+import { sleep } from "../../lib/sleep.ts";
 import type { Overview } from "../shared/overview.ts";
 import { withKnownMembers } from "./known-members.ts";
 import { MemberClients } from "./member-clients.ts";
@@ -105,10 +105,10 @@ export class HealthWatch {
     const { secondMs, everyMs, keepMs } = this.#times;
     try {
       await firstLook;
-      await pause(this.#clock, secondMs, signal);
+      await sleep(this.#clock, secondMs, signal);
       while (!signal.aborted && this.#clock.nowMs() - this.#askedAtMs < keepMs) {
         if (this.#members?.origin.status !== "closed") await this.#look(record);
-        await pause(this.#clock, everyMs, signal);
+        await sleep(this.#clock, everyMs, signal);
       }
     } catch (error) {
       // No cluster in trouble does this, but certificates that cannot be read. Whoever asks next begins anew and is told.

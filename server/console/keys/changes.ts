@@ -2,7 +2,7 @@
 import { bytes, type Client, type Watch, type WatchEvent } from "../../../sdk/index.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { pause } from "../../lib/sleep.ts";
+import { sleep } from "../../lib/sleep.ts";
 import type { ChangeNews, KeyChange } from "../shared/keys.ts";
 import { named } from "./key-id.ts";
 import { rangeOf, spanOf } from "./key-span.ts";
@@ -32,7 +32,7 @@ export async function* followChanges(
     const news = { ...untold.take(), isLive: watch.staleForMs() === 0 };
     if (news.changes.length > 0 || news.isLive !== wasLive) yield news;
     wasLive = news.isLive;
-    await pause(clock, pauseMs, signal);
+    await sleep(clock, pauseMs, signal);
   }
   await collected;
 }

@@ -1,6 +1,6 @@
 // A lease: how long yet, and what lives and dies with it.
 import { bytes, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
-import { shellArgument } from "../../lib/shell-quote.ts";
+import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { finding } from "../finding.ts";
 import { type Explanation, isDenied, type Look, toldMax } from "./explanation.ts";
 import { identify } from "./names.ts";
@@ -25,7 +25,7 @@ export async function explainLease(look: Look): Promise<Explanation> {
     lease.keys.slice(0, toldMax).map(async (key) => {
       const info = await client.kv.get(key, { codec: bytes, signal });
       const known = info === undefined ? undefined : await identify(client, info, signal);
-      const next = known === undefined ? "" : `quorate explain ${known.kind} ${shellArgument(known.name)}`;
+      const next = known === undefined ? "" : `quorate explain ${known.kind} ${shellQuotePositional(known.name)}`;
       return finding("note", "lease.key", { key }, next === "" ? undefined : next);
     }),
   );

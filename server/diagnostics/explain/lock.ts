@@ -8,7 +8,7 @@ import {
 } from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
 import { bytes } from "../../../sdk/index.ts";
-import { shellArgument } from "../../lib/shell-quote.ts";
+import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
   type Explanation,
@@ -157,7 +157,7 @@ function inTheWay({ name }: Look, keys: readonly KeyWithLease[], waiters: readon
   );
   const data = keys.find((info) => info.leaseId === 0n && info.createRevision < newest);
   if (data === undefined) return [];
-  return [finding("warning", "lock.inTheWay", { key: data.key }, `quorate get ${shellArgument(data.key)}`)];
+  return [finding("warning", "lock.inTheWay", { key: data.key }, `quorate get ${shellQuotePositional(data.key)}`)];
 }
 
 const pastFinding = ({ who, untilRevision = 0 }: Party): Finding =>

@@ -3,7 +3,7 @@ import { isContender, parseHolder } from "../../../recipes/internal/ownership/co
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
 import { readEndpoint, serviceOf } from "../../../recipes/registry/endpoint-record.ts";
 import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
-import { shellArgument } from "../../lib/shell-quote.ts";
+import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
 import { isDenied, type Kind, type Look, textOf } from "./explanation.ts";
@@ -78,7 +78,7 @@ export async function findNear({ client, name, signal }: Look, kind: Kind): Prom
 }
 
 export const near = ({ kind, name }: Known): Finding =>
-  finding("note", `near.${kind}`, { name }, `quorate explain ${kind} ${shellArgument(name)}`);
+  finding("note", `near.${kind}`, { name }, `quorate explain ${kind} ${shellQuotePositional(name)}`);
 
 /** From the same folder to the whole store. */
 function placesNear(name: string): readonly KeyRange[] {

@@ -2,7 +2,7 @@
 import { Queue } from "../../../recipes/index.ts";
 import { QueueLayout } from "../../../recipes/queue/layout.ts";
 import { bytes } from "../../../sdk/index.ts";
-import { shellArgument } from "../../lib/shell-quote.ts";
+import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type Explanation, holderOf, type Look, type Party, partyOf, secondsSince, toldMax } from "./explanation.ts";
 
@@ -31,7 +31,12 @@ export async function explainQueue(look: Look): Promise<Explanation | undefined>
     ...(ready > 0 && claimed === 0 ? [finding("warning", "queue.nobody", {})] : []),
     ...(dueSeconds === undefined ? [] : [finding("note", "queue.due", { dueSeconds })]),
     ...failed.map(({ id, failures, reason }) =>
-      finding("warning", "queue.poison", { failures, reason }, `quorate get ${shellArgument(layout.reasonKey(id))}`),
+      finding(
+        "warning",
+        "queue.poison",
+        { failures, reason },
+        `quorate get ${shellQuotePositional(layout.reasonKey(id))}`,
+      ),
     ),
   ];
   return { kind: "queue", name, isThere: true, findings, parties: workers, items };

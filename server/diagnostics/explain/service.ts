@@ -2,7 +2,7 @@
 import { type InstanceInspection, Registry } from "../../../recipes/index.ts";
 import { isInstanceOf, readEndpoint } from "../../../recipes/registry/endpoint-record.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
-import { shellArgument } from "../../lib/shell-quote.ts";
+import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type Explanation, type Look, type Party, readPast, secondsSince, toldMax } from "./explanation.ts";
 
@@ -42,7 +42,9 @@ export async function explainService(look: Look): Promise<Explanation | undefine
   const findings = [
     ...(instances.length === 0 ? [finding("problem", "service.none", { name })] : []),
     ...instances.slice(0, instancesToldMax).map((instance) => instanceFinding(instance, nowMs)),
-    ...(count > 0 ? [finding("note", "service.more", { count }, `quorate service show ${shellArgument(name)}`)] : []),
+    ...(count > 0
+      ? [finding("note", "service.more", { count }, `quorate service show ${shellQuotePositional(name)}`)]
+      : []),
     ...(stories.length === 0 ? remarks : stories.slice(0, toldMax)),
   ];
   const parties = [...instances.map(toParty), ...gone.map(({ party }) => party)];

@@ -1,7 +1,7 @@
 // What the proxy answers over plain HTTP: its own health and metrics below /proxy/, the cluster's beside them.
 import type { Client } from "../../../sdk/index.ts";
 import { ClientError } from "../../../sdk/index.ts";
-import { fetchPage, type PageTls } from "../../lib/system-http-get.ts";
+import { type HttpTlsOptions, httpGetText } from "../../lib/system-http-get.ts";
 import type { PrometheusMetrics } from "../../services/metrics.ts";
 import { type HttpHandler, type HttpResponse, readBody, textResponse } from "../../transport/http/http-handler.ts";
 
@@ -9,7 +9,7 @@ export interface PagesOptions {
   readonly client: Client;
   readonly metrics: PrometheusMetrics;
   readonly endpoints: readonly string[];
-  readonly tls: PageTls | undefined;
+  readonly tls: HttpTlsOptions | undefined;
 }
 
 const bodyBytesMax = 64 * 1024;
@@ -33,7 +33,7 @@ export function createPages({ client, metrics, endpoints, tls }: PagesOptions): 
   const memberMetrics = async (): Promise<HttpResponse> => {
     for (const endpoint of endpoints) {
       try {
-        const body = await fetchPage(endpoint, "/metrics", tls);
+        const body = await httpGetText(endpoint, "/metrics", tls);
         return { status: 200, headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8" }, body };
       } catch {
         // The next one may answer.

@@ -3,7 +3,7 @@
 // many changes.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { type Backend, StorageError, type UntilWhole } from "../../storage/backend.ts";
+import { type Backend, StorageError, type WaitForCommandBoundary } from "../../storage/backend.ts";
 
 export interface FlusherOptions {
   readonly backend: Backend;
@@ -13,7 +13,7 @@ export interface FlusherOptions {
   readonly logger: Logger;
   /** Called when a flush seals its rows: writes the position, and returns the index that the flush makes durable. */
   readonly onSeal: () => number;
-  readonly untilWhole: UntilWhole;
+  readonly untilWhole: WaitForCommandBoundary;
   /** Called with that index once it is durable. */
   readonly onFlushed: (appliedIndex: number) => void;
   /** Called once when the store failed for good; the process must stop. */

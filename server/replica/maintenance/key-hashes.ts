@@ -9,7 +9,7 @@ import type { Histogram, Metrics } from "../../lib/metrics.ts";
 import { CorruptRecordError, StateError, StateReplacedError } from "../../state/errors.ts";
 import { type HashPoint, hashKeys } from "../../state/mvcc/key-hash.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
-import { Pace, StepSize, type Steps } from "../../state/work-budget.ts";
+import { StepSize, type Steps, WorkBudget } from "../../state/work-budget.ts";
 import { ReplicaError } from "../errors.ts";
 
 export interface KeyHash {
@@ -50,7 +50,7 @@ const pauseMs = 10;
 interface Job {
   readonly point: HashPoint;
   readonly generation: number;
-  readonly pace: Pace;
+  readonly pace: WorkBudget;
   readonly steps: Steps<number>;
   readonly release: () => void;
   readonly result: Deferred<KeyHash>;
@@ -161,13 +161,13 @@ export class KeyHashes {
 
   #begin(point: HashPoint): Job {
     const { mvcc, clock } = this.#options;
-    const pace = new Pace();
+    const pace = new WorkBudget();
     const job: Job = {
       point,
       generation: mvcc.generation,
       pace,
       steps: hashKeys(mvcc, point, pace),
-      release: mvcc.hold(point.compactRevision),
+      release: mvcc.pin(point.compactRevision),
       result: createDeferred(),
       startedMs: clock.nowMs(),
       workedMs: 0,

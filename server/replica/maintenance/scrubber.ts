@@ -4,7 +4,7 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { CorruptRecordError } from "../../state/errors.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { scrub } from "../../state/scrub.ts";
-import { Pace, StepSize, type Steps } from "../../state/work-budget.ts";
+import { StepSize, type Steps, WorkBudget } from "../../state/work-budget.ts";
 
 export interface ScrubberOptions {
   readonly mvcc: MvccStore;
@@ -32,7 +32,7 @@ const stepMs = 1;
 export class Scrubber {
   readonly #options: ScrubberOptions;
   readonly #stepSize = new StepSize(stepRows.min, stepRows.max, stepMs);
-  readonly #pace = new Pace();
+  readonly #pace = new WorkBudget();
   #steps: Steps<void> | undefined;
   #generation = 0;
   #startedMs = 0;

@@ -5,7 +5,7 @@ import type { Logger } from "../../lib/logger.ts";
 import { decodeConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import type { ProposeOutcome, RawNode } from "../../raft/raw-node.ts";
 import type { ConfState, Entry, RoleState } from "../../raft/types.ts";
-import { type Author, byMembers } from "../../state/auth/auth-command.ts";
+import { type Principal, systemUser } from "../../state/auth/auth-command.ts";
 import type { Command, MembershipCommand } from "../../state/command.ts";
 import { decodeEnvelope, encodeInternalCommand, type ProposalId } from "../../state/command-codec.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";
@@ -67,13 +67,13 @@ export class MembershipChanges {
    * @param author Who asked for it.
    * @throws ReplicaError
    */
-  async change(command: MembershipCommand, author: Author): Promise<ApplyOutcome> {
+  async change(command: MembershipCommand, author: Principal): Promise<ApplyOutcome> {
     const { clock, machine, memberId: ownId, transport, isStrict } = this.#options;
     checkReconfiguration(command, { ownId, members: machine.members.list(), transport, isStrict });
     const deadlineMs = clock.nowMs() + this.#options.timeoutMs;
     for (;;) {
       const id = this.#options.nextId();
-      const context = encodeInternalCommand(id, machine.auth.loggedAuthor(author), command);
+      const context = encodeInternalCommand(id, machine.auth.principalToLog(author), command);
       const change = { transition: "auto", steps: stepsOf(command), context } as const;
       this.#options.admit(command, encodeConfChange(change).length);
       const outcome = this.#options.node.proposeConfChange(change);
@@ -92,8 +92,8 @@ export class MembershipChanges {
    */
   async promote(id: bigint): Promise<void> {
     checkLearnerReady(this.#options.node.status(), id);
-    const { result } = await this.change({ kind: "member-promote", id }, byMembers);
-    if (result.kind === "refused") throw result.error;
+    const { result } = await this.change({ kind: "member-promote", id }, systemUser);
+    if (result.kind === "rejected") throw result.error;
   }
 
   /** Applies a change's entry, to the state machine and to raft. Returns whose it was and what it came to. */
@@ -107,10 +107,10 @@ export class MembershipChanges {
       this.adopt(node.applyConfChange(entry));
       return undefined;
     }
-    const { id, author, command } = decodeEnvelope(change.context);
+    const { id, principal: author, command } = decodeEnvelope(change.context);
     const outcome = machine.apply(entry.index, entry.term, command, author);
     // A change that the table of members refuses is void on every member.
-    if (outcome.result.kind !== "refused") this.adopt(node.applyConfChange(entry));
+    if (outcome.result.kind !== "rejected") this.adopt(node.applyConfChange(entry));
     return { id, outcome };
   }
 

@@ -1,5 +1,5 @@
 // Gives a command its number and its envelope, sees that this member can take it on, and sends it on its way.
-import type { Author } from "../../state/auth/auth-command.ts";
+import type { Principal } from "../../state/auth/auth-command.ts";
 import type { AuthStore } from "../../state/auth/auth-store.ts";
 import type { Command } from "../../state/command.ts";
 import { encodeInternalCommand, encodeWireCommand, type ProposalId } from "../../state/command-codec.ts";
@@ -24,16 +24,16 @@ export class Proposer {
   }
 
   /** @param request The request as it came over the wire, which `command` was decoded from. */
-  submit(command: WireCommand, request: Uint8Array, author: Author, waiter: OutcomeWaiter): void {
+  submit(command: WireCommand, request: Uint8Array, author: Principal, waiter: OutcomeWaiter): void {
     const { auth, nextId } = this.#options;
     const id = nextId();
-    this.#propose(id, command, encodeWireCommand(id, auth.loggedAuthor(author), command.kind, request), waiter);
+    this.#propose(id, command, encodeWireCommand(id, auth.principalToLog(author), command.kind, request), waiter);
   }
 
-  submitInternal(command: InternalCommand, author: Author, waiter: OutcomeWaiter): void {
+  submitInternal(command: InternalCommand, author: Principal, waiter: OutcomeWaiter): void {
     const { auth, nextId } = this.#options;
     const id = nextId();
-    this.#propose(id, command, encodeInternalCommand(id, auth.loggedAuthor(author), command), waiter);
+    this.#propose(id, command, encodeInternalCommand(id, auth.principalToLog(author), command), waiter);
   }
 
   #propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter): void {

@@ -3,10 +3,10 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Gauge, Metrics } from "../../lib/metrics.ts";
 import type { Command } from "../../state/command.ts";
 import {
-  authorOf,
   type CommandEnvelope,
   decodeEnvelope,
   type ProposalId,
+  principalOf,
   proposalIdOf,
 } from "../../state/command-codec.ts";
 import type { ApplyOutcome } from "../../state/outcome.ts";
@@ -144,7 +144,9 @@ export class ProposalTable {
   envelopeOf(data: Uint8Array): CommandEnvelope {
     const id = proposalIdOf(data);
     const waiting = id.proposer === this.#proposer ? this.#get(id.sequence) : undefined;
-    return waiting === undefined ? decodeEnvelope(data) : { id, author: authorOf(data), command: waiting.command };
+    return waiting === undefined
+      ? decodeEnvelope(data)
+      : { id, principal: principalOf(data), command: waiting.command };
   }
 
   /** The proposal's entry is committed, though its outcome takes a while. From here on it does not time out. */

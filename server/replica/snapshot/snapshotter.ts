@@ -6,7 +6,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Counter, Histogram, Metrics } from "../../lib/metrics.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { MemberId, SnapshotMeta } from "../../raft/types.ts";
-import { type Backend, StorageError, type TableDump, type UntilWhole } from "../../storage/backend.ts";
+import { type Backend, StorageError, type TableDump, type WaitForCommandBoundary } from "../../storage/backend.ts";
 import type { TableName } from "../../storage/tables.ts";
 import type { SnapshotFile, SnapshotStore, SnapshotWriter } from "../../wal/snapshot-store.ts";
 import type { PeerResponse, Transport } from "../transport.ts";
@@ -20,7 +20,7 @@ export interface SnapshotterOptions {
   readonly metrics: Metrics;
   /** Called when a flush seals its rows; writes the position and says what state the rows are. */
   readonly onSeal: () => SnapshotMeta;
-  readonly untilWhole: UntilWhole;
+  readonly untilWhole: WaitForCommandBoundary;
   /** One that an earlier life received and did not install. */
   readonly unfinished: ReceivedSnapshot | undefined;
   /** The store failed; the process must stop. */

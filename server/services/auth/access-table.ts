@@ -8,8 +8,8 @@ import {
   type LeaseRevokeRequest,
   type LeaseTimeToLiveRequest,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import type { AccessRequest } from "../../state/auth/authorize.ts";
+import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import type { RpcPath } from "./rpc-path.ts";
 
 /**

@@ -1,9 +1,9 @@
 // Who calls, and whether it is let in: asked by the guard around every RPC. With accounts off that is one look at a boolean.
 import type { CallContext } from "nice-grpc-common";
 import type { Clock } from "../../lib/clock.ts";
+import type { Principal } from "../../state/auth/auth-command.ts";
+import type { AuthState } from "../../state/auth/authorize.ts";
 import { nameOfText } from "../../state/auth/user-role-codec.ts";
-import type { Author } from "../../state/auth/auth-command.ts";
-import type { AccountState } from "../../state/auth/authorize.ts";
 import { StateError } from "../../state/errors.ts";
 import type { ConnectionInfo } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
@@ -14,7 +14,7 @@ import type { Tokens } from "./tokens.ts";
 
 export interface AccessOptions {
   readonly clock: Clock;
-  readonly state: AccountState;
+  readonly state: AuthState;
   readonly tokens: Tokens;
   /** See {@link Replica.readBarrier}. */
   readonly readBarrier: () => Promise<void> | undefined;
@@ -22,7 +22,7 @@ export interface AccessOptions {
 
 export class Access {
   readonly changes: AccountChanges;
-  readonly #state: AccountState;
+  readonly #state: AuthState;
   readonly #tokens: Tokens;
   readonly #stranger: Stranger;
   readonly #readBarrier: AccessOptions["readBarrier"];
@@ -82,7 +82,7 @@ export class Access {
   }
 
   /** Who calls, for what is done in its name when the call is over; undefined where nobody is known. */
-  async authorOf(context: CallContext): Promise<Author> {
+  async authorOf(context: CallContext): Promise<Principal> {
     try {
       return (await this.callerOf(context)).author;
     } catch (error) {

@@ -1,14 +1,14 @@
 // Who calls, as far as the member knows, and whether it may do what it wants. Asked anew whenever a request has waited:
 // rights may have been taken back meanwhile.
 import type { ByteString } from "../../lib/byte-string.ts";
-import type { Author } from "../../state/auth/auth-command.ts";
-import { type AccessRequest, type AccountState, checkRights } from "../../state/auth/authorize.ts";
+import type { Principal } from "../../state/auth/auth-command.ts";
+import { type AccessRequest, type AuthState, authorize } from "../../state/auth/authorize.ts";
 import { StateError } from "../../state/errors.ts";
 import { AccessError } from "./access-error.ts";
 
 export interface Caller {
   /** Who is named as the author of what it writes. */
-  readonly author: Author;
+  readonly author: Principal;
   /**
    * @throws StateError `permission-denied`, `auth-changed`, `user-empty`
    * @throws AccessError `invalid-token` if the user's password has changed since the login.
@@ -21,9 +21,9 @@ export interface Caller {
 /** Somebody that did not say who it is. It may do everything while accounts are off, and nothing while they are on. */
 export class Stranger implements Caller {
   readonly author = undefined;
-  readonly #state: AccountState;
+  readonly #state: AuthState;
 
-  constructor(state: AccountState) {
+  constructor(state: AuthState) {
     this.#state = state;
   }
 
@@ -42,14 +42,14 @@ export type TokenOrigin = { readonly passwordHash: string } | { readonly authRev
 /** A user that has shown who it is. */
 export class KnownUser implements Caller {
   readonly author: ByteString;
-  readonly #state: AccountState;
+  readonly #state: AuthState;
   /** Later auth changes invalidate the caller's access to keys. Infinite if they do not. */
   readonly #authRevision: number = Number.POSITIVE_INFINITY;
   /** The password hash at the time of the login, if known. */
   #passwordHash: string | undefined;
 
   /** @param origin Omitted for a user identified by a certificate, who is not affected by password changes. */
-  constructor(state: AccountState, name: ByteString, origin?: TokenOrigin) {
+  constructor(state: AuthState, name: ByteString, origin?: TokenOrigin) {
     this.#state = state;
     this.author = name;
     if (origin === undefined) return;
@@ -65,20 +65,20 @@ export class KnownUser implements Caller {
       this.checkStill(request);
       return;
     }
-    const rights = auth.rightsOf(this.author);
+    const rights = auth.permissionsOf(this.author);
     if (rights === undefined || (request === "root" && !rights.isRoot)) throw new StateError("permission-denied");
     this.#checkPassword();
   }
 
   checkStill(request: AccessRequest): void {
     if (!this.#state.auth.isEnabled) return;
-    checkRights(this.#state, this.author, request);
+    authorize(this.#state, this.author, request);
     this.#checkPassword();
   }
 
   #checkPassword(): void {
     const { auth } = this.#state;
-    const current = auth.rightsOf(this.author)?.user.passwordHash;
+    const current = auth.permissionsOf(this.author)?.user.passwordHash;
     // While no auth change is newer than a JWT, the stored password is the one it was issued for. Access to keys is
     // only granted in that state, so the hash is known for every watch.
     if (Number.isFinite(this.#authRevision) && this.#authRevision >= auth.revision) this.#passwordHash = current;

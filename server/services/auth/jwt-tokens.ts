@@ -3,8 +3,8 @@
 import { createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import { jwtVerify, SignJWT } from "jose";
 import type { Clock } from "../../lib/clock.ts";
+import type { AuthState } from "../../state/auth/authorize.ts";
 import { nameOfText, textOfName, type User } from "../../state/auth/user-role-codec.ts";
-import type { AccountState } from "../../state/auth/authorize.ts";
 import { AccessError } from "./access-error.ts";
 import { type Caller, KnownUser } from "./caller.ts";
 import type { JwtSignMethod } from "./jwt-sign-methods.ts";
@@ -27,7 +27,7 @@ interface KnownToken {
 type Key = KeyObject | Uint8Array;
 
 export class JwtTokens implements Tokens {
-  readonly #state: AccountState;
+  readonly #state: AuthState;
   readonly #clock: Clock;
   readonly #keys: JwtKeys;
   readonly #signingKey: Key | undefined;
@@ -35,7 +35,7 @@ export class JwtTokens implements Tokens {
   readonly #known = new KnownTokens<KnownToken>();
 
   /** @throws Error when the keys are none, or not for this method. */
-  constructor(state: AccountState, clock: Clock, keys: JwtKeys) {
+  constructor(state: AuthState, clock: Clock, keys: JwtKeys) {
     this.#state = state;
     this.#clock = clock;
     this.#keys = keys;

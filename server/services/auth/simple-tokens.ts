@@ -4,8 +4,8 @@ import { createHash, randomInt } from "node:crypto";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { Login } from "../../replica/simple-token-table.ts";
+import { systemUser } from "../../state/auth/auth-command.ts";
 import type { User } from "../../state/auth/user-role-codec.ts";
-import { byMembers } from "../../state/auth/auth-command.ts";
 import { AccessError } from "./access-error.ts";
 import { type Caller, KnownUser } from "./caller.ts";
 import { KnownTokens, type Tokens } from "./tokens.ts";
@@ -60,9 +60,9 @@ export class SimpleTokens implements Tokens {
   async issue({ name, passwordHash }: User): Promise<string | undefined> {
     const secret = Array.from({ length: 16 }, () => letters[randomInt(letters.length)]).join("");
     const login = { kind: "login", name, passwordHash, tokenDigest: digestOf(secret) } as const;
-    const { result } = await this.#replica.proposeInternal(login, byMembers);
+    const { result } = await this.#replica.proposeInternal(login, systemUser);
     if (result.kind === "login") return `${secret}.${result.index}`;
-    if (result.kind === "refused" && result.error.code !== "auth-changed") throw result.error;
+    if (result.kind === "rejected" && result.error.code !== "auth-changed") throw result.error;
     return undefined;
   }
 }

@@ -21,8 +21,8 @@ import {
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { pause } from "../../lib/sleep.ts";
-import type { Author } from "../../state/auth/auth-command.ts";
+import { sleep } from "../../lib/sleep.ts";
+import type { Principal } from "../../state/auth/auth-command.ts";
 import { toErrorAfterWrite } from "../grpc/errors.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
@@ -33,7 +33,7 @@ export interface OwnershipQueuesOptions {
   readonly calls: WaitingCalls;
   readonly clock: Clock;
   /** The user who makes a call; undefined where nobody is known. */
-  readonly authorOf: (context: CallContext) => Promise<Author>;
+  readonly authorOf: (context: CallContext) => Promise<Principal>;
   /** Of this member's state; it may lag behind. */
   readonly currentRevision: () => number;
 }
@@ -72,7 +72,7 @@ interface Place {
   readonly key: Uint8Array;
   readonly leaseId: bigint;
   /** Whose call it is. */
-  readonly author: Author;
+  readonly author: Principal;
   /** Of this member when the call began. */
   readonly begunAt: number;
   /** Create revision of the key, and the revision of this call's write; 0 until they are known. */
@@ -138,7 +138,7 @@ export class OwnershipQueues {
     });
   }
 
-  async #placeFor(claim: Claim, caller: LocalCaller, author: Author): Promise<Place> {
+  async #placeFor(claim: Claim, caller: LocalCaller, author: Principal): Promise<Place> {
     const prefix = `${byteStringFrom(claim.name)}/`;
     const leaseId = claim.leaseId || (await this.#options.store.grantLease(ownTtlSeconds, caller)).ID;
     return {
@@ -194,7 +194,7 @@ export class OwnershipQueues {
         const mayPass = error instanceof ServerError && error.code === Status.UNAVAILABLE;
         if (!mayPass || delayMs > pauseMs.last) throw error;
       }
-      await pause(this.#options.clock, delayMs, caller.signal);
+      await sleep(this.#options.clock, delayMs, caller.signal);
       caller.signal.throwIfAborted();
     }
   }

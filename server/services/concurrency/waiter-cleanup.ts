@@ -5,11 +5,11 @@ import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { pause } from "../../lib/sleep.ts";
+import { sleep } from "../../lib/sleep.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import type { Replica } from "../../replica/replica.ts";
-import type { Author } from "../../state/auth/auth-command.ts";
+import type { Principal } from "../../state/auth/auth-command.ts";
 import { decodeTxn } from "../../state/request-codec.ts";
 
 export interface DeparturesOptions {
@@ -30,13 +30,13 @@ export class Departures {
   }
 
   /** Carries out `request` in the name of its author. It must be safe to repeat. */
-  commit(request: Partial<TxnRequest>, author: Author): void {
+  commit(request: Partial<TxnRequest>, author: Principal): void {
     const bytes = TxnRequest.encode(TxnRequest.create(request)).finish();
     this.#add(() => this.#options.replica.propose(decodeTxn(new WireReader(bytes)), bytes, author));
   }
 
   /** Ends a lease, and what is attached to it. */
-  revokeLease(id: bigint, author: Author): void {
+  revokeLease(id: bigint, author: Principal): void {
     this.#add(() => this.#options.replica.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, author));
   }
 
@@ -77,7 +77,7 @@ export class Departures {
         // The member has ended, and what it leaves behind goes with its lease.
         if (error.code === "stopped") return;
       }
-      await pause(clock, delayMs, signal);
+      await sleep(clock, delayMs, signal);
     }
   }
 }

@@ -1,6 +1,6 @@
 // What a member shows of its insides below /debug/: numbers always, profiles with --enable-pprof, and the log's level,
 // which can be changed from the machine that the member runs on.
-import type { LogLevelDial } from "../../lib/logger.ts";
+import type { MutableLogLevel } from "../../lib/logger.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, readBody } from "../../transport/http/http-handler.ts";
 import type { Profiles } from "./profiles.ts";
 
@@ -8,7 +8,7 @@ export interface DebugPagesOptions {
   /** By name, what /debug/vars shows. Asked for anew each time. */
   readonly variables: () => { readonly [name: string]: unknown };
   readonly profiles: Profiles | undefined;
-  readonly logLevel: LogLevelDial;
+  readonly logLevel: MutableLogLevel;
 }
 
 const bodyBytesMax = 1024;
@@ -42,7 +42,7 @@ export function createDebugPages({ variables, profiles, logLevel }: DebugPagesOp
 }
 
 /** GET shows the level, PUT sets it, both as `{"level":"debug"}`, the form that zap's users know. */
-function answerLevel(request: HttpRequest, body: Buffer, dial: LogLevelDial): HttpResponse {
+function answerLevel(request: HttpRequest, body: Buffer, dial: MutableLogLevel): HttpResponse {
   if (request.method === "GET") return json({ level: dial.level });
   if (request.method !== "PUT") return text(405, "Method Not Allowed\n", { allow: "GET, PUT" });
   // A page in a browser on this machine may send requests here, too, and says where it comes from.

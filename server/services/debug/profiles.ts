@@ -1,7 +1,7 @@
 // Profiles of this process, by V8's own profiler, in the form that pprof reads.
 import { type HeapProfiler, type Profiler, Session } from "node:inspector";
 import type { Clock } from "../../lib/clock.ts";
-import { pause } from "../../lib/sleep.ts";
+import { sleep } from "../../lib/sleep.ts";
 import { encodeProfile, type Frame, type Sample } from "./pprof-format.ts";
 
 /** Time between two looks at the stack: a hundred a second, as Go does. */
@@ -30,7 +30,7 @@ export class Profiles {
       session.post("Profiler.enable");
       session.post("Profiler.setSamplingInterval", { interval: sampleMicroseconds });
       session.post("Profiler.start");
-      await pause(this.#clock, seconds * 1000, signal);
+      await sleep(this.#clock, seconds * 1000, signal);
       const { profile } = await new Promise<Profiler.StopReturnType>((resolve, reject) => {
         session.post("Profiler.stop", (error, result) => (error === null ? resolve(result) : reject(error)));
       });

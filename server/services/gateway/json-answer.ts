@@ -39,7 +39,7 @@ async function* inPieces(
 ): AsyncGenerator<string, void, undefined> {
   const budget = room.budgetFor(answer.length);
   // It is there already. What it does is to keep the next one waiting.
-  budget.force(answer.length);
+  budget.reserve(answer.length);
   try {
     yield beginning;
     while (!writer.isDone) {
@@ -47,6 +47,6 @@ async function* inPieces(
       yield writer.next();
     }
   } finally {
-    budget.giveBack(answer.length);
+    budget.release(answer.length);
   }
 }

@@ -76,7 +76,7 @@ export class JsonRequest {
 
   /** Nothing of the request is needed any more. */
   release(): void {
-    this.#options.budget.giveBack(this.#heldBytes);
+    this.#options.budget.release(this.#heldBytes);
     this.#heldBytes = 0;
   }
 
@@ -93,7 +93,7 @@ export class JsonRequest {
 
   #hold(bytes: number): void {
     if (this.#heldBytes + bytes > this.#textBytesMax) throw this.#tooLarge();
-    if (!this.#options.budget.take(bytes)) throw new RefusedRequest("too many request bytes wait to be served");
+    if (!this.#options.budget.tryReserve(bytes)) throw new RefusedRequest("too many request bytes wait to be served");
     this.#heldBytes += bytes;
   }
 

@@ -5,7 +5,7 @@ import { ServerError, Status } from "nice-grpc-common";
 import { RangeRequest, RangeStreamResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { pause } from "../../lib/sleep.ts";
+import { sleep } from "../../lib/sleep.ts";
 import { discardBody, type HttpHandler, type HttpRequest, textResponse } from "../../transport/http/http-handler.ts";
 import { type BasicAccounts, challenge, isUnknownCaller } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
@@ -170,7 +170,7 @@ async function* watchRequests(
   const create = { key, rangeEnd, startRevision: fromRevision };
   yield encode({ requestUnion: { $case: "createRequest", value: create } });
   while (!signal.aborted) {
-    await pause(clock, keepAliveMs, signal);
+    await sleep(clock, keepAliveMs, signal);
     if (!signal.aborted) yield encode({ requestUnion: { $case: "progressRequest", value: {} } });
   }
 }

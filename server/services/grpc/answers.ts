@@ -125,7 +125,7 @@ export class RangeAnswer implements WireAnswer {
     const { revision, keyValues, hasMore, count } = this.#result;
     let end = this.#header.writeTo(target, at, revision);
     if (keyValues instanceof KeyValueBlocks) {
-      for (const piece of keyValues.pieces) end = putBytes(target, end, piece);
+      for (const piece of keyValues.chunks) end = putBytes(target, end, piece);
     } else for (const keyValue of keyValues) end = putField(target, end, 0x12, keyValue);
     if (hasMore) {
       target[end++] = 0x18;

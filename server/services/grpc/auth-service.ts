@@ -4,6 +4,8 @@ import type { CallContext } from "nice-grpc-common";
 import { AuthDefinition, type ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Replica } from "../../replica/replica.ts";
+import type { AuthCommand } from "../../state/auth/auth-command.ts";
+import { rootName } from "../../state/auth/auth-store.ts";
 import {
   nameOfText,
   type Permission,
@@ -11,8 +13,6 @@ import {
   textOfName,
   toPermissionMessage,
 } from "../../state/auth/user-role-codec.ts";
-import type { AuthCommand } from "../../state/auth/auth-command.ts";
-import { rootName } from "../../state/auth/auth-store.ts";
 import { StateError } from "../../state/errors.ts";
 import { isEmptyRange, type KeyRange, keyRangeOf } from "../../state/key-range.ts";
 import { AccessError } from "../auth/access-error.ts";

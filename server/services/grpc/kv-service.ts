@@ -65,7 +65,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     if (barrier !== undefined) await barrier;
     const headerRevision = machine.mvcc.currentRevision;
     const revision = machine.mvcc.resolveRevision(operation.revision);
-    const release = machine.mvcc.hold(revision);
+    const release = machine.mvcc.pin(revision);
     let isBegun = false;
     try {
       for await (const chunk of streamAt(revision, headerRevision, operation, context)) {
@@ -97,7 +97,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     const readPart = (range: KeyRange, part: Partial<RangeOperation>, isCounted: boolean) => {
       // What a snapshot that came between two parts has compacted, nobody holds.
       const isHeld = machine.mvcc.generation === generation;
-      const read = machine.readRange({ ...operation, ...part, range, revision }, { isCounted, isHeld });
+      const read = machine.readRange({ ...operation, ...part, range, revision }, { isCounted, isPinned: isHeld });
       generation = machine.mvcc.generation;
       return reads.run(read, context);
     };
@@ -264,7 +264,7 @@ export function expectResult<K extends CommandResult["kind"]>(
   result: CommandResult,
   kind: K,
 ): Extract<CommandResult, { kind: K }> {
-  if (result.kind === "refused") throw result.error;
+  if (result.kind === "rejected") throw result.error;
   if (result.kind !== kind) throw new Error(`a ${kind} came out as ${result.kind}`);
   return result as Extract<CommandResult, { kind: K }>;
 }

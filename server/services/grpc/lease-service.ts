@@ -179,7 +179,7 @@ export function createLeaseService(options: LeaseServiceOptions): ServiceImpleme
         const id = ID === 0n ? randomLeaseId(options.random) : ID;
         const { result } = await replica.proposeInternal({ kind: "lease-grant", id, ttlSeconds }, author);
         // An id that we drew may be taken; one that the client chose is its own affair.
-        if (ID === 0n && result.kind === "refused" && result.error.code === "lease-exists") continue;
+        if (ID === 0n && result.kind === "rejected" && result.error.code === "lease-exists") continue;
         const granted = expectResult(result, "lease-grant");
         return {
           header: header.fields(granted.revision),

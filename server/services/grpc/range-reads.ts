@@ -52,11 +52,11 @@ export interface Read<Result> {
   /** Gives the answer once it is complete. */
   step(rowsMax: number): Result | undefined;
   /** Must be called before it waits. */
-  hold(): void;
+  pin(): void;
   /** Must be called for one that is given up. */
   close(): void;
   /** The same read of the state as it is now, after a step has met a StateReplacedError. */
-  again(): Read<Result>;
+  restart(): Read<Result>;
 }
 
 type Answer = RangeResult | TxnResult | KeyValueBlocks;
@@ -111,7 +111,7 @@ export class RangeReads {
       read.close();
       throw new ReplicaError("too-many-requests");
     }
-    read.hold();
+    read.pin();
     return new Promise<Result>((resolve, reject) => {
       // A job is resolved with what its own read gives.
       const job = { read, heldBytes: 0, caller, resolve: resolve as Job["resolve"], reject };
@@ -137,8 +137,8 @@ export class RangeReads {
     const bytes = "answer" in job.caller ? responseBytes : 2 * responseBytes;
     const addedBytes = bytes - job.heldBytes;
     job.heldBytes = bytes;
-    if (addedBytes >= 0) this.#pool.force(addedBytes);
-    else this.#pool.giveBack(-addedBytes);
+    if (addedBytes >= 0) this.#pool.reserve(addedBytes);
+    else this.#pool.release(-addedBytes);
   }
 
   /** Whether the memory allows an active job to take another step. */
@@ -249,8 +249,8 @@ export class RangeReads {
   /** Its client need not know that a snapshot came in between. */
   #beginAgain(job: Job): number | undefined {
     try {
-      job.read = job.read.again();
-      job.read.hold();
+      job.read = job.read.restart();
+      job.read.pin();
       return undefined;
     } catch (error) {
       job.reject(error);

@@ -23,7 +23,7 @@ function writeRangeFields(writer: WireWriter, result: RangeResult): void {
 /** Blocks are fields already. */
 function writeKeyValues(writer: WireWriter, field: number, keyValues: KeyValueList): void {
   if (keyValues instanceof KeyValueBlocks) {
-    const { pieces } = keyValues;
+    const { chunks: pieces } = keyValues;
     for (let i = pieces.length - 1; i >= 0; i--) writer.reference(pieces[i] as Uint8Array);
   } else for (let i = keyValues.length - 1; i >= 0; i--) writer.bytesField(field, keyValues[i] as Uint8Array);
 }
@@ -59,7 +59,7 @@ export function toRangeAnswer(header: Header, result: RangeResult): Answer {
   const writer = new WireWriter(headerHintBytes);
   writeRangeFields(writer, result);
   header.write(writer, result.revision);
-  return new EncodedMessage(writer.finishPieces());
+  return new EncodedMessage(writer.finishChunks());
 }
 
 /** One chunk of a stream; the last one carries header, more and count. */
@@ -92,7 +92,7 @@ export function toDeleteRangeAnswer(header: Header, result: DeleteRangeResult): 
   const writer = new WireWriter(sizeHintOf(result.previous));
   writeDeleteRangeFields(writer, result);
   header.write(writer, result.revision);
-  return new EncodedMessage(writer.finishPieces());
+  return new EncodedMessage(writer.finishChunks());
 }
 
 export function toTxnAnswer(header: Header, result: TxnResult): Answer {
@@ -100,7 +100,7 @@ export function toTxnAnswer(header: Header, result: TxnResult): Answer {
   const writer = new WireWriter(1024);
   writeTxnFields(writer, result);
   header.write(writer, result.revision);
-  return new EncodedMessage(writer.finishPieces());
+  return new EncodedMessage(writer.finishChunks());
 }
 
 function isPlainPut(result: OperationResult): boolean {
@@ -178,5 +178,5 @@ export function toLeaseTimeAnswer(
   writer.int64Field(3, BigInt(time?.remainingSeconds ?? -1));
   writer.int64Field(2, id);
   header.write(writer, header.currentRevision);
-  return new EncodedMessage(writer.finishPieces());
+  return new EncodedMessage(writer.finishChunks());
 }

@@ -24,7 +24,7 @@ export function createSnapshotCall({
     const snapshot = await snapshots.take(context.signal);
     let remainingBytes = snapshot.sizeBytes;
     try {
-      for await (const piece of snapshot.pieces()) {
+      for await (const piece of snapshot.chunks()) {
         for (let at = 0; at < piece.length; at += blobBytes) {
           // The snapshot may have been taken, or may still be downloading, after the caller lost the root role.
           caller.check("root");

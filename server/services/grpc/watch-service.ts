@@ -61,7 +61,7 @@ function serveStream(
   const makeWatcher = (create: WatchCreate, refusal: string | undefined): void => {
     if (stream.isClosed) return;
     if (refusal !== undefined) {
-      hub.refuse(stream, refusal);
+      hub.reject(stream, refusal);
       return;
     }
     hub.create(stream, create);

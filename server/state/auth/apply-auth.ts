@@ -3,9 +3,9 @@
 import type { ByteString } from "../../lib/byte-string.ts";
 import { StateError } from "../errors.ts";
 import { type KeyRange, rangeEndOf } from "../key-range.ts";
-import { comparePermissions, type Permission, type Role, type User } from "./user-role-codec.ts";
 import type { AuthCommand } from "./auth-command.ts";
 import { type AuthStore, rootName } from "./auth-store.ts";
+import { comparePermissions, type Permission, type Role, type User } from "./user-role-codec.ts";
 
 /** @throws StateError Nothing was changed then. */
 export function applyAuth(auth: AuthStore, command: AuthCommand): void {
@@ -44,7 +44,7 @@ export function applyAuth(auth: AuthStore, command: AuthCommand): void {
       if (auth.isEnabled && isLastRoot) throw new StateError("invalid-auth-management");
       const user = userOf(auth, command.name);
       if (!user.roles.includes(command.role)) throw new StateError("role-not-granted");
-      withdraw(auth, user, command.role);
+      revokeRole(auth, user, command.role);
       break;
     }
     case "role-add":
@@ -55,7 +55,7 @@ export function applyAuth(auth: AuthStore, command: AuthCommand): void {
       if (auth.isEnabled && command.name === rootName) throw new StateError("invalid-auth-management");
       roleOf(auth, command.name);
       auth.removeRole(command.name);
-      for (const user of auth.usersWith(command.name)) withdraw(auth, user, command.name);
+      for (const user of auth.usersWith(command.name)) revokeRole(auth, user, command.name);
       break;
     case "role-grant-permission": {
       const role = roleOf(auth, command.name);
@@ -101,7 +101,7 @@ function roleOf(auth: AuthStore, name: ByteString): Role {
   return role;
 }
 
-function withdraw(auth: AuthStore, user: User, role: ByteString): void {
+function revokeRole(auth: AuthStore, user: User, role: ByteString): void {
   auth.setUser({ ...user, roles: user.roles.filter((name) => name !== role) });
 }
 

@@ -3,8 +3,8 @@ import type { Permission_Type } from "../../../proto/gen/authpb/auth.ts";
 import { AccountCommand } from "../../../proto/gen/quoratepb/command.ts";
 import { byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import { keyRangeOf } from "../key-range.ts";
-import { permissionTypeOf, toPermissionMessage } from "./user-role-codec.ts";
 import type { AuthCommand } from "./auth-command.ts";
+import { permissionTypeOf, toPermissionMessage } from "./user-role-codec.ts";
 
 export function encodeAuthCommand(command: AuthCommand): Uint8Array {
   return AccountCommand.encode(AccountCommand.fromPartial(fieldsOf(command))).finish();

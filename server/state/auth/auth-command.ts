@@ -54,7 +54,7 @@ export interface LoginCommand {
  * Who asked for a command: a user's name; `""` where the members did by themselves; undefined where accounts did not count
  * when it was proposed.
  */
-export type Author = ByteString | undefined;
+export type Principal = ByteString | undefined;
 
 /** The end of a lease, an alarm, a compaction that nobody asked for. No user has this name. */
-export const byMembers = "" satisfies Author;
+export const systemUser = "" satisfies Principal;

@@ -5,15 +5,15 @@ import { OrderedMap } from "../../lib/ordered-map.ts";
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import { type AuthPosition, initialAuthPosition, readAuthPosition, writeAuthPosition } from "../meta.ts";
-import { decodeRole, decodeUser, encodeRole, encodeUser, type Role, type User } from "./user-role-codec.ts";
-import type { Author } from "./auth-command.ts";
+import type { Principal } from "./auth-command.ts";
 import { GrantedRanges } from "./granted-ranges.ts";
+import { decodeRole, decodeUser, encodeRole, encodeUser, type Role, type User } from "./user-role-codec.ts";
 
 /** Who has the role of this name may do everything; the user of this name must have it while accounts are on. */
 export const rootName: ByteString = "root";
 
 /** What a user may do. */
-export interface Rights {
+export interface UserPermissions {
   readonly user: User;
   /** Everything, members and accounts included. */
   readonly isRoot: boolean;
@@ -27,7 +27,7 @@ export class AuthStore {
   #users = new OrderedMap<User>();
   #roles = new OrderedMap<Role>();
   /** Of users that asked since the last change. */
-  readonly #rights = new Map<ByteString, Rights>();
+  readonly #granted = new Map<ByteString, UserPermissions>();
 
   constructor(backend: Backend) {
     this.#backend = backend;
@@ -37,7 +37,7 @@ export class AuthStore {
   /** Takes up what the tables hold: at the start, and when a snapshot has replaced them. */
   reload(): void {
     this.#position = readAuthPosition(this.#backend);
-    this.#rights.clear();
+    this.#granted.clear();
     this.#users = new OrderedMap();
     this.#roles = new OrderedMap();
     for (const { key, value } of this.#backend.scan("authUsers", "", undefined)) {
@@ -56,9 +56,9 @@ export class AuthStore {
     return this.#position.revision;
   }
 
-  /** How the log names a command's author: only where accounts count, so that without them earlier versions can read it. */
-  loggedAuthor(author: Author): Author {
-    return this.isEnabled ? author : undefined;
+  /** How the log names a command's principal: only where accounts count, so that without them earlier versions can read it. */
+  principalToLog(principal: Principal): Principal {
+    return this.isEnabled ? principal : undefined;
   }
 
   /** Switches accounts on or off. That alone does not count as a change of them. */
@@ -116,25 +116,25 @@ export class AuthStore {
 
   /** To be called once with every command that changed users or roles. */
   countChange(): void {
-    this.#rights.clear();
+    this.#granted.clear();
     this.#setPosition({ ...this.#position, revision: this.#position.revision + 1 });
   }
 
   /** What a user may do; undefined for one that does not exist. */
-  rightsOf(name: ByteString): Rights | undefined {
-    const known = this.#rights.get(name);
+  permissionsOf(name: ByteString): UserPermissions | undefined {
+    const known = this.#granted.get(name);
     if (known !== undefined) return known;
     const user = this.#users.get(name);
     if (user === undefined) return undefined;
     const permissions = user.roles.flatMap((role) => this.#roles.get(role)?.permissions ?? []);
-    const rights = {
+    const granted = {
       user,
       isRoot: user.roles.includes(rootName),
       readable: new GrantedRanges(permissions.filter(({ type }) => type !== "write").map(({ range }) => range)),
       writable: new GrantedRanges(permissions.filter(({ type }) => type !== "read").map(({ range }) => range)),
     };
-    this.#rights.set(name, rights);
-    return rights;
+    this.#granted.set(name, granted);
+    return granted;
   }
 
   #setPosition(position: AuthPosition): void {

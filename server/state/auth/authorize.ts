@@ -5,10 +5,10 @@ import type { Command, Operation, PutOperation, RangeOperation, TxnOperation } f
 import { StateError } from "../errors.ts";
 import type { KeyRange } from "../key-range.ts";
 import type { LeaseStore } from "../lease/lease-store.ts";
-import { type Author, byMembers } from "./auth-command.ts";
-import type { AuthStore, Rights } from "./auth-store.ts";
+import { type Principal, systemUser } from "./auth-command.ts";
+import type { AuthStore, UserPermissions } from "./auth-store.ts";
 
-export interface AccountState {
+export interface AuthState {
   readonly auth: AuthStore;
   readonly leases: LeaseStore;
 }
@@ -27,72 +27,76 @@ export type AccessRequest =
   | { readonly kind: "user-get" | "role-get"; readonly name: ByteString };
 
 /**
- * Whether somebody with these rights may do it. Every key that a request reads, writes or could write counts, in both
+ * Whether somebody with these granted may do it. Every key that a request reads, writes or could write counts, in both
  * branches of a txn, whatever its comparisons say; what is not listed here takes the role root.
  */
-export function allows(leases: LeaseStore, rights: Rights, request: AccessRequest): boolean {
-  if (rights.isRoot) return true;
+export function allows(leases: LeaseStore, granted: UserPermissions, request: AccessRequest): boolean {
+  if (granted.isRoot) return true;
   switch (request.kind) {
     case "range":
     case "watch":
-      return rights.readable.cover(request.range);
+      return granted.readable.cover(request.range);
     case "put":
-      return allowsPut(leases, rights, request);
+      return allowsPut(leases, granted, request);
     case "delete-range":
-      return rights.writable.cover(request.range) && (!request.wantsPrevious || rights.readable.cover(request.range));
+      return granted.writable.cover(request.range) && (!request.wantsPrevious || granted.readable.cover(request.range));
     case "txn":
-      return allowsTxn(leases, rights, request);
+      return allowsTxn(leases, granted, request);
     case "lease-grant":
       return true;
     // Whoever ends a lease deletes its keys, and whoever renews it keeps them.
     case "lease-revoke":
     case "lease-renew":
-      return !leases.hasKeyIn(request.id, rights.writable.gaps);
+      return !leases.hasKeyIn(request.id, granted.writable.gaps);
     case "lease-keys":
-      return !leases.hasKeyIn(request.id, rights.readable.gaps);
+      return !leases.hasKeyIn(request.id, granted.readable.gaps);
     case "user-get":
-      return request.name === rights.user.name;
+      return request.name === granted.user.name;
     case "role-get":
-      return rights.user.roles.includes(request.name);
+      return granted.user.roles.includes(request.name);
     default:
       return false;
   }
 }
 
-function allowsPut(leases: LeaseStore, rights: Rights, { key, lease, wantsPrevious }: PutOperation): boolean {
-  if (!rights.writable.include(key) || (wantsPrevious && !rights.readable.include(key))) return false;
+function allowsPut(leases: LeaseStore, granted: UserPermissions, { key, lease, wantsPrevious }: PutOperation): boolean {
+  if (!granted.writable.include(key) || (wantsPrevious && !granted.readable.include(key))) return false;
   // The end of the lease would be the end of its other keys, too.
-  return lease === 0n || !leases.hasKeyIn(lease, rights.writable.gaps);
+  return lease === 0n || !leases.hasKeyIn(lease, granted.writable.gaps);
 }
 
-function allowsTxn(leases: LeaseStore, rights: Rights, { compares, success, failure }: TxnOperation): boolean {
+function allowsTxn(
+  leases: LeaseStore,
+  granted: UserPermissions,
+  { compares, success, failure }: TxnOperation,
+): boolean {
   const allowsOperation = (operation: Operation): boolean =>
-    operation.kind === "empty" || allows(leases, rights, operation);
+    operation.kind === "empty" || allows(leases, granted, operation);
   return (
-    compares.every(({ range }) => rights.readable.cover(range)) &&
+    compares.every(({ range }) => granted.readable.cover(range)) &&
     success.every(allowsOperation) &&
     failure.every(allowsOperation)
   );
 }
 
 /**
- * Refuses a command whose author may not give it now, whatever was true when it was proposed.
+ * Refuses a command whose principal may not give it now, whatever was true when it was proposed.
  * @throws StateError `user-empty`, `permission-denied`
  */
-export function checkAuthor({ auth, leases }: AccountState, command: Command, author: Author): void {
-  if (!auth.isEnabled || author === byMembers || isOfMembers(command)) return;
-  if (author === undefined) throw new StateError("user-empty");
-  checkRights({ auth, leases }, author, command);
+export function authorizeCommand({ auth, leases }: AuthState, command: Command, principal: Principal): void {
+  if (!auth.isEnabled || principal === systemUser || isInternal(command)) return;
+  if (principal === undefined) throw new StateError("user-empty");
+  authorize({ auth, leases }, principal, command);
 }
 
 /** @throws StateError `permission-denied` */
-export function checkRights({ auth, leases }: AccountState, user: ByteString, request: AccessRequest): void {
-  const rights = auth.rightsOf(user);
-  if (rights === undefined || !allows(leases, rights, request)) throw new StateError("permission-denied");
+export function authorize({ auth, leases }: AuthState, user: ByteString, request: AccessRequest): void {
+  const granted = auth.permissionsOf(user);
+  if (granted === undefined || !allows(leases, granted, request)) throw new StateError("permission-denied");
 }
 
 /** What no client can ask for. It may have been proposed before accounts counted, and must not be lost. */
-function isOfMembers(command: Command): boolean {
+function isInternal(command: Command): boolean {
   switch (command.kind) {
     case "lease-checkpoint":
     case "member-publish":

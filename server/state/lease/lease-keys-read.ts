@@ -3,7 +3,7 @@ import type { ByteString } from "../../lib/byte-string.ts";
 import { KeyValueBlocks } from "../mvcc/key-value-blocks.ts";
 import type { MvccStore } from "../mvcc/mvcc-store.ts";
 import { sortInSteps } from "../sort-in-steps.ts";
-import type { Pace, Steps } from "../work-budget.ts";
+import type { Steps, WorkBudget } from "../work-budget.ts";
 import { compareKeys, type LeaseStore } from "./lease-store.ts";
 
 /** `keys` of a LeaseTimeToLiveResponse. */
@@ -17,23 +17,23 @@ export interface LeaseKeysSource {
 }
 
 /** In byte order, as fields of the answer. */
-export function* readLeaseKeys(source: LeaseKeysSource, id: bigint, pace: Pace): Steps<KeyValueBlocks> {
+export function* readLeaseKeys(source: LeaseKeysSource, id: bigint, budget: WorkBudget): Steps<KeyValueBlocks> {
   const { mvcc, leases } = source;
   while (source.isStepping) yield;
   const revision = mvcc.currentRevision;
-  const detached = leases.noteDetached(id);
+  const detached = leases.trackDetached(id);
   let keys: readonly ByteString[];
   try {
-    keys = yield* leases.keysOf(id, pace);
+    keys = yield* leases.keysOf(id, budget);
   } finally {
     detached.stop();
   }
-  const isSame = mvcc.isWhole && mvcc.tableRevision === revision;
-  if (detached.keys.size > 0) keys = yield* sortInSteps([...new Set([...keys, ...detached.keys])], compareKeys, pace);
-  const answer = new KeyValueBlocks(keysField, pace);
+  const isSame = mvcc.isAtCommandBoundary && mvcc.tableRevision === revision;
+  if (detached.keys.size > 0) keys = yield* sortInSteps([...new Set([...keys, ...detached.keys])], compareKeys, budget);
+  const response = new KeyValueBlocks(keysField, budget);
   for (const key of keys) {
-    if (isSame || mvcc.versionAt(key, revision)?.lease === id) answer.addKey(key);
-    if (pace.spend(1)) yield;
+    if (isSame || mvcc.versionAt(key, revision)?.lease === id) response.addKey(key);
+    if (budget.spend(1)) yield;
   }
-  return answer;
+  return response;
 }

@@ -10,9 +10,9 @@ import type { Backend } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { KeyInterval } from "../key-range.ts";
 import { checkKeyRow, encodeKeyRow } from "../key-row.ts";
-import { clamp, type KeySpace, pieceBytes } from "../mvcc/key-space.ts";
+import { clamp, type KeySpace, segmentBytes } from "../mvcc/key-space.ts";
 import { sortInSteps } from "../sort-in-steps.ts";
-import type { Pace, Steps } from "../work-budget.ts";
+import type { Steps, WorkBudget } from "../work-budget.ts";
 
 /** Longest TTL that may be granted, as in etcd. */
 export const leaseTtlSecondsMax = 9_000_000_000;
@@ -31,7 +31,7 @@ export class LeaseStore {
   readonly #backend: Backend;
   readonly #keySpace: KeySpace;
   readonly #leases = new Map<bigint, Lease>();
-  readonly #noters = new Set<{ readonly id: bigint; readonly keys: Set<ByteString> }>();
+  readonly #trackers = new Set<{ readonly id: bigint; readonly keys: Set<ByteString> }>();
 
   constructor(backend: Backend, keySpace: KeySpace) {
     this.#backend = backend;
@@ -97,27 +97,27 @@ export class LeaseStore {
   /** Detaches a key that is attached to this lease. */
   detach(id: bigint, key: ByteString): void {
     this.#backend.remove("leaseKeys", this.#keyRowOf(id, key));
-    for (const noter of this.#noters) if (noter.id === id) noter.keys.add(key);
+    for (const tracker of this.#trackers) if (tracker.id === id) tracker.keys.add(key);
   }
 
   /** Notes the keys that are detached from a lease from now on, for whoever reads its keys in steps, until `stop`. */
-  noteDetached(id: bigint): { readonly keys: ReadonlySet<ByteString>; stop(): void } {
-    const noter = { id, keys: new Set<ByteString>() };
-    this.#noters.add(noter);
-    return { keys: noter.keys, stop: () => void this.#noters.delete(noter) };
+  trackDetached(id: bigint): { readonly keys: ReadonlySet<ByteString>; stop(): void } {
+    const tracker = { id, keys: new Set<ByteString>() };
+    this.#trackers.add(tracker);
+    return { keys: tracker.keys, stop: () => void this.#trackers.delete(tracker) };
   }
 
   /** Keys attached to a lease, in byte order. */
-  *keysOf(id: bigint, pace: Pace): Steps<readonly ByteString[]> {
+  *keysOf(id: bigint, budget: WorkBudget): Steps<readonly ByteString[]> {
     const keys: ByteString[] = [];
     let from: ByteString | undefined = leaseKeyOf(id);
     while (from !== undefined) {
-      const piece = this.#readKeys(id, from, pace.rowsLeft);
-      for (const key of piece.keys) keys.push(key);
-      from = piece.next;
-      if (pace.spend(piece.keys.length)) yield;
+      const chunk = this.#readKeys(id, from, budget.rowsLeft);
+      for (const key of chunk.keys) keys.push(key);
+      from = chunk.next;
+      if (budget.spend(chunk.keys.length)) yield;
     }
-    return hasLongKey(keys) ? yield* sortInSteps(keys, compareKeys, pace) : keys;
+    return hasLongKey(keys) ? yield* sortInSteps(keys, compareKeys, budget) : keys;
   }
 
   /** The same where there are at most `keysMax`; undefined where there are more. */
@@ -187,7 +187,7 @@ function restOf(
 
 /** Rows are ordered by the number of a long key's prefix first, which is the keys' order only while there is none. */
 function hasLongKey(keys: readonly ByteString[]): boolean {
-  return keys.some(({ length }) => length > pieceBytes);
+  return keys.some(({ length }) => length > segmentBytes);
 }
 
 /** In byte order. */

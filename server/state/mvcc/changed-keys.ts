@@ -7,7 +7,7 @@ import type { KeyVersion } from "./record.ts";
 const changedRevisionsMax = 2_000;
 const changedBytesMax = 4 * 1024 * 1024;
 
-interface Changing {
+interface ChangeSource {
   readonly currentRevision: number;
   readEvents(fromRevision: number, revisionsMax: number, bytesMax: number): readonly EventBatch[];
   versionAt(key: ByteString, revision: number): KeyVersion | undefined;
@@ -15,7 +15,7 @@ interface Changing {
 
 /** Each key that changed after `revision`, and whether it was there at `existedAt`. `undefined`: that is too much to look at. */
 export function changedKeys(
-  store: Changing,
+  store: ChangeSource,
   revision: number,
   existedAt: number,
 ): ReadonlyMap<ByteString, boolean> | undefined {

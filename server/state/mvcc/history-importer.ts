@@ -15,7 +15,7 @@ import {
 } from "./record.ts";
 import { eventKeyOf, type Revision } from "./revision.ts";
 
-export class HistoryWriter {
+export class HistoryImporter {
   readonly #mvcc: MvccStore;
   readonly #leases: LeaseStore;
 

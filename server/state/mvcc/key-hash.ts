@@ -11,7 +11,7 @@
 import { crc32c } from "../../lib/crc32c.ts";
 import { putUint32, putUint48 } from "../../lib/wire-put.ts";
 import { CorruptRecordError } from "../errors.ts";
-import type { Pace, Steps } from "../work-budget.ts";
+import type { Steps, WorkBudget } from "../work-budget.ts";
 import type { MvccStore } from "./mvcc-store.ts";
 import { decodeEventRow, keyOfKeyValue } from "./record.ts";
 import { eventKeyOf, revisionOfEventKey } from "./revision.ts";
@@ -36,10 +36,10 @@ const deleteMark = 0x74;
  * still being made.
  * @throws CorruptRecordError when a row is not what was written, or is missing.
  */
-export function* hashKeys(store: MvccStore, point: HashPoint, pace: Pace): Steps<number> {
+export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget): Steps<number> {
   const { revision, compactRevision } = point;
   if (revision <= 0) return bucket;
-  const lookedAt = yield* revisionThatKeeps(store, point, pace);
+  const keepRevision = yield* revisionThatKeeps(store, point, budget);
   const rowKey = Buffer.alloc(putKeyBytes + 1);
   rowKey[8] = 0x5f;
   rowKey[putKeyBytes] = deleteMark;
@@ -54,7 +54,7 @@ export function* hashKeys(store: MvccStore, point: HashPoint, pace: Pace): Steps
       const { kind, keyValue } = decodeEventRow(eventKey, value);
       let counts = true;
       if (main <= compactRevision) {
-        const version = kind === "put" ? store.versionAt(keyOfKeyValue(keyValue), lookedAt) : undefined;
+        const version = kind === "put" ? store.versionAt(keyOfKeyValue(keyValue), keepRevision) : undefined;
         counts = version?.modRevision === main && version.sub === sub;
       } else if (main > last) {
         checkNext(last, main);
@@ -66,7 +66,7 @@ export function* hashKeys(store: MvccStore, point: HashPoint, pace: Pace): Steps
         hash = crc32c(rowKey, 0, kind === "put" ? putKeyBytes : putKeyBytes + 1, hash);
         hash = crc32c(keyValue, 0, kind === "put" ? keyValue.length : keyFieldBytes(keyValue), hash);
       }
-      if (!pace.spend(1, value.length)) continue;
+      if (!budget.spend(1, value.length)) continue;
       // Rows must not change while they are walked: the walk begins anew behind this one.
       from = `${eventKey}\0`;
       isOver = false;
@@ -79,11 +79,11 @@ export function* hashKeys(store: MvccStore, point: HashPoint, pace: Pace): Steps
 }
 
 /** The revision whose versions count of what was compacted. */
-function* revisionThatKeeps(store: MvccStore, point: HashPoint, pace: Pace): Steps<number> {
+function* revisionThatKeeps(store: MvccStore, point: HashPoint, budget: WorkBudget): Steps<number> {
   const { revision, compactRevision, isOfCompaction } = point;
   if (isOfCompaction || compactRevision <= 0 || revision === compactRevision) return revision;
   const scan = store.scan(everything, revision, { limit: 1, isCounted: false });
-  yield* scan.walk(pace);
+  yield* scan.walk(budget);
   return scan.count > 0 ? revision : compactRevision;
 }
 

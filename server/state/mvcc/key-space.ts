@@ -24,7 +24,7 @@ import { CorruptRecordError } from "../errors.ts";
 import { escapeKey, unescapeKey } from "./key-escape.ts";
 
 /** Bytes of a key that a table key holds at most. Twice this, for escapes, and the rest must fit a table key. */
-export const pieceBytes = 900;
+export const segmentBytes = 900;
 
 const noPrefix = 0;
 
@@ -85,12 +85,12 @@ export class KeySpace {
 
   /** Where the rows of `key` are; undefined when no row can exist. */
   find(key: ByteString): KeyLocation | undefined {
-    if (key.length <= pieceBytes) return shortLocation(key);
+    if (key.length <= segmentBytes) return shortLocation(key);
     if (!this.#hasPrefixes) return undefined;
     let prefix = noPrefix;
     let at = 0;
-    for (; key.length - at > pieceBytes; at += pieceBytes) {
-      const tableKey = uint48ToByteString(prefix) + key.slice(at, at + pieceBytes);
+    for (; key.length - at > segmentBytes; at += segmentBytes) {
+      const tableKey = uint48ToByteString(prefix) + key.slice(at, at + segmentBytes);
       const row = this.#backend.get("prefixes", tableKey);
       if (row === undefined) return undefined;
       prefix = readPrefixNumber(tableKey, row);
@@ -100,11 +100,11 @@ export class KeySpace {
 
   /** Where the rows of `key` are or will be. Gives its leading pieces numbers when they have none. */
   findOrCreate(key: ByteString): KeyLocation {
-    if (key.length <= pieceBytes) return shortLocation(key);
+    if (key.length <= segmentBytes) return shortLocation(key);
     let prefix = noPrefix;
     let at = 0;
-    for (; key.length - at > pieceBytes; at += pieceBytes) {
-      const tableKey = uint48ToByteString(prefix) + key.slice(at, at + pieceBytes);
+    for (; key.length - at > segmentBytes; at += segmentBytes) {
+      const tableKey = uint48ToByteString(prefix) + key.slice(at, at + segmentBytes);
       const row = this.#backend.get("prefixes", tableKey);
       prefix = row === undefined ? this.#createPrefix(tableKey) : readPrefixNumber(tableKey, row);
     }
@@ -143,17 +143,17 @@ export class KeySpace {
 
   /** The bytes that a prefix stands for. */
   expand(prefix: number): ByteString {
-    const pieces: ByteString[] = [];
+    const segments: ByteString[] = [];
     let current = prefix;
     while (current !== noPrefix) {
       const number = uint48ToByteString(current);
       const row = this.#backend.get("prefixParents", number);
       if (row === undefined) throw new CorruptRecordError("prefixParents", number);
       const tableKey = decodePrefixRow("prefixParents", number, row);
-      pieces.push(tableKey.slice(6));
+      segments.push(tableKey.slice(6));
       current = uint48FromByteString(tableKey, 0);
     }
-    return pieces.reverse().join("");
+    return segments.reverse().join("");
   }
 
   /** The stretches that together hold the keys in [from, to), in order; no `to` means to the end. */
@@ -212,7 +212,7 @@ function readPrefixNumber(tableKey: ByteString, row: Uint8Array): number {
 
 /** A bound longer than any rest, as the bound that parts the rests in the same place. */
 export function clamp(bound: ByteString): ByteString {
-  return bound.length > pieceBytes ? `${bound.slice(0, pieceBytes)}\0` : bound;
+  return bound.length > segmentBytes ? `${bound.slice(0, segmentBytes)}\0` : bound;
 }
 
 function shortSpan(from: ByteString, to: ByteString | undefined): KeySpan {
@@ -260,23 +260,23 @@ function* spansUnder(
   const number = uint48ToByteString(prefix);
   const end = uint48ToByteString(prefix + 1);
   let lower = clamp(from);
-  let seekFrom = number + from.slice(0, pieceBytes);
+  let seekFrom = number + from.slice(0, segmentBytes);
   // Each continuation is looked up anew: the store may change between two spans.
   for (;;) {
     const continuation = reader.first("prefixes", seekFrom, end);
     if (continuation === undefined) break;
-    const piece = continuation.key.slice(6);
-    if (to !== undefined && piece >= to) break;
-    const afterPiece = `${piece}\0`;
-    seekFrom = number + afterPiece;
-    if (lower < afterPiece) yield make(lower, to !== undefined && to < afterPiece ? clamp(to) : afterPiece);
-    const childFrom = from.startsWith(piece) ? from.slice(pieceBytes) : "";
-    const childTo = to?.startsWith(piece) ? to.slice(pieceBytes) : undefined;
+    const segment = continuation.key.slice(6);
+    if (to !== undefined && segment >= to) break;
+    const afterSegment = `${segment}\0`;
+    seekFrom = number + afterSegment;
+    if (lower < afterSegment) yield make(lower, to !== undefined && to < afterSegment ? clamp(to) : afterSegment);
+    const childFrom = from.startsWith(segment) ? from.slice(segmentBytes) : "";
+    const childTo = to?.startsWith(segment) ? to.slice(segmentBytes) : undefined;
     if (childTo !== "") {
       const child = readPrefixNumber(continuation.key, continuation.value);
-      yield* spansUnder(reader, child, base + piece, childFrom, childTo);
+      yield* spansUnder(reader, child, base + segment, childFrom, childTo);
     }
-    if (lower < afterPiece) lower = afterPiece;
+    if (lower < afterSegment) lower = afterSegment;
   }
   const upper = to === undefined ? undefined : clamp(to);
   if (upper === undefined || lower < upper) yield make(lower, upper);

@@ -4,7 +4,7 @@
 import { type ByteString, writeByteString } from "../../lib/byte-string.ts";
 import { putVarint, varintLength } from "../../lib/wire-put.ts";
 import type { RowSpan } from "../../storage/backend.ts";
-import type { Pace } from "../work-budget.ts";
+import type { WorkBudget } from "../work-budget.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";
 
 /** Small answers take little; each block is larger than the one before, up to the most. */
@@ -19,8 +19,8 @@ export type KeyValueList = readonly Uint8Array[] | KeyValueBlocks;
 
 export class KeyValueBlocks implements Iterable<Uint8Array> {
   readonly #tag: number;
-  readonly #meter: Pick<Pace, "retain"> | undefined;
-  readonly #pieces: Uint8Array[] = [];
+  readonly #meter: Pick<WorkBudget, "retain"> | undefined;
+  readonly #chunks: Uint8Array[] = [];
   #block = noBytes;
   /** What was written to the block and is no piece yet. */
   #start = 0;
@@ -32,7 +32,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
    * @param field Number of the field that the key-values are in the answer's message, below 16.
    * @param meter Counts the memory that is allocated.
    */
-  constructor(field: number, meter?: Pick<Pace, "retain">) {
+  constructor(field: number, meter?: Pick<WorkBudget, "retain">) {
     this.#meter = meter;
     this.#tag = field * 8 + 2;
   }
@@ -66,25 +66,25 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   }
 
   /** The fields in order. Not to be changed, and complete only once nothing is added any more. */
-  get pieces(): readonly Uint8Array[] {
-    this.#endPiece();
-    return this.#pieces;
+  get chunks(): readonly Uint8Array[] {
+    this.#endChunk();
+    return this.#chunks;
   }
 
   /** Views of the key-values. */
   *[Symbol.iterator](): IterableIterator<Uint8Array> {
-    for (const piece of this.pieces) {
-      for (let at = 0; at < piece.length; ) {
+    for (const chunk of this.chunks) {
+      for (let at = 0; at < chunk.length; ) {
         let length = 0;
         let byte: number;
         let scale = 1;
         do {
-          byte = piece[++at] as number;
+          byte = chunk[++at] as number;
           length += (byte & 0x7f) * scale;
           scale *= 0x80;
         } while (byte >= 0x80);
         at++;
-        yield piece.subarray(at, at + length);
+        yield chunk.subarray(at, at + length);
         at += length;
       }
     }
@@ -103,7 +103,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   }
 
   #nextBlock(fieldBytes: number): void {
-    this.#endPiece();
+    this.#endChunk();
     const { first, growth, max } = blockBytes;
     const next = this.#block.length === 0 ? first : Math.min(this.#block.length * growth, max);
     this.#block = Buffer.allocUnsafe(fieldBytes > Math.min(next, ownBlockBytesMin) ? fieldBytes : next);
@@ -112,9 +112,9 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
     this.#end = 0;
   }
 
-  #endPiece(): void {
+  #endChunk(): void {
     if (this.#end === this.#start) return;
-    this.#pieces.push(this.#block.subarray(this.#start, this.#end));
+    this.#chunks.push(this.#block.subarray(this.#start, this.#end));
     this.#start = this.#end;
   }
 }

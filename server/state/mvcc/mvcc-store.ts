@@ -16,12 +16,12 @@ import { type ByteString, uint48FromByteString } from "../../lib/byte-string.ts"
 import type { Backend, Row, RowSpan } from "../../storage/backend.ts";
 import { CorruptRecordError, StateError } from "../errors.ts";
 import type { KeyInterval, KeyRange } from "../key-range.ts";
-import type { Pace, Steps } from "../work-budget.ts";
+import type { Steps, WorkBudget } from "../work-budget.ts";
 import { changedKeys } from "./changed-keys.ts";
 import type { Event, EventBatch } from "./events.ts";
 import { historyKeyOf, KeySpace } from "./key-space.ts";
 import { decodeKeyValue } from "./key-value.ts";
-import { HeldRevisions } from "./pinned-revisions.ts";
+import { PinnedRevisions } from "./pinned-revisions.ts";
 import { initialMvccPosition, type MvccPosition } from "./position.ts";
 import { RangeCache } from "./range-cache.ts";
 import { type PendingDeletion, RangeScan, type RangeScanOptions } from "./range-scan.ts";
@@ -57,7 +57,7 @@ export class MvccStore {
   readonly #deletionHost: WriteTxnHost;
   #writeTxn: WriteTxn | undefined;
   #deletion: PendingDeletion | undefined;
-  readonly #held = new HeldRevisions();
+  readonly #pinned = new PinnedRevisions();
   #generation = 0;
 
   /** @param eventsKeptMax Events of one revision that are handed out, or read, in one go. */
@@ -99,7 +99,7 @@ export class MvccStore {
 
   /** Takes up tables that a snapshot has replaced. */
   reload(position: MvccPosition): void {
-    assert(this.isWhole, "a snapshot came in the middle of a write transaction");
+    assert(this.isAtCommandBoundary, "a snapshot came in the middle of a write transaction");
     this.#generation++;
     this.#currentRevision = position.currentRevision;
     this.#compactRevision = position.compactRevision;
@@ -138,7 +138,7 @@ export class MvccStore {
   }
 
   /** Whether the tables stand between two commands. Only then may they be flushed. */
-  get isWhole(): boolean {
+  get isAtCommandBoundary(): boolean {
     return this.#writeTxn === undefined && this.#deletion === undefined;
   }
 
@@ -174,8 +174,8 @@ export class MvccStore {
    * Keeps what reads at `revision` need, also when it is compacted meanwhile, until the function returned is called. For
    * reads that are cut into steps: whoever was let in gets its answer. Calling it twice is fine.
    */
-  hold(revision: number): () => void {
-    return this.#held.hold(revision);
+  pin(revision: number): () => void {
+    return this.#pinned.pin(revision);
   }
 
   /** The newest version of `key`, as the command sees it that is being applied. */
@@ -235,7 +235,7 @@ export class MvccStore {
   /** See {@link ScanSource.changedAfter}. */
   changedAfter(revision: number, existedAt: number): ReadonlyMap<ByteString, boolean> | undefined {
     // Half a command is in the tables, and not among the events.
-    if (!this.isWhole || revision < this.#sweptRevision) return undefined;
+    if (!this.isAtCommandBoundary || revision < this.#sweptRevision) return undefined;
     return changedKeys(this, revision, existedAt);
   }
 
@@ -252,13 +252,13 @@ export class MvccStore {
   }
 
   /** The first `limit` versions (0: all) that a range has at a revision that {@link resolveRevision} gave. */
-  *versionsIn(range: KeyRange, revision: number, pace: Pace, limit = 0): Steps<readonly KeyVersion[]> {
+  *versionsIn(range: KeyRange, revision: number, budget: WorkBudget, limit = 0): Steps<readonly KeyVersion[]> {
     if (range.kind === "key") {
       const version = this.versionAt(range.key, revision);
       return version === undefined ? [] : [version];
     }
     const scan = this.scan(range, revision, { limit, isCounted: false });
-    yield* scan.walk(pace);
+    yield* scan.walk(budget);
     return scan.take();
   }
 
@@ -337,7 +337,7 @@ export class MvccStore {
    * @param range Where they all are; undefined where that is not known.
    */
   beginDeletion(takes: (version: KeyVersion) => boolean, range: KeyRange | undefined): WriteTxn {
-    assert(this.isWhole, "a deletion begins while something else is half done");
+    assert(this.isAtCommandBoundary, "a deletion begins while something else is half done");
     this.rangeCache.dropWithin(range);
     this.#currentRevision++;
     const revision = this.#currentRevision;
@@ -349,7 +349,7 @@ export class MvccStore {
    * Events of the revisions from `fromRevision` on, oldest first, whole revisions only: at least one revision if there
    * is one, at most `revisionsMax`, and no further one once `bytesMax` is reached. A revision of too many changes comes
    * alone and without them, see {@link readEventsOf}.
-   * `fromRevision` must not be below the compact revision, unless it is held: what lies there is no longer complete.
+   * `fromRevision` must not be below the compact revision, unless it is pinned: what lies there is no longer complete.
    * @throws CorruptRecordError also when a row is missing.
    */
   readEvents(fromRevision: number, revisionsMax: number, bytesMax: number): EventBatch[] {
@@ -427,8 +427,8 @@ export class MvccStore {
    * A crash between two calls does no harm: the position moves with the rows, in one flush.
    */
   sweep(rowsMax: number): boolean {
-    assert(this.isWhole, "a sweep in the middle of a command");
-    const target = this.#held.oldestUpTo(this.#compactRevision);
+    assert(this.isAtCommandBoundary, "a sweep in the middle of a command");
+    const target = this.#pinned.oldestUpTo(this.#compactRevision);
     if (this.#sweptRevision >= target) return true;
     // The deletes of the revision that was the target until now can go.
     if (target !== this.#sweepTarget) this.#sweepAt = undefined;

@@ -48,7 +48,7 @@ export class RangeCache {
   }
 
   /** Whether a response is small enough to be cached. */
-  hasRoomFor({ length, sizeBytes }: KeyValueBlocks): boolean {
+  fits({ length, sizeBytes }: KeyValueBlocks): boolean {
     return sizeBytes * 2 + length * keyOverheadBytes <= this.#rangeBytesMax;
   }
 

@@ -5,9 +5,9 @@ import { type ByteString, uint48FromByteString, uint48ToByteString } from "../..
 import type { TableReader } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
 import type { KeyInterval } from "../key-range.ts";
-import type { Pace, Steps } from "../work-budget.ts";
+import type { Steps, WorkBudget } from "../work-budget.ts";
 import { escapedKeyEnd } from "./key-escape.ts";
-import { type KeySpace, type KeySpan, pieceBytes } from "./key-space.ts";
+import { type KeySpace, type KeySpan, segmentBytes } from "./key-space.ts";
 import { decodeVersionRow, type KeyVersion } from "./record.ts";
 
 /** Keys that are deleted as of a revision, although the tables still have some of them. */
@@ -96,22 +96,22 @@ export class RangeScan {
   }
 
   /** Takes the versions that come next, some at a time, so that never many are in memory; undefined at the end. */
-  *part(pace: Pace): Steps<KeyVersion[] | undefined> {
+  *part(budget: WorkBudget): Steps<KeyVersion[] | undefined> {
     while (this.#versions.length === 0) {
       if (this.#isDone) return undefined;
       const before = this.#rowsSeen;
-      this.step(Math.min(pace.rowsLeft, partRowsMax));
-      if (pace.spend(this.#rowsSeen - before) && !this.#isDone) yield;
+      this.step(Math.min(budget.rowsLeft, partRowsMax));
+      if (budget.spend(this.#rowsSeen - before) && !this.#isDone) yield;
     }
     return this.take();
   }
 
   /** The whole walk. */
-  *walk(pace: Pace): Steps<void> {
+  *walk(budget: WorkBudget): Steps<void> {
     while (!this.#isDone) {
       const before = this.#rowsSeen;
-      this.step(pace.rowsLeft);
-      if (pace.spend(this.#rowsSeen - before) && !this.#isDone) yield;
+      this.step(budget.rowsLeft);
+      if (budget.spend(this.#rowsSeen - before) && !this.#isDone) yield;
     }
   }
 
@@ -195,7 +195,7 @@ export class RangeScan {
   #difference(from: ByteString, to: ByteString | undefined): number {
     let rows = 0;
     for (const [key, existed] of this.#changes ?? []) {
-      if (key.length > pieceBytes || key < from || (to !== undefined && key >= to)) continue;
+      if (key.length > segmentBytes || key < from || (to !== undefined && key >= to)) continue;
       rows += Number(existed) - Number(this.#source.reader.get("current", key) !== undefined);
     }
     return rows;

@@ -183,7 +183,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   protected runHandler(request: unknown, requestBytes: number): void {
     const { stream, method, environment } = this;
     if (requestBytes >= countedRequestBytesMin) {
-      if (!environment.requestBudget.take(requestBytes)) {
+      if (!environment.requestBudget.tryReserve(requestBytes)) {
         this.refuse(noReceiveMemory);
         return;
       }
@@ -232,7 +232,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   handlerDone(): void {
     if (!this.stream.isBusy) return;
     this.stream.onHandlerDone();
-    this.environment.requestBudget.giveBack(this.#requestBytes);
+    this.environment.requestBudget.release(this.#requestBytes);
     this.#requestBytes = 0;
   }
 

@@ -80,7 +80,7 @@ export class MessageAssembler {
 
   /** Gives back what is held of an incomplete message. */
   release(): void {
-    if (this.#buffer !== undefined) this.#budget.giveBack(this.#buffer.length);
+    if (this.#buffer !== undefined) this.#budget.release(this.#buffer.length);
     this.#buffer = undefined;
     this.#bufferedBytes = 0;
   }
@@ -99,7 +99,7 @@ export class MessageAssembler {
     const room = this.#buffer?.length ?? 0;
     if (needed > room) {
       const wanted = Math.min(this.#messageBytes, Math.max(needed, room * 2, firstBufferBytes));
-      if (!this.#budget.take(wanted - room)) return false;
+      if (!this.#budget.tryReserve(wanted - room)) return false;
       const larger = Buffer.allocUnsafeSlow(wanted);
       this.#buffer?.copy(larger, 0, 0, this.#bufferedBytes);
       this.#buffer = larger;

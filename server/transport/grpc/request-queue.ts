@@ -65,7 +65,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
       return true;
     }
     const cost = end - start + entryOverheadBytes;
-    if (!this.#host.receiveBudget.take(cost)) return false;
+    if (!this.#host.receiveBudget.tryReserve(cost)) return false;
     this.#heldBytes += cost;
     // A copy: waiting must not keep the whole read alive that the message came in.
     this.#entries.push({ bytes: Buffer.from(bytes.subarray(start, end)), isCompressed });
@@ -85,7 +85,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     this.#failure = error;
     this.#entries = [];
     this.#compressed = undefined;
-    this.#host.receiveBudget.giveBack(this.#heldBytes);
+    this.#host.receiveBudget.release(this.#heldBytes);
     this.#heldBytes = 0;
     const waiters = this.#waiters;
     this.#waiters = [];
@@ -148,7 +148,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
   #release(bytes: Buffer): void {
     const cost = bytes.length + entryOverheadBytes;
     this.#heldBytes -= cost;
-    this.#host.receiveBudget.giveBack(cost);
+    this.#host.receiveBudget.release(cost);
   }
 
   /**

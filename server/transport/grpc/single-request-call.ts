@@ -50,7 +50,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
       this.refuse(secondRequest);
       return false;
     }
-    if (!this.environment.receiveBudget.take(end - start)) {
+    if (!this.environment.receiveBudget.tryReserve(end - start)) {
       this.refuse(noReceiveMemory);
       return false;
     }
@@ -90,7 +90,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
 
   #release(): void {
     this.#assembler?.release();
-    if (this.#held !== undefined) this.environment.receiveBudget.giveBack(this.#held.length);
+    if (this.#held !== undefined) this.environment.receiveBudget.release(this.#held.length);
     this.#held = undefined;
   }
 

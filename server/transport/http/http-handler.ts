@@ -60,12 +60,12 @@ export async function readBody(
   try {
     for await (const chunk of request.body) {
       if (budget.usedBytes + chunk.length > bytesMax) throw tooLarge(bytesMax);
-      if (!budget.take(chunk.length)) throw new HttpError(429, "too many request bytes wait to be served");
+      if (!budget.tryReserve(chunk.length)) throw new HttpError(429, "too many request bytes wait to be served");
       chunks.push(chunk);
     }
     return Buffer.concat(chunks);
   } finally {
-    budget.giveBack(budget.usedBytes);
+    budget.release(budget.usedBytes);
   }
 }
 

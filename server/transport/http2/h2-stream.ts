@@ -229,7 +229,7 @@ export class H2Stream implements WaitingStream {
     const at = sender.output.reserve(frameHeaderBytes);
     putFrameHeader(sender.output.bytes, at, bytes, frameType.data, 0, this.id);
     this.#moveWaiting(bytes);
-    this.#budget!.giveBack(bytes);
+    this.#budget!.release(bytes);
     this.#onDataWritten(bytes);
     this.movedAtMs = sender.coarseNowMs;
     if (this.#waitingBytes === 0) {
@@ -251,7 +251,7 @@ export class H2Stream implements WaitingStream {
     const waitingBytes = this.#waitingBytes;
     this.#waiting = noPieces;
     this.#waitingBytes = 0;
-    if (waitingBytes > 0) this.#budget!.giveBack(waitingBytes);
+    if (waitingBytes > 0) this.#budget!.release(waitingBytes);
     this.#ending = undefined;
   }
 

@@ -67,9 +67,9 @@ export class StreamTable implements StreamHost {
    * moves.
    */
   open(id: number, sendWindow: number, receiveWindow: number, headersBytes: number): H2Stream | undefined {
-    if (!this.#streamsBudget.take(streamOverheadBytes)) return undefined;
-    if (headersBytes > 0 && !this.#headersBudget.take(headersBytes)) {
-      this.#streamsBudget.giveBack(streamOverheadBytes);
+    if (!this.#streamsBudget.tryReserve(streamOverheadBytes)) return undefined;
+    if (headersBytes > 0 && !this.#headersBudget.tryReserve(headersBytes)) {
+      this.#streamsBudget.release(streamOverheadBytes);
       return undefined;
     }
     const stream = new H2Stream(id, this, sendWindow, receiveWindow);
@@ -149,8 +149,8 @@ export class StreamTable implements StreamHost {
   }
 
   #releaseMemory(stream: H2Stream): void {
-    this.#streamsBudget.giveBack(streamOverheadBytes);
-    if (stream.headersBytes > 0) this.#headersBudget.giveBack(stream.headersBytes);
+    this.#streamsBudget.release(streamOverheadBytes);
+    if (stream.headersBytes > 0) this.#headersBudget.release(stream.headersBytes);
   }
 
   #remove(stream: H2Stream, ending: Ending | undefined): void {

@@ -30,7 +30,7 @@ export async function openReplica(folder: string): Promise<ReplicaHost> {
   const onFailed = (error: unknown): never => {
     throw error;
   };
-  const backend = new BufferedBackend(new LmdbStore({ folder: join(folder, "store"), clock, metrics: noMetrics }));
+  const backend = new BufferedBackend(new LmdbStore({ dir: join(folder, "store"), clock, metrics: noMetrics }));
   const machine = new StateMachine(backend);
   const beginning = bootstrapSnapshot([memberId]);
   machine.bootstrap(

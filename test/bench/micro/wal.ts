@@ -34,7 +34,7 @@ export interface OpenLog {
 /** A disk that has the folder above the log's for certain. */
 export function diskWithWalDir(random: Random): MemoryDisk {
   const disk = new MemoryDisk({ random });
-  disk.makeFolder("/data");
+  disk.makeDir("/data");
   return disk.copy();
 }
 

@@ -55,7 +55,7 @@ export async function compareStores(
 
 async function digestOf(dataDir: string, compactRevision: number): Promise<Digest> {
   const folder = join(dataDir, "member", "store");
-  const store = new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
+  const store = new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics });
   try {
     let revision = 1;
     const tables: [TableName, { rows: number; hash: string }][] = [];

@@ -99,7 +99,7 @@ test("one flipped bit in a stored row is reported, by the start or by whoever re
   await member.close();
 
   const rows: { readonly table: TableName; readonly value: Buffer }[] = [];
-  const store = new LmdbStore({ folder: join(pristine, "member", "store"), clock: systemClock, metrics: noMetrics });
+  const store = new LmdbStore({ dir: join(pristine, "member", "store"), clock: systemClock, metrics: noMetrics });
   for (const table of tableNames) {
     const found = [...store.scan(table, "", undefined)].map(({ value }) => ({ table, value: Buffer.from(value) }));
     for (let i = 0; i < iterations(1, 3) && found.length > 0; i++)

@@ -124,7 +124,7 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
 
 test("whatever a crash leaves of it, one whole store is found and the rest goes", async (t) => {
   const scratch = tempDir(t);
-  const open = (folder: string) => new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
+  const open = (folder: string) => new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics });
   const put = (store: LmdbStore, text: string) =>
     store.write(encodeChanges([{ table: "current", key: "k", value: Buffer.from(text) }]), () => undefined);
   const first = join(scratch, "first");

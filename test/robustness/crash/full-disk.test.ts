@@ -134,7 +134,7 @@ test("a store that runs full in the middle of a batch says so, keeps what it had
   const folder = mountSmallDisk(t, 24 * mebibyte);
   if (folder === undefined) return;
   const ballast = join(folder, "ballast");
-  const store = new LmdbStore({ folder: join(folder, "store"), clock: systemClock, metrics: noMetrics });
+  const store = new LmdbStore({ dir: join(folder, "store"), clock: systemClock, metrics: noMetrics });
   const rowsOf = (count: number, value: Uint8Array): Uint8Array[] => {
     const rows = Array.from({ length: count }, (_, i): TableChange => ({ table: "events", key: `row ${i}`, value }));
     return [...encodeChanges(rows)];

@@ -33,7 +33,7 @@ async function damagedFolder(t: TestContext): Promise<string> {
   wire.close();
   await member.close();
   const folder = join(dataDir, "member", "store");
-  const store = new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
+  const store = new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics });
   const row = Buffer.from(store.get("current", "a") as Uint8Array);
   await store.close();
   const path = join(folder, "gen-1", "data.mdb");

@@ -120,7 +120,7 @@ export const replicaMutants: readonly Mutant[] = [
     name: "replica/half-command-flushed",
     description: "What is flushed may hold half a command.",
     file: "server/storage/buffered-backend.ts",
-    line: "for (let wait = untilWhole?.(); wait !== undefined; wait = untilWhole?.()) await wait;",
+    line: "for (let wait = waitForBoundary?.(); wait !== undefined; wait = waitForBoundary?.()) await wait;",
     broken: "",
   },
   {

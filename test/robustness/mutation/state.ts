@@ -53,8 +53,8 @@ export const stateMutants: readonly Mutant[] = [
     and: [
       {
         file: "server/state/incremental-delete.ts",
-        line: "for (const key of yield* leases.keysOf(id, pace)) {",
-        broken: "for (const key of (yield* leases.keysOf(id, pace)).slice(0, 1)) {",
+        line: "for (const key of yield* leases.keysOf(id, budget)) {",
+        broken: "for (const key of (yield* leases.keysOf(id, budget)).slice(0, 1)) {",
       },
     ],
   },
@@ -83,7 +83,7 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/sweep-ignores-readers",
     description: "Compaction takes from a read under way what it still needs.",
     file: "server/state/mvcc/mvcc-store.ts",
-    line: "const target = this.#held.oldestUpTo(this.#compactRevision);",
+    line: "const target = this.#pinned.oldestUpTo(this.#compactRevision);",
     broken: "const target = this.#compactRevision;",
   },
   {
@@ -97,21 +97,21 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/auth-previous-free",
     description: "A put shows the value that it replaces to who may only write.",
     file: "server/state/auth/authorize.ts",
-    line: "(wantsPrevious && !rights.readable.include(key))",
+    line: "(wantsPrevious && !granted.readable.include(key))",
     broken: "false",
   },
   {
     name: "state/auth-lease-free",
     description: "A key may be put on a lease whose other keys its user may not touch.",
     file: "server/state/auth/authorize.ts",
-    line: "return lease === 0n || !leases.hasKeyIn(lease, rights.writable.gaps);",
+    line: "return lease === 0n || !leases.hasKeyIn(lease, granted.writable.gaps);",
     broken: "return true;",
   },
   {
     name: "state/auth-rights-kept",
     description: "What a user may do is remembered beyond a change of accounts.",
     file: "server/state/auth/auth-store.ts",
-    line: "countChange(): void {\n    this.#rights.clear();",
+    line: "countChange(): void {\n    this.#granted.clear();",
     broken: "countChange(): void {",
   },
   {
@@ -125,7 +125,7 @@ export const stateMutants: readonly Mutant[] = [
     name: "state/auth-apply-unchecked",
     description: "Rights are looked at when a command is proposed, and never again.",
     file: "server/state/state-machine.ts",
-    line: "if (this.auth.isEnabled) checkAuthor(this, command, author);",
+    line: "if (this.auth.isEnabled) authorizeCommand(this, command, principal);",
     broken: "",
   },
   {

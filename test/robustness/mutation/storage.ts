@@ -14,9 +14,9 @@ export const storageMutants: readonly Mutant[] = [
     name: "storage/failed-flush-forgotten",
     description: "Rows that found no room on disk are not tried again.",
     file: "server/storage/buffered-backend.ts",
-    line: "this.#emptyStretches[table].clear();\n    });",
+    line: "this.#deletedRanges[table].clear();\n    });",
     broken:
-      "this.#emptyStretches[table].clear();\n    }).catch((error) => {\n      this.#sealed = undefined;\n      throw error;\n    });",
+      "this.#deletedRanges[table].clear();\n    }).catch((error) => {\n      this.#sealed = undefined;\n      throw error;\n    });",
   },
   {
     name: "storage/load-keeps-buffer",

@@ -6,7 +6,7 @@ export const watchMutants: readonly Mutant[] = [
     name: "watch/full-queue-drops",
     description: "A batch that a slow watcher's queue has no room for is passed over.",
     file: "server/watch/watch-hub.ts",
-    line: "else refused.push([watcher, offered]);",
+    line: "else notQueued.push([watcher, offered]);",
     broken: "else watcher.nextRevision = revision + 1;",
   },
   {
@@ -20,14 +20,14 @@ export const watchMutants: readonly Mutant[] = [
     name: "watch/snapshot-skips",
     description: "Watchers go on behind a snapshot without what it has skipped.",
     file: "server/watch/watch-hub.ts",
-    line: "watcher.nextRevision = Math.max(watcher.nextRevision, told + 1);",
+    line: "watcher.nextRevision = Math.max(watcher.nextRevision, previous + 1);",
     broken: "watcher.nextRevision = this.#notifiedRevision + 1;",
   },
   {
     name: "watch/snapshot-repeats",
     description: "A snapshot makes watchers start again where they had been.",
     file: "server/watch/watch-hub.ts",
-    line: "watcher.nextRevision = Math.max(watcher.nextRevision, told + 1);",
+    line: "watcher.nextRevision = Math.max(watcher.nextRevision, previous + 1);",
     broken: "watcher.nextRevision = Math.max(1, told - 5);",
   },
   {

@@ -1,9 +1,9 @@
 // A plain judge of who might write what: it follows the accounts in the log, and says of simple writes whether their author had
 // the right where they stand in it. Every member, in every life, must have decided the same.
 import type { ByteString } from "../../../server/lib/byte-string.ts";
-import type { Permission } from "../../../server/state/auth/user-role-codec.ts";
-import type { Author } from "../../../server/state/auth/auth-command.ts";
+import type { Principal } from "../../../server/state/auth/auth-command.ts";
 import { rootName } from "../../../server/state/auth/auth-store.ts";
+import type { Permission } from "../../../server/state/auth/user-role-codec.ts";
 import type { Command } from "../../../server/state/command.ts";
 import type { KeyRange } from "../../../server/state/key-range.ts";
 
@@ -45,7 +45,7 @@ export class AccountsJudge {
   }
 
   /** Whether the author may do it now; undefined for what is not simple enough to say. */
-  allows(command: Command, author: Author): boolean | undefined {
+  allows(command: Command, author: Principal): boolean | undefined {
     // Proposed while accounts did not count, it has no author: whoever asked must ask again.
     if (command.kind !== "put" || command.lease !== 0n || command.wantsPrevious) return undefined;
     if (!this.#isEnabled) return true;

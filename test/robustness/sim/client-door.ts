@@ -5,7 +5,7 @@ import type { Random } from "../../../server/lib/random.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../../server/replica/errors.ts";
 import { rootName } from "../../../server/state/auth/auth-store.ts";
-import { checkRights } from "../../../server/state/auth/authorize.ts";
+import { authorize } from "../../../server/state/auth/authorize.ts";
 import type { RangeOperation } from "../../../server/state/command.ts";
 import { StateError } from "../../../server/state/errors.ts";
 import type { RangeResult } from "../../../server/state/range-read.ts";
@@ -200,7 +200,7 @@ async function readRange(
   if (replica.isLearner && !operation.isSerializable) throw new ReplicaError("not-for-learners");
   const barrier = operation.isSerializable ? replica.localBarrier() : replica.readBarrier();
   if (barrier !== undefined) await barrier;
-  if (replica.machine.auth.isEnabled) checkRights(replica.machine, user, operation);
+  if (replica.machine.auth.isEnabled) authorize(replica.machine, user, operation);
   const read = replica.machine.readRange(operation);
   for (;;) {
     const result = read.step(stepRows);

@@ -146,14 +146,14 @@ export function drawWeather(random: Random, favourite?: FaultKind): Weather {
     watchLimits: {
       queueBytesMax: oneOf(random, [300, 2000, 100_000]),
       allQueuesBytesMax: 3000,
-      crowdedQueueBytesMax: 200,
+      reducedQueueBytesMax: 200,
       revisionBytesMax: 2 ** 30,
       watchersBytesMax: 1 << 30,
       queueMessagesMax: 10_000,
       joinBytesMax: oneOf(random, [1, 200, 10_000]),
       catchUpRevisionsMax: oneOf(random, [1, 5, 1000]),
       catchUpBytesMax: oneOf(random, [500, 1 << 20]),
-      catchUpLooksMax: 20,
+      catchUpMatchesMax: 20,
     },
     network: {
       delayMinMs: between(random, 0.1, 1),

@@ -1,5 +1,5 @@
 // Looks on while a state machine applies the log, at once or in steps: one report for each entry, once it is over.
-import type { Author } from "../../../server/state/auth/auth-command.ts";
+import type { Principal } from "../../../server/state/auth/auth-command.ts";
 import type { Command } from "../../../server/state/command.ts";
 import type { ApplyOutcome } from "../../../server/state/outcome.ts";
 import type { StateMachine } from "../../../server/state/state-machine.ts";
@@ -8,7 +8,7 @@ export interface Applied {
   readonly index: number;
   readonly term: number;
   readonly command: Command | undefined;
-  readonly author: Author;
+  readonly author: Principal;
   readonly outcome: ApplyOutcome;
   /** Since when it counts for readers. */
   readonly atMs: number;

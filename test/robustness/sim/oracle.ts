@@ -75,12 +75,12 @@ export class Truth implements WatchTruth {
 
   #judgeAuthor({ index, command, author, outcome: { result } }: Applied): void {
     if (command === undefined) return;
-    const wasRefused = result.kind === "refused" && /^(permission-denied|user-empty)$/.test(result.error.code);
+    const wasRefused = result.kind === "rejected" && /^(permission-denied|user-empty)$/.test(result.error.code);
     const isAllowed = this.#accounts.allows(command, author);
     if (isAllowed === wasRefused)
       this.#onViolation(`entry ${index} of ${author} was ${wasRefused ? "refused" : "carried out"} against its rights`);
     if (wasRefused) this.#onRefusedWriter();
-    if (result.kind !== "refused") this.#accounts.follow(command);
+    if (result.kind !== "rejected") this.#accounts.follow(command);
   }
 
   /** A member told its watchers of a revision. */
@@ -116,7 +116,7 @@ export class Truth implements WatchTruth {
 
 /** Everything in which members that apply the same entry must agree. */
 function digestOf({ term, command, outcome: { result, events }, state }: Applied): string {
-  const told = result.kind === "refused" ? result.error.code : "revision" in result ? result.revision : "";
+  const told = result.kind === "rejected" ? result.error.code : "revision" in result ? result.revision : "";
   const kept = events?.events ?? [];
   const changed = kept.reduce((sum, { keyValue }) => crc32(keyValue, 0, keyValue.length, sum), events?.eventCount ?? 0);
   return `${term} ${command?.kind ?? "nothing"} -> ${result.kind} ${told} ${changed} @${state}`;

@@ -215,7 +215,7 @@ export function fromResult(result: CommandResult): Result | undefined {
     case "lease-grant":
     case "lease-revoke":
       return { kind: result.kind, revision: result.revision };
-    case "refused":
+    case "rejected":
       return fromRefusal(result.error);
     default:
       return undefined;

@@ -201,8 +201,8 @@ export class SimMember {
     const startedMs = scheduler.nowMs;
     this.#closers.length = 0;
     const disk = this.#disk;
-    disk.makeFolder(folder);
-    await disk.syncFolder("/");
+    disk.makeDir(folder);
+    await disk.syncDir("/");
     const store = new SimStore({
       image: this.#image,
       schedule: (commit) => {
@@ -229,7 +229,7 @@ export class SimMember {
     let transport: SimTransport | undefined;
     const core = await openMemberCore({
       // Few keys are many here: what takes steps on a real member takes steps in a simulated one.
-      commandSteps: { wideKeysMin: 1, stepRows: 4, turnSteps: 1, eventsKeptMax: 2 },
+      commandSteps: { incrementalDeleteThreshold: 1, stepRows: 4, turnSteps: 1, eventsKeptMax: 2 },
       identity: {
         memberId: id,
         clusterId: 1n,

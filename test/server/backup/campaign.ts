@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
-import { DamagedFileError } from "../../../server/bbolt/file-reader.ts";
+import { CorruptFileError } from "../../../server/bbolt/file-reader.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { Histogram } from "../../bench/lib/histogram.ts";
@@ -119,7 +119,7 @@ async function turnEveryBit(): Promise<number> {
     const at = bit >>> 3;
     const right = snapshot[at] as number;
     snapshot[at] = right ^ (1 << (bit % 8));
-    await assert.rejects(digestOf(fileOf(snapshot), options), DamagedFileError, `bit ${bit}`);
+    await assert.rejects(digestOf(fileOf(snapshot), options), CorruptFileError, `bit ${bit}`);
     snapshot[at] = right;
   }
   return snapshot.length * 8;

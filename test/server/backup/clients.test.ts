@@ -34,7 +34,7 @@ function setUp(t: TestContext, changes: Partial<SnapshotsOptions> = {}) {
       };
       return { chunks: () => dump.chunks(), close };
     },
-    folder,
+    dir: folder,
     clock: systemClock,
     logger: silentLogger,
     ...changes,
@@ -54,17 +54,17 @@ test("one that is ready holds no view of the store, and its file has no name", a
   const snapshot = await snapshots.take(patience);
   assert.equal(views.open, 0);
   assert.deepEqual(readdirSync(folder), []);
-  assert.equal(await sizeOf(snapshot.pieces()), snapshot.sizeBytes + 32);
+  assert.equal(await sizeOf(snapshot.chunks()), snapshot.sizeBytes + 32);
   await snapshot.close();
 });
 
 test("there are some at a time, and a client that goes makes room for the next", async (t) => {
-  const { snapshots, views } = setUp(t, { atOnceMax: 2 });
+  const { snapshots, views } = setUp(t, { maxConcurrent: 2 });
   const client = new AbortController();
   const first = await snapshots.take(client.signal);
   const second = await snapshots.take(patience);
   await assert.rejects(snapshots.take(patience), { code: "too-many-requests" });
-  const sending = sizeOf(first.pieces());
+  const sending = sizeOf(first.chunks());
   client.abort();
   await assert.rejects(sending, { name: "AbortError" });
   await first.close();
@@ -75,7 +75,7 @@ test("there are some at a time, and a client that goes makes room for the next",
   await assert.rejects(making, { name: "AbortError" });
   assert.equal(views.open, 0);
   const third = await snapshots.take(patience);
-  for (const { pieces, close } of [second, third]) {
+  for (const { chunks: pieces, close } of [second, third]) {
     await sizeOf(pieces());
     await close();
   }
@@ -90,9 +90,9 @@ test("a client that takes nothing loses its snapshot, and the next one gets its 
       return { cancel: () => undefined };
     },
   };
-  const { snapshots } = setUp(t, { clock, atOnceMax: 1 });
+  const { snapshots } = setUp(t, { clock, maxConcurrent: 1 });
   const snapshot = await snapshots.take(patience);
-  const pieces = snapshot.pieces()[Symbol.asyncIterator]();
+  const pieces = snapshot.chunks()[Symbol.asyncIterator]();
   await pieces.next();
   timers.at(-1)?.();
   await assert.rejects(pieces.next(), { code: "timed-out" });
@@ -104,6 +104,6 @@ test("a member that stops waits for no client", async (t) => {
   const { snapshots } = setUp(t);
   const snapshot = await snapshots.take(patience);
   await snapshots.close();
-  await assert.rejects(sizeOf(snapshot.pieces()), { code: "stopped" });
+  await assert.rejects(sizeOf(snapshot.chunks()), { code: "stopped" });
   await assert.rejects(snapshots.take(patience), { code: "stopped" });
 });

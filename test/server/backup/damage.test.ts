@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
-import { DamagedFileError } from "../../../server/bbolt/file-reader.ts";
+import { CorruptFileError } from "../../../server/bbolt/file-reader.ts";
 import { encodeChangeKey } from "../../../server/bbolt/rows.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
@@ -38,7 +38,7 @@ test("a snapshot is refused whichever of its bytes has a changed bit", async () 
     // `npm run snapshots` takes every bit of every byte.
     const mask = 1 << ((at * 5) % 8);
     snapshot[at] = (snapshot[at] as number) ^ mask;
-    await assert.rejects(digestOf(fileOf(snapshot), options), DamagedFileError, `byte ${at}`);
+    await assert.rejects(digestOf(fileOf(snapshot), options), CorruptFileError, `byte ${at}`);
     snapshot[at] = (snapshot[at] as number) ^ mask;
   }
 });

@@ -5,7 +5,7 @@ import { copyFileSync, readdirSync, readFileSync, truncateSync, writeFileSync } 
 import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
+import { BboltReader } from "../../../server/bbolt/file-reader.ts";
 import { keyValueHashOf } from "../../../server/bbolt/hashes.ts";
 import { textOfName } from "../../../server/state/auth/user-role-codec.ts";
 import { rangeEndOf } from "../../../server/state/key-range.ts";
@@ -117,7 +117,7 @@ function assertState(machine: StateMachine, listing: Listing): void {
 
 const listedEnd = (end: string): ListedBytes => (end === "\0" ? { base64: "AA==" } : end);
 
-const hashOf = (path: string) => keyValueHashOf(new EtcdFileReader(fileOf(readFileSync(path))));
+const hashOf = (path: string) => keyValueHashOf(new BboltReader(fileOf(readFileSync(path))));
 
 test("a genuine etcd's snapshots, and copies of its database, give the state that it had", async (t) => {
   if (samples === undefined) {

@@ -2,8 +2,8 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { packedTables, StorePacker } from "../../../server/backup/snapshot-export.ts";
-import { EtcdFileWriter } from "../../../server/bbolt/file-writer.ts";
+import { exportedTables, SnapshotExporter } from "../../../server/backup/snapshot-export.ts";
+import { BboltWriter } from "../../../server/bbolt/file-writer.ts";
 import { type RestoreOptions, restoreMember } from "../../../server/bootstrap/restore.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
@@ -44,16 +44,16 @@ export function openState(t: TestContext, dataDir: string): StateMachine {
 
 function openStore(dataDir: string): BufferedBackend {
   const folder = join(dataDir, "member", "store");
-  return new BufferedBackend(new LmdbStore({ folder, clock: systemClock, metrics: noMetrics }));
+  return new BufferedBackend(new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics }));
 }
 
 /** The snapshot that a member would give of what is in a data directory, which no member has open. */
 export async function packState(dataDir: string): Promise<Buffer> {
   const backend = openStore(dataDir);
   const pages: Buffer[] = [];
-  const file = new EtcdFileWriter((written) => pages.push(Buffer.from(written)));
-  const packer = new StorePacker(file);
-  const dump = await backend.dump(() => undefined, undefined, packedTables);
+  const file = new BboltWriter((written) => pages.push(Buffer.from(written)));
+  const packer = new SnapshotExporter(file);
+  const dump = await backend.dump(() => undefined, undefined, exportedTables);
   for await (const piece of dump.chunks()) packer.add(Buffer.from(piece));
   await dump.close();
   await backend.close();

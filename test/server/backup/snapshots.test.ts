@@ -5,7 +5,7 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect, op } from "../../../sdk/index.ts";
-import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
+import { BboltReader } from "../../../server/bbolt/file-reader.ts";
 import { decodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -47,7 +47,7 @@ test("a snapshot under writes holds whole transactions up to one revision, and w
   assert(createHash("sha256").update(database).digest().equals(snapshot.subarray(-32)));
 
   const pairs = new Map<number, string[]>();
-  for (const { key, value } of new EtcdFileReader(fileOf(database)).rows("key")) {
+  for (const { key, value } of new BboltReader(fileOf(database)).rows("key")) {
     const keyValue = decodeKeyValue(value);
     const main = Number(key.readBigUInt64BE());
     if (keyValue.key === "left" || keyValue.key === "right") {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
+import { BboltReader } from "../../../server/bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../../server/bbolt/hashes.ts";
 import { findShared } from "../../support/shared.ts";
 import { fileOf } from "./memory-file.ts";
@@ -25,7 +25,7 @@ test("sums of genuine files are those that etcd's own tools and servers give", (
   assert(names.length > 0);
   for (const name of names) {
     const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
-    const file = new EtcdFileReader(fileOf(readFileSync(join(samples, name))));
+    const file = new BboltReader(fileOf(readFileSync(join(samples, name))));
     const { hash, revision, rowCount, sizeBytes } = statusOf(file);
     const status = { hash, revision, totalKey: rowCount, totalSize: sizeBytes };
     assert.deepEqual(status, listing.status["etcdutl 3.5.30"], name);

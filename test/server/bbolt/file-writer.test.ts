@@ -1,7 +1,7 @@
 // What is written can be read again, whatever the rows and pages are like; and every page is as bbolt wants it.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
+import { BboltReader } from "../../../server/bbolt/file-reader.ts";
 import { elementBytes, pageFlags, pageHeaderBytes } from "../../../server/bbolt/page-layout.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { fileOf, writtenFile } from "./memory-file.ts";
@@ -63,7 +63,7 @@ test("rows of any size come back from pages of any size", () => {
       }
     });
     checkPages(written, pageBytes);
-    const file = new EtcdFileReader(fileOf(written));
+    const file = new BboltReader(fileOf(written));
     assert.equal(file.sizeBytes, written.length, `seed ${seed}`);
     assert.deepEqual(file.bucketNames, [...buckets.keys()], `seed ${seed}`);
     for (const [name, rows] of buckets) {
@@ -91,6 +91,6 @@ test("no level ends with a branch page of one child", () => {
       }
     });
     checkPages(written, 1024);
-    assert.equal([...new EtcdFileReader(fileOf(written)).rows("key")].length, count);
+    assert.equal([...new BboltReader(fileOf(written)).rows("key")].length, count);
   }
 });

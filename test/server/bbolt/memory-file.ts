@@ -1,7 +1,7 @@
 // A file that is a block of memory, and one that is written to memory.
 
 import type { ReadableFile } from "../../../server/bbolt/file-reader.ts";
-import { EtcdFileWriter } from "../../../server/bbolt/file-writer.ts";
+import { BboltWriter } from "../../../server/bbolt/file-writer.ts";
 
 export function fileOf(bytes: Buffer): ReadableFile {
   return {
@@ -11,9 +11,9 @@ export function fileOf(bytes: Buffer): ReadableFile {
 }
 
 /** What `fill` puts into a new file. */
-export function writtenFile(pageBytes: number, fill: (file: EtcdFileWriter) => void): Buffer {
+export function writtenFile(pageBytes: number, fill: (file: BboltWriter) => void): Buffer {
   const pages: Buffer[] = [];
-  const writer = new EtcdFileWriter((written) => pages.push(Buffer.from(written)), pageBytes);
+  const writer = new BboltWriter((written) => pages.push(Buffer.from(written)), pageBytes);
   fill(writer);
   const { head } = writer.finish();
   return Buffer.concat([head, ...pages]);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LogFields, Logger } from "../../../server/lib/logger.ts";
-import { createCalmLogger } from "../../../server/lib/sampled-logger.ts";
+import { createSampledLogger } from "../../../server/lib/sampled-logger.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 function open(): { readonly clock: VirtualClock; readonly logger: Logger; readonly lines: [string, LogFields][] } {
@@ -12,7 +12,7 @@ function open(): { readonly clock: VirtualClock; readonly logger: Logger; readon
     child: write,
   });
   const clock = new VirtualClock();
-  return { clock, logger: createCalmLogger(write("top"), clock), lines };
+  return { clock, logger: createSampledLogger(write("top"), clock), lines };
 }
 
 test("ten lines a second for an hour are about one a minute, and none is forgotten", async () => {

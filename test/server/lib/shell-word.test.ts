@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
-import { shellArgument, shellWord } from "../../../server/lib/shell-quote.ts";
+import { shellQuote, shellQuotePositional } from "../../../server/lib/shell-quote.ts";
 
 const names = [
   "orders/42",
@@ -20,14 +20,14 @@ const names = [
 ];
 
 test("a shell takes every name for one word, and a terminal finds no sign in it to act on", () => {
-  const shown = names.map(shellWord);
+  const shown = names.map(shellQuote);
   for (const word of shown) assert.doesNotMatch(word, /[\p{Cc}\p{Cf}]/u);
   const { stdout } = spawnSync("bash", ["-c", `printf '%s\\0' ${shown.join(" ")}`], { encoding: "utf8" });
   assert.deepEqual(stdout.split("\0").slice(0, -1), names);
-  assert.equal(shellWord("orders/42"), "orders/42");
+  assert.equal(shellQuote("orders/42"), "orders/42");
 });
 
 test("a name is not taken for a flag", () => {
-  assert.equal(shellArgument("--endpoints=http://elsewhere"), "-- '--endpoints=http://elsewhere'");
-  assert.equal(shellArgument("a-b"), "a-b");
+  assert.equal(shellQuotePositional("--endpoints=http://elsewhere"), "-- '--endpoints=http://elsewhere'");
+  assert.equal(shellQuotePositional("a-b"), "a-b");
 });

@@ -11,7 +11,7 @@ const program = `
   const { LmdbStore } = await import(process.env.SERVER + "storage/lmdb-store.js");
   const { systemClock } = await import(process.env.SERVER + "lib/system-clock.js");
   const { noMetrics } = await import(process.env.SERVER + "lib/metrics.js");
-  const store = new LmdbStore({ folder: process.env.FOLDER, clock: systemClock, metrics: noMetrics });
+  const store = new LmdbStore({ dir: process.env.FOLDER, clock: systemClock, metrics: noMetrics });
   await store.write([], () => undefined);
   await store.close();
   console.log("stored");

@@ -121,7 +121,7 @@ test("quota: what adds is refused and the alarm is raised once; deletes go on; a
   assert.equal(replica.machine.appliedIndex, before + 1, "one alarm for fifty requests");
   // Also one that was on its way past the check.
   const refused = await world.value(member.put("late", "x"));
-  assert(refused.result.kind === "refused" && refused.result.error.code === "no-space");
+  assert(refused.result.kind === "rejected" && refused.result.error.code === "no-space");
   const { result } = await world.value(member.delete("k1"));
   assert(result.kind === "delete-range" && result.deleted === 1);
   const alarm = { memberId: member.id, type: "no-space" } as const;

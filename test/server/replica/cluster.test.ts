@@ -281,7 +281,7 @@ test("a learner is added, caught up, promoted only when it is, and counts from t
   const add = { kind: "member-add", member: added, learnersMax: 1 } as const;
   assert.equal((await world.value(first.replica.changeMembership(add))).result.kind, "membership");
   const again = await world.value(leader.replica.changeMembership({ ...add, member: { ...added, id: 5n } }));
-  assert(again.result.kind === "refused", "a second learner, or the same URL");
+  assert(again.result.kind === "rejected", "a second learner, or the same URL");
   // It is not started yet: promoting it could cost the quorum.
   const promote = (): Promise<void> => second.replica.leaderCalls.promoteMember(4n);
   assert.equal(await world.failure(promote()), "learner-not-ready");
@@ -364,7 +364,7 @@ test("strict reconfiguration: no change that could cost the quorum", async () =>
       peerUrls: ["http://10.0.0.3:2380"],
     }),
   );
-  assert(back.result.kind === "refused" && back.result.error.code === "member-not-found");
+  assert(back.result.kind === "rejected" && back.result.error.code === "member-not-found");
   first.crash();
   leader.crash();
 });

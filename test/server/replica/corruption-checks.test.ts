@@ -71,7 +71,7 @@ test("a member with another value gets the alarm, and writes are refused until i
   await world.until(() => alarmsOf(leader).length > 0);
   assert.deepEqual(alarmsOf(leader), [{ memberId: follower.id, type: "corrupt" }]);
   const { result } = await world.value(leader.put("k", "late"));
-  assert(result.kind === "refused" && result.error.code === "corrupt");
+  assert(result.kind === "rejected" && result.error.code === "corrupt");
   assert.equal(await world.value(leader.read("k1")), "sound");
   await world.close();
 });

@@ -13,7 +13,7 @@ const unit = 16 * 1024;
 
 function scene(capacityBytes = 64 * unit) {
   const disk = new MemoryDisk({ random: createRandom(1), capacityBytes });
-  disk.makeFolder("/member");
+  disk.makeDir("/member");
   const clock = new VirtualClock();
   const backend = { memoryBytes: 0, freePageBytes: 0, sizeBytes: () => ({ total: backend.freePageBytes, inUse: 0 }) };
   const open = (): DiskSpace =>

@@ -8,7 +8,7 @@ import { KeyHashes } from "../../../server/replica/maintenance/key-hashes.ts";
 import { inTurn, World, type WorldMember } from "./world.ts";
 
 /** Commands are carried out in steps of this little. */
-const commandSteps = { wideKeysMin: 4, stepRows: 2, turnSteps: 1, eventsKeptMax: 100 };
+const commandSteps = { incrementalDeleteThreshold: 4, stepRows: 2, turnSteps: 1, eventsKeptMax: 100 };
 
 const compact = (member: WorldMember, revision: number) =>
   member.replica.propose({ kind: "compact", revision, isPhysical: false }, Buffer.from([0x08, revision]));
@@ -48,7 +48,7 @@ test("a hash waits for a deletion under way, and holds what a compaction would t
   await world.value(Promise.all(Array.from({ length: 40 }, (_, i) => member.put(`a${i}`, "x"))));
   const { keyHashes } = member.replica.upkeep;
   const deletion = deleteAll(member);
-  const isUnderWay = (): boolean => !member.replica.machine.isWhole;
+  const isUnderWay = (): boolean => !member.replica.machine.isAtCommandBoundary;
   const [during] = await inTurn(world, isUnderWay, () => [keyHashes.at(0)]);
   await world.value(deletion);
   const after = await world.value(keyHashes.at(0));

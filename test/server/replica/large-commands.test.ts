@@ -11,7 +11,7 @@ const keys = 400;
 /** A member with many keys below "many/", and steps so small that they take long. */
 async function withManyKeys(lease = 0n) {
   const world = await World.start(1, {
-    commandSteps: { wideKeysMin: 8, stepRows: 4, turnSteps: 16, eventsKeptMax: 100 },
+    commandSteps: { incrementalDeleteThreshold: 8, stepRows: 4, turnSteps: 16, eventsKeptMax: 100 },
   });
   const member = world.members[0] as WorldMember;
   const grant = { kind: "lease-grant", id: 5n, ttlSeconds: 1000 } as const;
@@ -131,7 +131,7 @@ test("a flush and the end of a member wait for whole commands, and a crash in th
     () => replica.machine.mvcc.currentRevision > before,
     () => [
       member.put("other", "acknowledged").then(() => {
-        isWholeAtEnd = replica.machine.isWhole;
+        isWholeAtEnd = replica.machine.isAtCommandBoundary;
         return member.close();
       }),
     ],
@@ -139,7 +139,7 @@ test("a flush and the end of a member wait for whole commands, and a crash in th
   await world.value(closing as Promise<void>);
   assert.equal(isWholeAtEnd, false, "it ended in the middle");
   await member.open();
-  await world.until(() => world.leader === member && member.replica.machine.isWhole);
+  await world.until(() => world.leader === member && member.replica.machine.isAtCommandBoundary);
   assert.equal(await member.read("other"), "acknowledged");
   assert.equal(countOf(member), 0);
   assert.deepEqual(member.failures, []);
@@ -187,7 +187,7 @@ test("what a read has held while it was compacted is swept once the read is over
   const { world, member } = await withManyKeys();
   const { replica } = member;
   const { mvcc } = replica.machine;
-  const release = mvcc.hold(mvcc.currentRevision - 10);
+  const release = mvcc.pin(mvcc.currentRevision - 10);
   await world.value(member.put("other", "new"));
   const revision = mvcc.currentRevision;
   const request = CompactionRequest.encode(CompactionRequest.fromPartial({ revision: BigInt(revision) })).finish();

@@ -114,7 +114,7 @@ test("one full disk moves leadership and stops no writes; a second one raises th
 
   await fillDisks(world, second, first);
   assert.equal(world.leader, second);
-  assert.equal((await world.value(second.put("k", "rejected"))).result.kind, "refused");
+  assert.equal((await world.value(second.put("k", "rejected"))).result.kind, "rejected");
   assert.equal((await world.value(first.delete("k"))).result.kind, "delete-range");
 
   first.storeFault = undefined;

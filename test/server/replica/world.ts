@@ -219,7 +219,7 @@ export class WorldMember {
     this.#initial = initial;
     this.#settings = settings;
     const disk = new MemoryDisk(this.#diskOptions());
-    disk.makeFolder(folder);
+    disk.makeDir(folder);
     this.disk = disk.copy();
   }
 

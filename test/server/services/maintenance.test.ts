@@ -8,7 +8,7 @@ import {
   DowngradeRequest_DowngradeAction,
   MaintenanceDefinition,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { EtcdFileReader } from "../../../server/bbolt/file-reader.ts";
+import { BboltReader } from "../../../server/bbolt/file-reader.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { openWire } from "../../support/wire.ts";
@@ -102,7 +102,7 @@ test("Hash is the sum of what a snapshot holds, but for the position in the log"
   const pieces: Uint8Array[] = [];
   for await (const { blob } of client.snapshot({})) pieces.push(blob);
   const bytes = Buffer.concat(pieces);
-  const file = new EtcdFileReader({
+  const file = new BboltReader({
     sizeBytes: () => bytes.length,
     read: (offset, length) => bytes.subarray(offset, offset + length),
   });

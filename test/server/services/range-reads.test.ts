@@ -109,12 +109,12 @@ test("a read that nobody waits for any more, one too many, and one that fails", 
     step(): undefined {
       if (++steps > 1) throw new Error("damaged");
     },
-    hold: () => undefined,
+    pin: () => undefined,
     close: () => {
       isClosed = true;
     },
     responseBytes: 0,
-    again: (): never => assert.fail("its state was not replaced"),
+    restart: (): never => assert.fail("its state was not replaced"),
   };
   await assert.rejects(Promise.resolve(reads.run<never>(damaged, caller)), /damaged/);
   assert(isClosed);

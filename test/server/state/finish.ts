@@ -1,10 +1,10 @@
 // Takes work that is cut into steps to its end, for tests that look at what comes out.
 import type { Event, EventBatch } from "../../../server/state/mvcc/events.ts";
 import type { MvccStore } from "../../../server/state/mvcc/mvcc-store.ts";
-import { Pace, type Steps } from "../../../server/state/work-budget.ts";
+import { type Steps, WorkBudget } from "../../../server/state/work-budget.ts";
 
-export function finish<Result>(work: (pace: Pace) => Steps<Result>): Result {
-  const steps = work(new Pace());
+export function finish<Result>(work: (pace: WorkBudget) => Steps<Result>): Result {
+  const steps = work(new WorkBudget());
   for (;;) {
     const { done, value } = steps.next();
     if (done === true) return value;

@@ -6,7 +6,7 @@ import { createRandom } from "../../../server/lib/random.ts";
 import type { Command } from "../../../server/state/command.ts";
 import { type HashPoint, hashKeys } from "../../../server/state/mvcc/key-hash.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
-import { Pace } from "../../../server/state/work-budget.ts";
+import { WorkBudget } from "../../../server/state/work-budget.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
@@ -36,9 +36,9 @@ function machineOn(store = new MemoryStore()): { readonly machine: StateMachine;
 
 /** Hashes in steps of a few rows, with something else in between. */
 function hashIn(machine: StateMachine, point: HashPoint, between: () => void = () => undefined, rows = 3): number {
-  const pace = new Pace();
+  const pace = new WorkBudget();
   const steps = hashKeys(machine.mvcc, point, pace);
-  const release = machine.mvcc.hold(point.compactRevision);
+  const release = machine.mvcc.pin(point.compactRevision);
   try {
     for (;;) {
       pace.begin(rows);

@@ -24,7 +24,7 @@ test("key-values of any size come out of the blocks as they went in, framed as f
   const actual = [...blocks];
   assert.equal(actual.length, expected.length);
   for (const [i, keyValue] of expected.entries()) assert(keyValue.equals(actual[i] as Uint8Array), `${i}`);
-  const { pieces, sizeBytes } = blocks;
+  const { chunks: pieces, sizeBytes } = blocks;
   assert.equal(
     pieces.reduce((sum, piece) => sum + piece.length, 0),
     sizeBytes,
@@ -76,7 +76,7 @@ test("a large range is a few pieces of memory, and no step does more than was as
     const { keyValues } = result;
     assert(keyValues instanceof KeyValueBlocks);
     assert.equal(keyValues.length, keys);
-    assert(keyValues.pieces.length < 20, `${keyValues.pieces.length} pieces`);
+    assert(keyValues.chunks.length < 20, `${keyValues.chunks.length} pieces`);
   }
   const shared = bench.machine.readRange(operation).step(1);
   assert.equal(shared?.isShared, true);
@@ -116,7 +116,7 @@ test("the keys of a lease are listed as of one revision, whatever is applied mea
   const txn = { kind: "txn", compares: [], success, failure: [] } as const;
   assert.equal(machine.begin(machine.appliedIndex + 1, 1, txn), "stepping");
   const read = machine.readLeaseKeys(7n);
-  read.hold();
+  read.pin();
   assert.equal(read.step(100_000), undefined, "half a txn is nobody's business");
   while (machine.step() === undefined);
   assert.equal(read.step(500), undefined);

@@ -38,7 +38,7 @@ export class NaiveError extends Error {
 
 /** What a command or a read came to. Key-values are versions. */
 export type NaiveResult =
-  | { readonly kind: "refused"; readonly code: string }
+  | { readonly kind: "rejected"; readonly code: string }
   | { readonly kind: "put"; readonly revision: number; readonly previous: NaiveVersion | undefined }
   | {
       readonly kind: "delete-range";
@@ -120,7 +120,7 @@ export class NaiveStore {
     try {
       return this.#apply(command);
     } catch (error) {
-      if (error instanceof NaiveError) return { kind: "refused", code: error.code };
+      if (error instanceof NaiveError) return { kind: "rejected", code: error.code };
       throw error;
     }
   }

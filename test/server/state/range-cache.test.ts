@@ -68,7 +68,7 @@ function change(bench: StoreBench, random: Random): void {
       success: [putOf(key, "in a txn"), plain, putOf(keyOf(random.below(40)), "too"), plain],
       failure: [],
     });
-    assert(result.kind === "txn" || result.kind === "refused");
+    assert(result.kind === "txn" || result.kind === "rejected");
   }
 }
 

@@ -139,7 +139,7 @@ test("a count is right whatever happens meanwhile: long keys, compactions, flush
         assert.equal(result.count, expected, `seed ${seed}`);
         break;
       }
-      if (!isHeld) read.hold();
+      if (!isHeld) read.pin();
       isHeld = true;
       for (let i = random.below(6); i > 0; i--) change();
       if (random.below(8) === 0) await bench.flush();
@@ -184,9 +184,9 @@ test("compaction leaves a read what it needs until it is over", () => {
   const rows = bench.rows("events");
   const read = bench.machine.readRange({ ...countAll, isCountOnly: false });
   assert.equal(read.step(10), undefined);
-  read.hold();
+  read.pin();
   const waiting = bench.machine.readRange({ ...countAll, isCountOnly: false });
-  waiting.hold();
+  waiting.pin();
   for (let i = 0; i < 500; i += 2) bench.put(keyOf(i), "again");
   bench.delete(keyOf(1));
   bench.compact();

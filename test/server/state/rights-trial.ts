@@ -3,9 +3,9 @@
 // both must refuse what the reference refuses.
 import assert from "node:assert/strict";
 import type { Random } from "../../../server/lib/random.ts";
-import type { Permission } from "../../../server/state/auth/user-role-codec.ts";
-import { byMembers } from "../../../server/state/auth/auth-command.ts";
+import { systemUser } from "../../../server/state/auth/auth-command.ts";
 import { type AccessRequest, allows } from "../../../server/state/auth/authorize.ts";
+import type { Permission } from "../../../server/state/auth/user-role-codec.ts";
 import type { Command, Compare, Operation, PutOperation, RangeOperation } from "../../../server/state/command.ts";
 import { type KeyRange, keyRangeOf, rangeIncludes } from "../../../server/state/key-range.ts";
 import type { ApplyOutcome } from "../../../server/state/outcome.ts";
@@ -41,7 +41,7 @@ export class RightsTrial {
   readonly #backend = new BufferedBackend(new MemoryStore());
   readonly #machine = new StateMachine(this.#backend);
   readonly #slow = new StateMachine(new BufferedBackend(new MemoryStore()), {
-    wideKeysMin: 1,
+    incrementalDeleteThreshold: 1,
     stepRows: 1,
     turnSteps: 1,
     eventsKeptMax: 3,
@@ -73,7 +73,7 @@ export class RightsTrial {
     const user = this.#pick(users);
     const request = this.#request();
     const { auth } = this.#machine;
-    const rights = auth.rightsOf(user);
+    const rights = auth.permissionsOf(user);
     assert(rights !== undefined);
     const isAllowed = user === "root" || this.#allows(user, request);
     const what = (): string => `${user}: ${show(request)}`;
@@ -81,7 +81,7 @@ export class RightsTrial {
     if (request.kind === "range" || request.kind === "watch" || !isCommand(request)) return;
     const outcome = this.#apply(request, user);
     const { result } = outcome;
-    const isRefused = result.kind === "refused" && result.error.code === "permission-denied";
+    const isRefused = result.kind === "rejected" && result.error.code === "permission-denied";
     assert.equal(isRefused, !isAllowed, what());
     for (const id of leases) {
       if (!this.#machine.leases.has(id)) this.#must({ kind: "lease-grant", id, ttlSeconds: 60 });
@@ -174,15 +174,15 @@ export class RightsTrial {
     held.add(role);
     const command = { kind: "user-grant-role", name: other1, role } as const;
     this.#index++;
-    assert.equal(other.apply(this.#index, 1, command, byMembers).result.kind, "auth");
+    assert.equal(other.apply(this.#index, 1, command, systemUser).result.kind, "auth");
     other.recordPosition();
     this.#machine.reload();
-    this.#applySlowly(command, byMembers);
+    this.#applySlowly(command, systemUser);
   }
 
   #must(command: Command): void {
-    const { result } = this.#apply(command, byMembers);
-    assert.notEqual(result.kind, "refused", show(command));
+    const { result } = this.#apply(command, systemUser);
+    assert.notEqual(result.kind, "rejected", show(command));
   }
 
   #apply(command: Command, author: string): ApplyOutcome {
@@ -289,10 +289,10 @@ export class RightsTrial {
  * member may have deleted more of them than another: all must let the user in.
  */
 export function putBesideDeletion(): void {
-  const options = { wideKeysMin: 1, stepRows: 1, turnSteps: 1, eventsKeptMax: 3 };
+  const options = { incrementalDeleteThreshold: 1, stepRows: 1, turnSteps: 1, eventsKeptMax: 3 };
   const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);
   let index = 0;
-  const apply = (command: Command): ApplyOutcome => machine.apply(++index, 1, command, byMembers);
+  const apply = (command: Command): ApplyOutcome => machine.apply(++index, 1, command, systemUser);
   const put = (key: string): Command => ({
     ...{ kind: "put", key, value: new Uint8Array(1), lease: 1n },
     ...{ wantsPrevious: false, ignoresValue: false, ignoresLease: false },
@@ -307,7 +307,10 @@ export function putBesideDeletion(): void {
   apply({ kind: "auth-enable" });
   apply({ kind: "lease-grant", id: 1n, ttlSeconds: 60 });
   for (const key of ["x1", "x2", "x3"]) apply(put(key));
-  assert.equal(machine.begin(++index, 1, { kind: "delete-range", range, wantsPrevious: false }, byMembers), "deleting");
+  assert.equal(
+    machine.begin(++index, 1, { kind: "delete-range", range, wantsPrevious: false }, systemUser),
+    "deleting",
+  );
   assert.equal(machine.begin(++index, 1, put("a"), "a"), "blocked");
   while (machine.stepDeletion() === undefined);
   const outcome = machine.begin(index, 1, put("a"), "a");
@@ -324,7 +327,7 @@ function isCommand(request: AccessRequest): request is Command {
   );
 }
 
-const wordOf = ({ result }: ApplyOutcome): string => (result.kind === "refused" ? result.error.code : result.kind);
+const wordOf = ({ result }: ApplyOutcome): string => (result.kind === "rejected" ? result.error.code : result.kind);
 
 const show = (value: unknown): string =>
   JSON.stringify(value, (_name, item) => (typeof item === "bigint" ? `${item}` : item)).replaceAll(

@@ -6,7 +6,7 @@ import { CorruptRecordError } from "../../../server/state/errors.ts";
 import { putVersionRow, versionRowBytes } from "../../../server/state/mvcc/record.ts";
 import { scrub } from "../../../server/state/scrub.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
-import { Pace } from "../../../server/state/work-budget.ts";
+import { WorkBudget } from "../../../server/state/work-budget.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { createMemoryImage, type MemoryImage, MemoryStore } from "../../../server/storage/memory-store.ts";
 import { type TableName, tableNames } from "../../../server/storage/tables.ts";
@@ -16,7 +16,7 @@ import { StoreTrial } from "./store-trial.ts";
 
 test("random histories are sound at every moment, in steps between any two commands", async () => {
   const trial = new StoreTrial(createRandom(seedFromEnvironment()).fork("scrub"));
-  let pace = new Pace();
+  let pace = new WorkBudget();
   let steps = scrub(trial.machine.mvcc, pace);
   let { machine } = trial;
   let rounds = 0;
@@ -25,7 +25,7 @@ test("random histories are sound at every moment, in steps between any two comma
     if (machine !== trial.machine) {
       // It crashed, and began again with another store.
       ({ machine } = trial);
-      pace = new Pace();
+      pace = new WorkBudget();
       steps = scrub(machine.mvcc, pace);
     }
     pace.begin(20);

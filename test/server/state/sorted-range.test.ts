@@ -7,7 +7,7 @@ import { keyRangeOf } from "../../../server/state/key-range.ts";
 import { decodeKeyValue, type KeyValue } from "../../../server/state/mvcc/key-value.ts";
 import { KeyValueBlocks } from "../../../server/state/mvcc/key-value-blocks.ts";
 import { orderInSteps } from "../../../server/state/sort-in-steps.ts";
-import { Pace } from "../../../server/state/work-budget.ts";
+import { WorkBudget } from "../../../server/state/work-budget.ts";
 import { StoreBench } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { finish, readAll } from "./finish.ts";
@@ -102,7 +102,7 @@ test("sorting gives its turn back however much there is, and takes what is in or
   ] as const) {
     let comparisons = 0;
     let stepMax = 0;
-    const pace = new Pace();
+    const pace = new WorkBudget();
     const steps = orderInSteps(
       100_000,
       (a, b) => {

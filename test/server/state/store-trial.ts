@@ -39,7 +39,7 @@ interface OpenDeletion {
 }
 
 /** So small that much is cut into steps. */
-const steps = { wideKeysMin: 2, stepRows: 3, turnSteps: 1, eventsKeptMax: 3 };
+const steps = { incrementalDeleteThreshold: 2, stepRows: 3, turnSteps: 1, eventsKeptMax: 3 };
 
 export class StoreTrial {
   readonly random: Random;
@@ -144,7 +144,7 @@ export class StoreTrial {
     const expected = outcomeOf(() => this.model.read(operation));
     assert.equal(typeof actual, typeof expected, describe(operation));
     if (typeof actual === "string" || typeof expected === "string") return;
-    actual.hold();
+    actual.pin();
     this.#reads.push({ read: actual, expected });
   }
 
@@ -306,7 +306,7 @@ export function textOfKeyValue(bytes: Uint8Array): string {
 
 function textOfResult(result: CommandResult | OperationResult): string {
   switch (result.kind) {
-    case "refused":
+    case "rejected":
       return `refused ${result.error.code}`;
     case "put":
       return `put @${result.revision} was ${result.previous === undefined ? "nothing" : textOfKeyValue(result.previous)}`;
@@ -329,7 +329,7 @@ function textOfResult(result: CommandResult | OperationResult): string {
 
 function textOfNaive(result: NaiveResult): string {
   switch (result.kind) {
-    case "refused":
+    case "rejected":
       return `refused ${result.code}`;
     case "put":
       return `put @${result.revision} was ${result.previous === undefined ? "nothing" : textOfVersion(result.previous)}`;

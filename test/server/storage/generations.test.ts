@@ -19,7 +19,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
 function openStore(t: TestContext, folder: string): LmdbStore {
-  const store = new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
+  const store = new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics });
   t.after(() => store.close());
   return store;
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { decodeChanges } from "../../../server/storage/batch-codec.ts";
-import { LayerTable } from "../../../server/storage/memtable.ts";
+import { Memtable } from "../../../server/storage/memtable.ts";
 import { tableNames } from "../../../server/storage/tables.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
@@ -33,7 +33,7 @@ for (const isIndexed of [true, false]) {
   test(`a layer's table ${isIndexed ? "with" : "without"} an index holds what a map holds (seed ${seed})`, () => {
     const random = createRandom(seed);
     const meter = { bytes: 0 };
-    const table = new LayerTable(tableNames.indexOf("history"), isIndexed, meter);
+    const table = new Memtable(tableNames.indexOf("history"), isIndexed, meter);
     const model = new Map<string, ModelRow>();
     const views: { readonly view: Uint8Array; readonly text: string }[] = [];
     // Mostly one key after the other, as commands over a range have them, with jumps in between.
@@ -98,7 +98,7 @@ for (const isIndexed of [true, false]) {
 }
 
 test("rows whose keys only grow are a batch as they lie", () => {
-  const table = new LayerTable(tableNames.indexOf("events"), false, { bytes: 0 });
+  const table = new Memtable(tableNames.indexOf("events"), false, { bytes: 0 });
   const keys = Array.from({ length: 5000 }, (_, i) => `row ${String(i).padStart(6, "0")}`);
   for (const key of keys) write(table.add(key, 100, true), key.padEnd(100));
   const pieces = [...table.batch()];
@@ -110,7 +110,7 @@ test("rows whose keys only grow are a batch as they lie", () => {
 });
 
 test("a table that was emptied takes rows again, lower ones too", () => {
-  const table = new LayerTable(tableNames.indexOf("history"), false, { bytes: 0 });
+  const table = new Memtable(tableNames.indexOf("history"), false, { bytes: 0 });
   table.add("m", undefined, true);
   table.delete("m");
   assert.equal(table.find("a"), -1);

@@ -14,7 +14,7 @@ import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 
 function openStore(t: TestContext, clock: Clock = systemClock): LmdbStore {
   const folder = mkdtempSync(join(tmpdir(), "quorate-store-"));
-  const store = new LmdbStore({ folder, clock, metrics: noMetrics });
+  const store = new LmdbStore({ dir: folder, clock, metrics: noMetrics });
   t.after(async () => {
     await store.close();
     rmSync(folder, { recursive: true, force: true });

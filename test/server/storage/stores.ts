@@ -42,7 +42,7 @@ function createLmdbPlace(): StorePlace {
   return {
     fault: undefined,
     open: () => {
-      opened = new LmdbStore({ folder, clock: systemClock, metrics: noMetrics });
+      opened = new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics });
       return opened;
     },
     dispose: async () => {

@@ -69,7 +69,7 @@ test("time stands still between stop and go", async () => {
   clock.stop();
   await system.advance(1000);
   assert.deepEqual([clock.nowMs(), fired.length], [4, 0]);
-  clock.go();
+  clock.start();
   await system.advance(5);
   assert.deepEqual(fired, []);
   await system.advance(1);

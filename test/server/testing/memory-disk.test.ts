@@ -23,10 +23,10 @@ function outcomes(crash: () => MemoryDisk, path: string): Set<string | undefined
 
 async function diskWithFile(): Promise<MemoryDisk> {
   const disk = new MemoryDisk({ random });
-  disk.makeFolder("/data");
-  await disk.syncFolder("/");
+  disk.makeDir("/data");
+  await disk.syncDir("/");
   await disk.open("/data/file", "create").writeDurably(bytes("old"), 0);
-  await disk.syncFolder("/data");
+  await disk.syncDir("/data");
   return disk;
 }
 
@@ -86,13 +86,13 @@ test("names are durable once their folder is synced", async () => {
   assert.deepEqual(renamed, new Set(["old", undefined]));
   const kept = await crashes(async (disk) => {
     disk.rename("/data/file", "/data/other");
-    await disk.syncFolder("/data");
+    await disk.syncDir("/data");
   }, "/data/other");
   assert.deepEqual(kept, new Set(["old"]));
   const inNewFolder = await crashes(async (disk) => {
-    disk.makeFolder("/data/folder");
+    disk.makeDir("/data/folder");
     await disk.open("/data/folder/new", "create").writeDurably(bytes("x"), 0);
-    await disk.syncFolder("/data/folder");
+    await disk.syncDir("/data/folder");
   }, "/data/folder/new");
   assert.deepEqual(inNewFolder, new Set(["x", undefined]));
 });

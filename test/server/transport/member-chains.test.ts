@@ -8,7 +8,7 @@ import { type ConnectionOptions, connect as connectTls, createServer } from "nod
 import { connect } from "../../../sdk/index.ts";
 import { readCertificate } from "../../../server/diagnostics/doctor/certificates.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
-import { fetchPage } from "../../../server/lib/system-http-get.ts";
+import { httpGetText } from "../../../server/lib/system-http-get.ts";
 import { dial } from "../../../server/peers/dial.ts";
 import { encodeHello, encodeRefusal, type Hello } from "../../../server/peers/hello.ts";
 import { peerClientTls } from "../../../server/peers/peer-tls.ts";
@@ -213,14 +213,14 @@ test("a CA file that holds only an intermediate CA works for clients, peers, the
   const tls = { ca: intermediate.certPem, ...presenting(intermediate.issue({})) };
   await using client = await connect({ endpoints: endpoint, tls });
   assert.equal(await client.kv.get("k", { serializable: true }), undefined);
-  assert.match(await fetchPage(endpoint, "/version", tls), /etcdserver/);
+  assert.match(await httpGetText(endpoint, "/version", tls), /etcdserver/);
   const report = await readCertificate(endpoint, { tls, signal: undefined, timeoutMs: 30_000, isPeer: false });
   assert.deepEqual([report?.isForHost, report?.distrust], [true, undefined]);
 
   // Trust does not extend to the root, in either direction.
   const ofSibling = presenting(sibling.issue({}), sibling, root);
   assert.match(await askClientPort(endpoint, ofSibling), /not trusted/);
-  await assert.rejects(fetchPage(endpoint, "/version", { ...tls, ca: sibling.certPem }), /unable to (verify|get)/);
+  await assert.rejects(httpGetText(endpoint, "/version", { ...tls, ca: sibling.certPem }), /unable to (verify|get)/);
 
   concatenate(pki, "ca.pem", [intermediate.certFile, sibling.certFile]);
   await waitFor("the CA file is reloaded", async () => (await askClientPort(endpoint, ofSibling)) === "accepted");

@@ -263,7 +263,7 @@ test("writes survive power loss after a restart that followed a failed segment r
     const slow = new SlowDisk(createRandom(seed));
     const first = await openLog(slow.disk);
     await saveNow(first, saveOf(1, [entryOf(1, 1, Buffer.alloc(5000))]));
-    slow.fault = ({ kind }) => (kind === "sync-folder" ? "EIO" : undefined);
+    slow.fault = ({ kind }) => (kind === "sync-dir" ? "EIO" : undefined);
     first.log.save(saveOf(2, [entryOf(2, 1, Buffer.alloc(5000))]));
     while (first.failures.length === 0) await microtasks();
     await first.log.close();

@@ -60,7 +60,7 @@ test("many clients that do not read hold little together, and miss nothing", () 
   const clients = 20;
   const rounds = 300;
   const value = "v".repeat(10_000);
-  const scene = new Scene({ allQueuesBytesMax: 1_000_000, crowdedQueueBytesMax: 50_000 });
+  const scene = new Scene({ allQueuesBytesMax: 1_000_000, reducedQueueBytesMax: 50_000 });
   const streams = Array.from({ length: clients }, (_, index) => scene.watch(`key ${index}`));
   let most = 0;
   for (let round = 0; round < rounds; round++) {

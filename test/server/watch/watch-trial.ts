@@ -42,14 +42,14 @@ class Client {
 export const tightLimits: WatchLimits = {
   queueBytesMax: 3000,
   allQueuesBytesMax: 6000,
-  crowdedQueueBytesMax: 500,
+  reducedQueueBytesMax: 500,
   revisionBytesMax: 2 ** 30,
   watchersBytesMax: 1_000_000,
   queueMessagesMax: 50,
   joinBytesMax: 800,
   catchUpRevisionsMax: 7,
   catchUpBytesMax: 2000,
-  catchUpLooksMax: 20,
+  catchUpMatchesMax: 20,
 };
 
 export class WatchTrial {

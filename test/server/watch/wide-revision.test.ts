@@ -24,7 +24,7 @@ async function setUp(build: URL) {
   const { WatchHub } = await load<Hub>("watch/watch-hub.js");
   const { watchLimitsDefault } = await load<Stream>("watch/watch-stream.js");
 
-  const options = { wideKeysMin: 10, stepRows: 10, turnSteps: 16, eventsKeptMax: 20 };
+  const options = { incrementalDeleteThreshold: 10, stepRows: 10, turnSteps: 16, eventsKeptMax: 20 };
   const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);
   const { mvcc } = machine;
   let index = 0;

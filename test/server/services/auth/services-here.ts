@@ -59,7 +59,7 @@ export class ServicesHere {
     const config = resolved.config.member;
     // As with a real disk the event loop turns meanwhile; callers that never wait would keep it from all else.
     const disk = new MemoryDisk({ random: createRandom(1), schedule: (_, complete) => setImmediate(complete) });
-    disk.makeFolder(folder);
+    disk.makeDir(folder);
     const peer = { id: 7n, name: "m", peerUrls: ["http://127.0.0.1:1"], isLearner: false };
     const hasLeader = createDeferred<void>();
     const [clock, random, logger] = [systemClock, createRandom(2), silentLogger];
@@ -107,7 +107,7 @@ export class ServicesHere {
     mkdirSync(files);
     const snapshots = new Snapshots({
       openDump: (tables) => replica.snapshotter.openDump(tables),
-      folder: files,
+      dir: files,
       clock,
       logger,
     });

@@ -1,7 +1,7 @@
 // One lock, election or semaphore: who holds it, who waits, who had it before, and how to take it away.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import { shellWord } from "../../../../lib/shell-quote.ts";
+import { shellQuote } from "../../../../lib/shell-quote.ts";
 import type { OwnedDetail, OwnedKind, OwnedLine, Party } from "../../../shared/coordination.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
@@ -83,7 +83,7 @@ export function OwnedPage({ name }: { readonly name: string }): JSX.Element {
     <Page title={<Title name={name} kinds={value?.lines.map(({ kind }) => kind) ?? []} />}>
       <Progress error={error} loadedAtMs={loadedAtMs} />
       {value?.lines.length === 0 && (
-        <EmptyState title={t.free} hint={t.freeHint} command={`quorate lock ${shellWord(name)} -- COMMAND`} />
+        <EmptyState title={t.free} hint={t.freeHint} command={`quorate lock ${shellQuote(name)} -- COMMAND`} />
       )}
       {value?.lines.map((line) => (
         <Line key={line.kind} line={line} passedMs={passedMs} onRelease={setReleased} />

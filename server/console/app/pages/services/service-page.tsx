@@ -1,7 +1,7 @@
 // One service: who serves, how each of them is, and who has left.
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import { shellWord } from "../../../../lib/shell-quote.ts";
+import { shellQuote } from "../../../../lib/shell-quote.ts";
 import type { InstanceRow, ServiceNews } from "../../../shared/services.ts";
 import { session } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
@@ -128,7 +128,7 @@ export function ServicePage({ name }: { readonly name: string }): JSX.Element {
         <EmptyState
           title={t.none}
           hint={t.noneHint}
-          command={`quorate service run ${shellWord(name)} --address HOST:PORT -- COMMAND`}
+          command={`quorate service run ${shellQuote(name)} --address HOST:PORT -- COMMAND`}
         />
       )}
       {news !== undefined && news.instances.length > 0 && (
