@@ -1,4 +1,5 @@
 // The client: builds the parts, connects, keeps the state that a user sees, closes everything again.
+
 import { EventEmitter } from "node:events";
 import { MaintenanceDefinition, StatusResponse } from "../proto/gen/etcdserverpb/rpc.ts";
 import { Auth } from "./admin/auth.ts";
@@ -10,15 +11,16 @@ import { authMethods } from "./call/methods.ts";
 import { Hold } from "./call/process-ref.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
-import { Caller, deadlineMs } from "./call/unary-invoker.ts";
+import { Caller, timeoutMsOf } from "./call/unary-invoker.ts";
 import type { Connection } from "./connection/connection.ts";
 import type { MemberIdentity } from "./connection/endpoint.ts";
 import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
 import { CallFailure } from "./connection/grpc-status.ts";
 import { checkTls } from "./connection/tls-source.ts";
 import { type Duration, toMs } from "./duration.ts";
-import { ClientError, type GuardError, InvalidArgumentError } from "./errors.ts";
-import { timerMsMax } from "./internal/abort.ts";
+import { ClientError, InvalidArgumentError, type StoreMismatchError } from "./errors.ts";
+import { callOptionNames, checkChoice, checkOptions } from "./internal/options.ts";
+import { maxTimerMs } from "./internal/sleep.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes } from "./keys/keys.ts";
 import type { Kv } from "./keys/kv.ts";
 import type { Txn } from "./keys/txn.ts";
@@ -46,7 +48,7 @@ export type ClientStatus = "connecting" | "connected" | "suspended" | "lost" | "
 export interface ClientEvents {
   status: [status: ClientStatus, previous: ClientStatus];
   /** The client goes on with another store: only with `onStoreReplaced: "follow"`. */
-  storeReplaced: [reason: GuardError];
+  storeReplaced: [reason: StoreMismatchError];
 }
 
 export interface CloseOptions {
@@ -89,7 +91,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   #isRef = false;
   #closing: Promise<void> | undefined;
 
-  /** @internal */
+  /** Creates a client that connects on first use. {@link connect} also waits for the first connection. */
   constructor(options: ClientOptions) {
     super();
     this.#options = options;
@@ -99,7 +101,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.#budget = new RetryBudget(settings.retryShare);
     this.#pool = new EndpointPool({
       endpoints: settings.endpoints,
-      balance: options.balance ?? "sticky",
+      balance: options.loadBalancingPolicy ?? "sticky",
       connection: settings.connection,
       handshake: (connection, previousRefusal) => this.#handshake(connection, previousRefusal),
       onState: (state) => this.#onPoolState(state),
@@ -147,7 +149,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   /** Why the client is `lost`, while it is. */
-  get lostReason(): GuardError | undefined {
+  get lostReason(): StoreMismatchError | undefined {
     return this.#status === "lost" ? this.#pool.refusal : undefined;
   }
 
@@ -183,8 +185,9 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
 
   /** Waits until a member is reachable. */
   async waitForReady(options: CallOptions = {}): Promise<void> {
+    checkOptions(options, callOptionNames);
     const { signal } = options;
-    const timeoutMs = deadlineMs(options.deadline, this.#connectTimeoutMs);
+    const timeoutMs = timeoutMsOf(options.timeout, this.#connectTimeoutMs);
     try {
       await this.#hold.during(this.#pool.acquire(timeoutMs, signal));
     } catch (error) {
@@ -219,7 +222,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   async refreshEndpoints(options: CallOptions = {}): Promise<readonly string[]> {
     const { members } = await this.cluster.list(options);
     const urls = members.filter((member) => !member.isLearner).flatMap((member) => member.clientUrls);
-    const timeoutMs = deadlineMs(options.deadline, this.#connectTimeoutMs);
+    const timeoutMs = timeoutMsOf(options.timeout, this.#connectTimeoutMs);
     const isUsed = await this.#hold.during(this.#pool.learnEndpoints(urls, timeoutMs, options.signal));
     if (options.signal?.aborted) throw abortError(options.signal, "notApplied");
     if (!isUsed) this.#logger.warn({ urls }, "none of the members can be reached where the cluster says they listen");
@@ -276,6 +279,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
    * connections. Closing twice is fine.
    */
   close(options: CloseOptions = {}): Promise<void> {
+    checkOptions(options, ["timeout", "release"]);
     this.#closing ??= this.#close(options);
     return this.#closing;
   }
@@ -297,7 +301,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
 
   /** Newest first, as a stack of things that were built on one another. */
   async #releaseLeases(timeoutMs: number): Promise<void> {
-    const signal = AbortSignal.timeout(Math.min(timeoutMs, timerMsMax));
+    const signal = AbortSignal.timeout(Math.min(timeoutMs, maxTimerMs));
     for (const lease of [...this.lease.handles].reverse()) {
       try {
         await lease.revoke({ signal });
@@ -312,7 +316,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   /** First contact with a member over a new connection: is it ours, and who is it? */
   async #handshake(
     connection: Connection,
-    previousRefusal: GuardError | undefined,
+    previousRefusal: StoreMismatchError | undefined,
   ): Promise<MemberIdentity | undefined> {
     const revisionSeen = this.#guards.revision;
     let bytes: Uint8Array;
@@ -332,7 +336,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   /** With auth enabled, Status identifies nothing. A rejected member stays rejected until it shows the expected store. */
-  async #verifyStore(connection: Connection, refusal: GuardError): Promise<void> {
+  async #verifyStore(connection: Connection, refusal: StoreMismatchError): Promise<void> {
     const { credentials, token } = this.#options;
     const { path, request, response } = authMethods.authenticate;
     const options = { timeoutMs: this.#connectTimeoutMs, metadata: token === undefined ? {} : { token } };
@@ -341,7 +345,13 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       const header =
         credentials === undefined
           ? await agreedHeader(connection, options)
-          : response.decode(await connection.unary(path, request.encode(credentials).finish(), options)).header;
+          : response.decode(
+              await connection.unary(
+                path,
+                request.encode({ name: credentials.username, password: credentials.password }).finish(),
+                options,
+              ),
+            ).header;
       if (header === undefined || isBehind(header, revisionSeen)) throw refusal;
       this.#guards.check(header, connection.address.url, "notApplied");
     } catch (error) {
@@ -349,7 +359,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     }
   }
 
-  #warnOfReplacement({ code, message }: GuardError): void {
+  #warnOfReplacement({ code, message }: StoreMismatchError): void {
     const text =
       `failed to reconnect to the cluster: its store was replaced (${message}). Requests, watches and leases have stopped. ` +
       'Check the endpoints, then restart the process, or connect with onStoreReplaced: "follow" to accept a replaced store';
@@ -364,7 +374,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   /** Before any member of the new store is connected: nothing of the old one may outlive this. */
-  #follow(refusal: GuardError): true {
+  #follow(refusal: StoreMismatchError): true {
     this.#logger.warn({ reason: refusal.message }, "the store was replaced, going on with the new one");
     this.#guards.follow(refusal);
     this.lease.loseAll(refusal);
@@ -408,7 +418,6 @@ export async function connect(options: string | readonly string[] | ClientOption
       `connect: expected endpoints, such as "http://127.0.0.1:2379", found ${String(full)}`,
     );
   }
-  checkNames(full);
   const client = new Client(full);
   if (full.lazy) return client;
   try {
@@ -420,18 +429,22 @@ export async function connect(options: string | readonly string[] | ClientOption
   return client;
 }
 
-const optionNames = {
-  ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, balance: true },
-  ...{ deadline: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
-  ...{ electionTimeout: true, messageBytesMax: true, logger: true },
-} satisfies { readonly [Name in keyof Required<ClientOptions>]: true };
+const optionNames = Object.keys({
+  ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
+  ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
+  ...{ electionTimeout: true, maxReceiveBytes: true, logger: true },
+} satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
-/** Without types nothing else tells of an option that is misspelt, and whoever meant to log in would be nobody. */
 function checkNames(options: ClientOptions): void {
-  const unknown = Object.keys(options).find((name) => !Object.hasOwn(optionNames, name));
-  if (unknown === undefined) return;
-  const known = Object.keys(optionNames).join(", ");
-  throw new InvalidArgumentError(`connect: there is no option \`${unknown}\`; there are ${known}`);
+  checkOptions(options, optionNames, "client");
+  if (options.credentials !== undefined && "rootCertificate" in Object(options.credentials)) {
+    throw new InvalidArgumentError('unknown credentials option "rootCertificate": did you mean "tls.ca"?');
+  }
+  checkOptions(options.credentials, ["username", "password"], "credentials");
+  checkOptions(options.liveness, ["probeAfter", "deadAfter"], "liveness");
+  checkOptions(options.retry, ["maxAttempts", "budget", "backoff"], "retry");
+  checkChoice(options.loadBalancingPolicy, ["sticky", "pickFirst", "roundRobin"], "loadBalancingPolicy");
+  checkChoice(options.onStoreReplaced, ["reject", "follow"], "onStoreReplaced");
 }
 
 /** Callers without types, and environment variables that are not set, are where the wrong ones come from. */
@@ -445,6 +458,7 @@ function endpointsOf({ endpoints }: ClientOptions): readonly string[] {
 }
 
 function readSettings(options: ClientOptions) {
+  checkNames(options);
   const ms = (value: Duration | undefined, defaultMs: number, what: string): number => toMs(value ?? defaultMs, what);
   const connectTimeoutMs = ms(options.connectTimeout, 5000, "connectTimeout");
   const probeAfterMs = ms(options.liveness?.probeAfter, 1250, "liveness.probeAfter");
@@ -454,15 +468,16 @@ function readSettings(options: ClientOptions) {
       `liveness: deadAfter (${deadAfterMs} ms) must be more than probeAfter (${probeAfterMs} ms)`,
     );
   }
-  const attemptsMax = options.retry?.attempts ?? 4;
-  if (!(attemptsMax >= 1)) throw new InvalidArgumentError(`retry.attempts: expected at least 1, found ${attemptsMax}`);
+  const attemptsMax = options.retry?.maxAttempts ?? 4;
+  if (!(attemptsMax >= 1))
+    throw new InvalidArgumentError(`retry.maxAttempts: expected at least 1, found ${attemptsMax}`);
   if (typeof options.tls === "object") checkTls(options.tls);
   return {
     endpoints: endpointsOf(options),
     connectTimeoutMs,
     // A busy member may take its time to confirm a watch; one that answers nothing is found by its silence much sooner.
     confirmMs: 4 * deadAfterMs,
-    deadlineMs: ms(options.deadline, 10_000, "deadline"),
+    deadlineMs: ms(options.requestTimeout, 10_000, "requestTimeout"),
     electionTimeoutMs: ms(options.electionTimeout, 1000, "electionTimeout"),
     attemptsMax,
     retryShare: options.retry?.budget ?? 0.1,
@@ -472,7 +487,7 @@ function readSettings(options: ClientOptions) {
       connectTimeoutMs,
       probeAfterMs,
       deadAfterMs,
-      messageBytesMax: options.messageBytesMax ?? 256 * 1024 * 1024,
+      messageBytesMax: options.maxReceiveBytes ?? 256 * 1024 * 1024,
     },
   };
 }

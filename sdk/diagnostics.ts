@@ -19,7 +19,7 @@ export interface CallDiagnostics {
 }
 
 export interface ConnectionDiagnostics {
-  readonly event: "open" | "closed" | "failed" | "refused";
+  readonly event: "open" | "closed" | "failed" | "rejected";
   readonly endpoint: string;
   readonly error: Error | undefined;
 }

@@ -2,7 +2,10 @@
 import { InvalidArgumentError } from "./errors.ts";
 
 /** A length of time: milliseconds as a number, or a number with its unit such as `"250ms"`, `"1.5s"`, `"15s"`, `"5m"`. */
-export type Duration = number | `${number}${"ms" | "s" | "m" | "h" | "d"}`;
+export type Duration = number | DurationString;
+
+/** A duration with a unit, such as `"60s"`. TTL options accept only this form, because a bare number would be ambiguous. */
+export type DurationString = `${number}${"ms" | "s" | "m" | "h" | "d"}`;
 
 const unitMs: { readonly [unit: string]: number } = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
@@ -16,9 +19,4 @@ export function toMs(duration: Duration, what: string): number {
     );
   }
   return ms;
-}
-
-/** Whole seconds, rounded up: leases are counted in seconds, and less than asked for would surprise. */
-export function toWholeSeconds(duration: Duration, what: string): bigint {
-  return BigInt(Math.ceil(toMs(duration, what) / 1000));
 }

@@ -155,14 +155,14 @@ export class AuthError extends ClientError {
  * it was wiped, restored from a backup, or the address now leads elsewhere. Answers from it are refused.
  * Codes `CLUSTER_MISMATCH` and `REVISION_REGRESSED`.
  */
-export class GuardError extends ClientError {
-  override readonly name = "GuardError";
+export class StoreMismatchError extends ClientError {
+  override readonly name = "StoreMismatchError";
   /** The store that was found there. */
-  readonly found: FoundStore;
+  readonly found: StoreIdentity;
   constructor(
     code: "CLUSTER_MISMATCH" | "REVISION_REGRESSED",
     message: string,
-    found: FoundStore,
+    found: StoreIdentity,
     details: ClientErrorDetails = {},
   ) {
     super(code, message, details);
@@ -171,7 +171,7 @@ export class GuardError extends ClientError {
 }
 
 /** What a member says of its store. */
-export interface FoundStore {
+export interface StoreIdentity {
   readonly clusterId: bigint;
   readonly revision: bigint;
 }
@@ -204,7 +204,7 @@ export type LeaseLostReason =
   /** The server says that it does not exist: expired or revoked. */
   | "notFound"
   /** A member of another cluster, or one that went back in time, answered. */
-  | "guard"
+  | "storeMismatch"
   /** The holder revoked it or gave it up. */
   | "released";
 

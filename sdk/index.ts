@@ -10,7 +10,7 @@
 /** etcd's own messages, as {@link Raw} takes and gives them. */
 export type * as wire from "../proto/gen/etcdserverpb/rpc.ts";
 export type * as wireKv from "../proto/gen/mvccpb/kv.ts";
-export type { Auth, PermissionType, RolePermission, Roles, Users } from "./admin/auth.ts";
+export type { Auth, AuthResponse, PermissionType, RolePermission, Roles, Users } from "./admin/auth.ts";
 export type { Cluster, Member, MemberList } from "./admin/cluster.ts";
 export type {
   Alarm,
@@ -24,7 +24,7 @@ export type {
 } from "./admin/maintenance.ts";
 export { methods, type Raw } from "./admin/raw.ts";
 export type { Method } from "./call/methods.ts";
-export { type Client, type ClientEvents, type ClientStatus, type CloseOptions, connect } from "./client.ts";
+export { Client, type ClientEvents, type ClientStatus, type CloseOptions, connect } from "./client.ts";
 export type { StreamHandlers } from "./connection/call.ts";
 export type { Metadata, StreamCall } from "./connection/connection.ts";
 export { CallFailure } from "./connection/grpc-status.ts";
@@ -35,7 +35,7 @@ export type {
   LeaseDiagnostics,
   WatchDiagnostics,
 } from "./diagnostics.ts";
-export { type Duration, toMs } from "./duration.ts";
+export { type Duration, type DurationString, toMs } from "./duration.ts";
 export {
   AbortError,
   AuthError,
@@ -47,13 +47,13 @@ export {
   CompactedError,
   ContentionError,
   DeadlineError,
-  type FoundStore,
-  GuardError,
   IndeterminateError,
   InvalidArgumentError,
   LeaseLostError,
   type LeaseLostReason,
   type Outcome,
+  type StoreIdentity,
+  StoreMismatchError,
   UnavailableError,
   WatchOverflowError,
 } from "./errors.ts";
@@ -78,8 +78,8 @@ export { type Compare, type CompareBuilder, type CompareOperator, compare } from
 export type { Header, KeyInfo, KeyValue } from "./keys/key-value.ts";
 export { type Key, type KeyOrRange, type KeyRange, prefixEnd } from "./keys/keys.ts";
 export type {
+  ConsistencyOptions,
   CreateResult,
-  Freshness,
   Kv,
   RangeOptions,
   ReadOptions,
@@ -103,11 +103,11 @@ export {
 } from "./keys/op.ts";
 export type { OpResults, Txn, TxnResult } from "./keys/txn.ts";
 export type { CollectionOptions, Keyspace } from "./keyspace.ts";
-export { createHonestSignal, type HonestSignal } from "./lease/deadline-signal.ts";
+export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-signal.ts";
 export type { GrantOptions, LeaseGrant, LeaseInfo, Leases, OpenLeaseOptions } from "./lease/lease.ts";
 export { formatLeaseId, type LeaseHandle, type LeaseState } from "./lease/lease-handle.ts";
 export type { Logger, LogMethod } from "./logger.ts";
-export type { Balance, CallOptions, ClientOptions, Credentials, TlsOptions, TlsSource } from "./options.ts";
+export type { CallOptions, ClientOptions, Credentials, LoadBalancingPolicy, TlsOptions, TlsSource } from "./options.ts";
 export type { Collection, CollectionChange, CollectionDifference, CollectionEvents } from "./watch/collection.ts";
 export type { Watch } from "./watch/watch.ts";
 export type { BatchKind } from "./watch/watch-buffer.ts";

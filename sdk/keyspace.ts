@@ -1,6 +1,7 @@
 // The keys below one prefix, with everything that can be done to them. A client is one with an empty prefix.
 
 import type { ClientError } from "./errors.ts";
+import { checkOptions } from "./internal/options.ts";
 import type { Codec } from "./keys/codec.ts";
 import { type Key, type KeyOrRange, type KeyRange, keyBytes, keyText, withPrefix } from "./keys/keys.ts";
 import { Kv } from "./keys/kv.ts";
@@ -62,6 +63,7 @@ export class Keyspace {
 
   /** A live, map-like view of a range. See {@link Collection}. */
   collection<T = string>(keys: KeyRange, options: CollectionOptions<T> = {}): Collection<T> {
+    checkOptions(options, ["codec", "signal"], "collection");
     return new Collection(this.watch<T>(keys, { ...options, snapshot: true, ref: false }), this.#host.caller.hold);
   }
 

@@ -27,7 +27,7 @@ export interface TlsOptions {
 export type TlsSource = TlsOptions | (() => TlsOptions | Promise<TlsOptions>);
 
 export interface Credentials {
-  readonly name: string;
+  readonly username: string;
   readonly password: string;
 }
 
@@ -37,7 +37,7 @@ export interface Credentials {
  * - `ordered`: the first in the list that works, so that a near member can be preferred;
  * - `rotate`: each call to the next one.
  */
-export type Balance = "sticky" | "ordered" | "rotate";
+export type LoadBalancingPolicy = "sticky" | "pickFirst" | "roundRobin";
 
 export interface ClientOptions {
   /** Where members listen: `http://host:2379`, `https://…`, `unix:///path`, `unixs:///path`, or `host:port`; IPv6 in brackets, with its zone if it has one. */
@@ -49,21 +49,21 @@ export interface ClientOptions {
   readonly token?: string;
   /** Puts this in front of every key and takes it off every answer. See {@link Client.namespace}. */
   readonly namespace?: string | Uint8Array;
-  readonly balance?: Balance;
+  readonly loadBalancingPolicy?: LoadBalancingPolicy;
   /** Time a unary call may take unless it says otherwise. Default 10 s. */
-  readonly deadline?: Duration;
+  readonly requestTimeout?: Duration;
   /** Time that connecting to one member may take, and that a call waits for any member to be reachable. Default 5 s. */
   readonly connectTimeout?: Duration;
   /**
    * What to do when the members answer with another store than before: wiped, restored from a backup, or another cluster.
-   * - `refuse` (default): the client is `lost`, and everything that hangs on it fails with a `GuardError`. Whether the past
+   * - `refuse` (default): the client is `lost`, and everything that hangs on it fails with a `StoreMismatchError`. Whether the past
    *   may be forgotten is for somebody to decide, who then makes a new client. The client logs a warning to `logger`,
    *   or without one emits the process warning `QuorateClusterWarning`.
    * - `follow`: the client goes on with the new store and emits `storeReplaced`. Its leases are lost, and with them locks
    *   and registrations; writes that were waiting fail unsent; collections and watches get the whole new state as a
    *   `resync`. Revisions and lease ids that the program kept mean nothing any more.
    */
-  readonly onStoreReplaced?: "refuse" | "follow";
+  readonly onStoreReplaced?: "reject" | "follow";
   /** `true`: `connect()` does not wait for a first connection. Default `false`. */
   readonly lazy?: boolean;
   /**
@@ -74,14 +74,14 @@ export interface ClientOptions {
    */
   readonly liveness?: { readonly probeAfter?: Duration; readonly deadAfter?: Duration };
   /** Reads that failed are tried again: at most `attempts` in all (default 4), and repetitions at most `budget` of all calls (default 0.1). */
-  readonly retry?: { readonly attempts?: number; readonly budget?: number; readonly backoff?: Duration };
+  readonly retry?: { readonly maxAttempts?: number; readonly budget?: number; readonly backoff?: Duration };
   /**
    * The cluster's election timeout, as its `--election-timeout` says. Leases shorter than four of them are refused,
    * since one election could outlast them. Default 1 s.
    */
   readonly electionTimeout?: Duration;
   /** Largest answer that is accepted, in bytes. Default 256 MiB. */
-  readonly messageBytesMax?: number;
+  readonly maxReceiveBytes?: number;
   /** Any logger with pino's methods. Default: silent. */
   readonly logger?: Logger;
 }
@@ -91,5 +91,5 @@ export interface CallOptions {
   /** Gives the call up. It then rejects with `AbortError`; for a write that had been sent the outcome is `unknown`. */
   readonly signal?: AbortSignal | undefined;
   /** Time the call may take, retries included, or the moment (wall clock) it must be done by. Default: the client's. */
-  readonly deadline?: Duration | Date | undefined;
+  readonly timeout?: Duration | undefined;
 }

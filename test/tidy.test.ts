@@ -242,6 +242,7 @@ function floorOf(file: string): string {
 function allows(rule: Rule, file: string, target: string): boolean {
   if (!target.includes(":") && floorOf(target) === floorOf(file)) return true;
   if (target === "sdk/internal/backoff.ts") return true;
+  if (target === "sdk/internal/sleep.ts" && rule.may.includes("sdk/index.ts")) return true;
   return rule.may.some((allowed) => {
     if (allowed === "package:" || allowed === "node:") return target.startsWith(allowed);
     if (allowed.includes(":")) return target === allowed;

@@ -222,7 +222,7 @@ class ClusterFeed implements LiveFeed {
   }
 
   async #apply(batch: WatchBatch<Uint8Array>): Promise<void> {
-    if (batch.isWhole) this.#values.clear();
+    if (batch.isFullState) this.#values.clear();
     const isOneState = batch.kind !== "delta";
     for (const [index, event] of batch.events.entries()) {
       if (event.type === "delete") this.#values.delete(event.key);

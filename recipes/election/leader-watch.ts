@@ -67,7 +67,7 @@ export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDi
   }
 
   #apply(batch: WatchBatch<string>): void {
-    if (batch.isWhole) this.#candidates.clear();
+    if (batch.isFullState) this.#candidates.clear();
     // A batch of deltas may hold several revisions, each a state of its own; a snapshot or a resync is one state.
     const isOneState = batch.kind !== "delta";
     for (const [index, event] of batch.events.entries()) {

@@ -106,7 +106,7 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
     const members = new Map(before);
     const farewells = new Set<string>();
     const idOf = (key: string): string => key.slice(this.group.length + 1);
-    if (batch.isWhole) {
+    if (batch.isFullState) {
       const kept = new Set(batch.events.map(({ key }) => idOf(key)));
       for (const id of before.keys()) if (!kept.has(id)) members.delete(id);
     }

@@ -1,7 +1,7 @@
 // Work that one instance does at a time, for as long as there are instances: whoever is elected runs it, and when that one
 // stops, dies or is cut off, the next begins.
 import { EventEmitter } from "node:events";
-import { type Client, ClosedError, createHonestSignal, type Duration, toMs } from "../../sdk/index.ts";
+import { type Client, ClosedError, createDeadlineSignal, type Duration, toMs } from "../../sdk/index.ts";
 import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { describeHolder } from "../internal/ownership/contenders.ts";
@@ -129,7 +129,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
   }
 
   async #lead(leadership: Leadership): Promise<void> {
-    const honest = createHonestSignal(() => {
+    const honest = createDeadlineSignal(() => {
       if (leadership.lost !== undefined) honest.abort(leadership.lost);
     });
     const onLost = (): void => honest.abort(leadership.lost!);

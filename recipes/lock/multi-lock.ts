@@ -3,7 +3,7 @@ import {
   type CallOptions,
   type Client,
   type Compare,
-  createHonestSignal,
+  createDeadlineSignal,
   type Op,
   op,
   type Txn,
@@ -21,7 +21,7 @@ type Ops = readonly Op<unknown>[];
 export class HeldLocks implements AsyncDisposable {
   /** In the order in which they were taken. */
   readonly locks: readonly HeldLock[];
-  readonly #honest = createHonestSignal(() => this.#check());
+  readonly #honest = createDeadlineSignal(() => this.#check());
   readonly #onLost = (): void => this.#check();
   #lost: OwnershipLostError | undefined;
 

@@ -84,7 +84,7 @@ export class InstanceList<M> {
       this.#instances.delete(key);
       vanished.add(placeKeyOf(key, instance.value));
     };
-    if (batch.isWhole) {
+    if (batch.isFullState) {
       const kept = new Set(batch.events.map(({ key }) => key));
       for (const key of [...this.#instances.keys()]) if (!kept.has(key)) vanish(key);
     }

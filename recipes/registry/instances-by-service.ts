@@ -58,7 +58,7 @@ export class InstancesByService {
       const { value, leaseId } = instances.get(key)!;
       const place = placeKeyOf(key, value);
       // Where the whole was read anew, the store may have lost it.
-      if (leaseId === 0n && !batch.isWhole) removed.add(place);
+      if (leaseId === 0n && !batch.isFullState) removed.add(place);
       else removed.delete(place);
       if (isFarewell) vanished.delete(place);
       else vanished.add(place);
@@ -66,7 +66,7 @@ export class InstancesByService {
       instances.delete(key);
       if (instances.size === 0) this.#services.delete(service);
     };
-    if (batch.isWhole) {
+    if (batch.isFullState) {
       const kept = new Set(batch.events.map(({ key }) => key));
       for (const key of [...this.#serviceByKey.keys()]) if (!kept.has(key)) remove(key, batch.revision, false);
     }

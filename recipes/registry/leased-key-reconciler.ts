@@ -432,8 +432,8 @@ export class KeptKey<C> {
     const watch = session.client.watch(this.#options.key, { startRevision, codec: bytes, ref: false });
     this.#watch = watch;
     try {
-      for await (const { kind, events, isWhole, revision } of watch) {
-        if (isWhole && events.length === 0) this.#onDeleted(revision);
+      for await (const { kind, events, isFullState, revision } of watch) {
+        if (isFullState && events.length === 0) this.#onDeleted(revision);
         for (const event of events) {
           // A restore has undone our last write.
           if (kind === "resync" && event.modRevision < this.#lastRevision) this.#onDeleted(revision);

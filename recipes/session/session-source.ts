@@ -1,7 +1,9 @@
 // Which session a recipe works under: one that it was given, or the one that the recipes of a client share. A lost session is
 // not replaced under what was built on it; the next thing to be built gets a new one.
+
 import { inspect } from "node:util";
 import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
+import { ttlToMs } from "../../sdk/internal/ttl.ts";
 import { mayPass, pauseMs, sleep, untilAborted } from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 
@@ -83,7 +85,7 @@ const sharedSources = new WeakMap<Client, Map<string, SessionSource>>();
 
 function sharedSource(client: Client, options: SessionOptions = {}): SessionSource {
   const { ttl = ttlDefault, margin } = options;
-  const wanted = `${toMs(ttl, "ttl")}/${margin === undefined ? "" : toMs(margin, "margin")}`;
+  const wanted = `${ttlToMs(ttl)}/${margin === undefined ? "" : toMs(margin, "margin")}`;
   const sources = sharedSources.get(client) ?? new Map<string, SessionSource>();
   sharedSources.set(client, sources);
   const source = sources.get(wanted) ?? new SessionSource(client, options);

@@ -4,8 +4,9 @@ import { EventEmitter } from "node:events";
 import {
   type CallOptions,
   type Client,
-  createHonestSignal,
+  createDeadlineSignal,
   type Duration,
+  type DurationString,
   formatLeaseId,
   type LeaseHandle,
   type LeaseLostReason,
@@ -30,12 +31,12 @@ export interface SessionEvents {
 
 export interface SessionOptions {
   /** Time after which the server lets go of a session that it does not hear of. Default 15 s; whole seconds, rounded up. */
-  readonly ttl?: Duration | undefined;
+  readonly ttl?: DurationString | undefined;
   /** How long before the server's earliest expiry the session counts as lost here. Default, and least: a quarter of the TTL. */
   readonly margin?: Duration | undefined;
 }
 
-export const ttlDefault: Duration = "15s";
+export const ttlDefault: DurationString = "15s";
 const revokePauseMaxMs = 5000;
 
 /**
@@ -53,7 +54,7 @@ const revokePauseMaxMs = 5000;
 export class Session extends EventEmitter<SessionEvents> implements AsyncDisposable {
   readonly client: Client;
   readonly #lease: LeaseHandle;
-  readonly #honest = createHonestSignal(() => this.#check());
+  readonly #honest = createDeadlineSignal(() => this.#check());
   #lost: SessionLostError | undefined;
   #reported: SessionState = "held";
   #isAsking = false;

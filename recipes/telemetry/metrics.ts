@@ -48,7 +48,7 @@ const ownershipSeconds = [0.001, 0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 900,
 const stallSeconds = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
 
 /** Those that are trouble. An alert sees the first one only in a series that was there before, at 0. */
-const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "guard"];
+const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "storeMismatch"];
 
 /**
  * Counts and times what the clients and recipes of this process do, for Prometheus. Call it once, before the first client

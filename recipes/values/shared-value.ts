@@ -116,11 +116,11 @@ export class SharedValue<T = string> {
     for (let attempt = 1; !signal.aborted; attempt++) {
       const watch = this.#client.watch(this.name, { snapshot: true, codec: this.#codec, signal, ref: false });
       try {
-        for await (const { events, isWhole } of watch) {
+        for await (const { events, isFullState } of watch) {
           attempt = 1;
           const last = events.at(-1);
           if (last === undefined) {
-            if (isWhole) queue.offer({ value: undefined, version: 0n });
+            if (isFullState) queue.offer({ value: undefined, version: 0n });
           } else if (last.type === "put") queue.offer({ value: last.kv.value, version: last.kv.modRevision });
           else if (last.type === "delete") queue.offer({ value: undefined, version: 0n });
         }

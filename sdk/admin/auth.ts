@@ -17,7 +17,8 @@ export interface RolePermission {
   readonly rangeEndBytes: Uint8Array;
 }
 
-interface Answered {
+/** The response to an auth request that returns no data. */
+export interface AuthResponse {
   readonly header: Header;
 }
 
@@ -47,19 +48,19 @@ export class Auth {
   }
 
   /** From now on every call needs a user. The user `root` with the role `root` must exist. */
-  async enable(options: CallOptions = {}): Promise<Answered> {
+  async enable(options: CallOptions = {}): Promise<AuthResponse> {
     const { header } = await this.#caller.unary(authMethods.enable, {}, options);
     return { header: toHeader(header) };
   }
 
-  async disable(options: CallOptions = {}): Promise<Answered> {
+  async disable(options: CallOptions = {}): Promise<AuthResponse> {
     const { header } = await this.#caller.unary(authMethods.disable, {}, options);
     return { header: toHeader(header) };
   }
 
   async status(
     options: CallOptions = {},
-  ): Promise<Answered & { readonly isEnabled: boolean; readonly revision: bigint }> {
+  ): Promise<AuthResponse & { readonly isEnabled: boolean; readonly revision: bigint }> {
     const { header, enabled, authRevision } = await this.#caller.unary(authMethods.status, {}, options);
     return { header: toHeader(header), isEnabled: enabled, revision: authRevision };
   }
@@ -75,7 +76,7 @@ export class Users {
   }
 
   /** Adds a user; without a password one that can only come with a client certificate. */
-  async add(name: string, password: string | undefined, options: CallOptions = {}): Promise<Answered> {
+  async add(name: string, password: string | undefined, options: CallOptions = {}): Promise<AuthResponse> {
     const request = {
       name,
       password: password ?? "",
@@ -86,33 +87,33 @@ export class Users {
     return { header: toHeader(header) };
   }
 
-  async get(name: string, options: CallOptions = {}): Promise<Answered & { readonly roles: readonly string[] }> {
+  async get(name: string, options: CallOptions = {}): Promise<AuthResponse & { readonly roles: readonly string[] }> {
     const { header, roles } = await this.#caller.unary(authMethods.userGet, { name }, options);
     return { header: toHeader(header), roles };
   }
 
-  async list(options: CallOptions = {}): Promise<Answered & { readonly users: readonly string[] }> {
+  async list(options: CallOptions = {}): Promise<AuthResponse & { readonly users: readonly string[] }> {
     const { header, users } = await this.#caller.unary(authMethods.userList, {}, options);
     return { header: toHeader(header), users };
   }
 
-  async remove(name: string, options: CallOptions = {}): Promise<Answered> {
+  async remove(name: string, options: CallOptions = {}): Promise<AuthResponse> {
     const { header } = await this.#caller.unary(authMethods.userDelete, { name }, options);
     return { header: toHeader(header) };
   }
 
-  async changePassword(name: string, password: string, options: CallOptions = {}): Promise<Answered> {
+  async changePassword(name: string, password: string, options: CallOptions = {}): Promise<AuthResponse> {
     const request = { name, password, hashedPassword: "" };
     const { header } = await this.#caller.unary(authMethods.userChangePassword, request, options);
     return { header: toHeader(header) };
   }
 
-  async grantRole(user: string, role: string, options: CallOptions = {}): Promise<Answered> {
+  async grantRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
     const { header } = await this.#caller.unary(authMethods.userGrantRole, { user, role }, options);
     return { header: toHeader(header) };
   }
 
-  async revokeRole(user: string, role: string, options: CallOptions = {}): Promise<Answered> {
+  async revokeRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
     const { header } = await this.#caller.unary(authMethods.userRevokeRole, { name: user, role }, options);
     return { header: toHeader(header) };
   }
@@ -127,7 +128,7 @@ export class Roles {
     this.#caller = caller;
   }
 
-  async add(name: string, options: CallOptions = {}): Promise<Answered> {
+  async add(name: string, options: CallOptions = {}): Promise<AuthResponse> {
     const { header } = await this.#caller.unary(authMethods.roleAdd, { name }, options);
     return { header: toHeader(header) };
   }
@@ -135,7 +136,7 @@ export class Roles {
   async get(
     role: string,
     options: CallOptions = {},
-  ): Promise<Answered & { readonly permissions: readonly RolePermission[] }> {
+  ): Promise<AuthResponse & { readonly permissions: readonly RolePermission[] }> {
     const { header, perm } = await this.#caller.unary(authMethods.roleGet, { role }, options);
     const permissions = perm.map(({ permType, key, rangeEnd }) => ({
       type: fromWireType.get(permType) ?? "readwrite",
@@ -146,12 +147,12 @@ export class Roles {
     return { header: toHeader(header), permissions };
   }
 
-  async list(options: CallOptions = {}): Promise<Answered & { readonly roles: readonly string[] }> {
+  async list(options: CallOptions = {}): Promise<AuthResponse & { readonly roles: readonly string[] }> {
     const { header, roles } = await this.#caller.unary(authMethods.roleList, {}, options);
     return { header: toHeader(header), roles };
   }
 
-  async remove(role: string, options: CallOptions = {}): Promise<Answered> {
+  async remove(role: string, options: CallOptions = {}): Promise<AuthResponse> {
     const { header } = await this.#caller.unary(authMethods.roleDelete, { role }, options);
     return { header: toHeader(header) };
   }
@@ -161,13 +162,13 @@ export class Roles {
     type: PermissionType,
     keys: KeyOrRange,
     options: CallOptions = {},
-  ): Promise<Answered> {
+  ): Promise<AuthResponse> {
     const perm = { permType: toWireType[type], ...toWireRange(keys, noNamespace) };
     const { header } = await this.#caller.unary(authMethods.roleGrantPermission, { name: role, perm }, options);
     return { header: toHeader(header) };
   }
 
-  async revokePermission(role: string, keys: KeyOrRange, options: CallOptions = {}): Promise<Answered> {
+  async revokePermission(role: string, keys: KeyOrRange, options: CallOptions = {}): Promise<AuthResponse> {
     const request = { role, ...toWireRange(keys, noNamespace) };
     const { header } = await this.#caller.unary(authMethods.roleRevokePermission, request, options);
     return { header: toHeader(header) };

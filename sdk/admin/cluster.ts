@@ -1,7 +1,9 @@
 // The cluster's members.
+
 import type { ResponseHeader, Member as WireMember } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { clusterMethods } from "../call/methods.ts";
 import type { Caller } from "../call/unary-invoker.ts";
+import { checkCallOptions } from "../internal/options.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";
 
@@ -45,7 +47,9 @@ export class Cluster {
   /** The members. `serializable`: as the answering member knows them, without asking the others. */
   async list(options: { readonly serializable?: boolean } & CallOptions = {}): Promise<MemberList> {
     const request = { linearizable: !(options.serializable ?? false) };
-    return toMemberList(await this.#caller.unary(clusterMethods.memberList, request, options));
+    return toMemberList(
+      await this.#caller.unary(clusterMethods.memberList, request, checkCallOptions(options, ["serializable"])),
+    );
   }
 
   async add(
@@ -53,7 +57,11 @@ export class Cluster {
     options: { readonly isLearner?: boolean } & CallOptions = {},
   ): Promise<MemberList & { readonly member: Member }> {
     const request = { peerURLs: [...peerUrls], isLearner: options.isLearner ?? false };
-    const answer = await this.#caller.unary(clusterMethods.memberAdd, request, options);
+    const answer = await this.#caller.unary(
+      clusterMethods.memberAdd,
+      request,
+      checkCallOptions(options, ["isLearner"]),
+    );
     return { ...toMemberList(answer), member: toMember(answer.member!) };
   }
 

@@ -1,5 +1,6 @@
 // Care of the members: status, alarms, defragmentation, hashes, snapshots. Most calls are about the member that answers:
 // use a client with that member as its only endpoint.
+
 import {
   AlarmRequest_AlarmAction,
   AlarmType,
@@ -7,6 +8,7 @@ import {
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { maintenanceMethods } from "../call/methods.ts";
 import type { Caller } from "../call/unary-invoker.ts";
+import { checkCallOptions } from "../internal/options.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";
 import { streamOf } from "./server-stream.ts";
@@ -150,7 +152,7 @@ export class Maintenance {
     const { header, hash, compactRevision, hashRevision } = await this.#caller.unary(
       maintenanceMethods.hashKv,
       request,
-      options,
+      checkCallOptions(options, ["revision"]),
     );
     return { header: toHeader(header), hash, compactRevision, hashRevision };
   }

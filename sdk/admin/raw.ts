@@ -1,5 +1,6 @@
 // Calls in etcd's own messages, for tools that show or pass on exactly what a member said. They go the same way as all
 // others: a member is picked, time is bounded, reads are repeated, a cluster that is not ours is refused.
+
 import type { LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import {
   type AnswerWithHeader,
@@ -12,11 +13,12 @@ import {
   watchMethod,
 } from "../call/methods.ts";
 import { isTransient, isUnprocessed, toClientError } from "../call/server-errors.ts";
-import { type Caller, deadlineMs } from "../call/unary-invoker.ts";
+import { type Caller, timeoutMsOf } from "../call/unary-invoker.ts";
 import type { StreamHandlers } from "../connection/call.ts";
 import type { Metadata, StreamCall, UnaryOptions } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
+import { checkCallOptions } from "../internal/options.ts";
 import { renewOnce } from "../lease/keep-alive.ts";
 import type { CallOptions } from "../options.ts";
 
@@ -60,7 +62,8 @@ export class Raw {
 
   /** Renews a lease once. A lease that there is not is answered with TTL 0. */
   async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<LeaseKeepAliveResponse> {
-    const timeoutMs = deadlineMs(options.deadline, this.#deadlineMs);
+    checkCallOptions(options, []);
+    const timeoutMs = timeoutMsOf(options.timeout, this.#deadlineMs);
     try {
       const { response } = await this.#caller.hold.during(renewOnce(this.#caller, id, timeoutMs, options.signal));
       return response;
@@ -74,7 +77,7 @@ export class Raw {
    * Only what provably was not processed goes to another member. Rejects with a {@link CallFailure}, which has the
    * member's own status and text.
    */
-  async pass(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
+  async forward(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
     for (let attempt = 1; ; attempt++) {
       const { endpoint, connection } = await this.#reach(options.signal);
       try {
@@ -93,7 +96,7 @@ export class Raw {
   }
 
   /** Opens a call in both directions for somebody else. Rejects with a {@link CallFailure} where no member is reachable. */
-  async passStream(
+  async forwardStream(
     path: string,
     metadata: Metadata,
     handlers: StreamHandlers,

@@ -5,6 +5,7 @@ import { abortError, toClientError } from "../call/server-errors.ts";
 import type { Caller } from "../call/unary-invoker.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
+import { checkCallOptions } from "../internal/options.ts";
 import type { CallOptions } from "../options.ts";
 
 /** Messages that wait for the reader before the stream is paused. */
@@ -18,7 +19,7 @@ export async function* streamOf<Request, Response>(
   timeoutMs: number,
   options: CallOptions,
 ): AsyncGenerator<Response, void, undefined> {
-  const { signal } = options;
+  const { signal } = checkCallOptions(options, []);
   const queue: Uint8Array[] = [];
   let arrival: Deferred<void> | undefined;
   let end: { readonly failure: CallFailure | undefined } | undefined;

@@ -6,8 +6,9 @@
 import { type ResponseHeader, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Connection, UnaryOptions } from "../connection/connection.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
-import { GuardError, type Outcome } from "../errors.ts";
-import { monotonicMs, sleep } from "../internal/abort.ts";
+import { type Outcome, StoreMismatchError } from "../errors.ts";
+import { monotonicMs } from "../internal/abort.ts";
+import { sleep } from "../internal/sleep.ts";
 import { kvMethods } from "./methods.ts";
 import { isTransient, isUnprocessed } from "./server-errors.ts";
 
@@ -25,7 +26,7 @@ export class Guards {
   #clusterId: bigint | undefined;
   #revision = 0n;
   #generation = 0;
-  #replacedBecause: GuardError | undefined;
+  #replacedBecause: StoreMismatchError | undefined;
 
   /** The cluster that this client talks to: the one that answered first. */
   get clusterId(): bigint | undefined {
@@ -46,7 +47,7 @@ export class Guards {
   }
 
   /** Goes on with the store that `refusal` speaks of. Nothing that was learned of the last one holds. */
-  follow(refusal: GuardError): void {
+  follow(refusal: StoreMismatchError): void {
     this.#generation += 1;
     this.#replacedBecause = refusal;
     // Not left open: a member that still has the old store must not be the first to answer.
@@ -54,26 +55,26 @@ export class Guards {
     this.#revision = refusal.found.revision;
   }
 
-  /** Throws {@link GuardError} when the store was replaced since `generation`. */
+  /** Throws {@link StoreMismatchError} when the store was replaced since `generation`. */
   checkGeneration(generation: number, outcome: Outcome): void {
     if (generation === this.#generation) return;
     const { code, message, found, endpoint } = this.#replacedBecause!;
     const text = `the store was replaced meanwhile: ${message}`;
-    throw new GuardError(code as "CLUSTER_MISMATCH", text, found, {
+    throw new StoreMismatchError(code as "CLUSTER_MISMATCH", text, found, {
       outcome,
       endpoint,
       retryable: outcome !== "applied",
     });
   }
 
-  /** Checks the header of an answer and learns from it. Throws {@link GuardError} for another cluster. */
+  /** Checks the header of an answer and learns from it. Throws {@link StoreMismatchError} for another cluster. */
   check(header: ResponseHeader | undefined, endpoint: string, outcome: Outcome): void {
     // Some answers (Defragment, MoveLeader) carry no header.
     if (header === undefined) return;
     if (header.clusterId !== 0n) {
       this.#clusterId ??= header.clusterId;
       if (header.clusterId !== this.#clusterId) {
-        throw new GuardError(
+        throw new StoreMismatchError(
           "CLUSTER_MISMATCH",
           `${endpoint} belongs to cluster ${header.clusterId.toString(16)}, expected ${this.#clusterId.toString(16)}`,
           header,
@@ -90,7 +91,7 @@ export class Guards {
   }
 
   /**
-   * Asks a member that is behind `revisionSeen` whether its store is another one: the {@link GuardError} if it proves to
+   * Asks a member that is behind `revisionSeen` whether its store is another one: the {@link StoreMismatchError} if it proves to
    * be. `undefined` for one that merely lags, and for one that cannot tell now.
    */
   async prove(
@@ -98,11 +99,11 @@ export class Guards {
     revisionSeen: bigint,
     outcome: Outcome,
     options: UnaryOptions,
-  ): Promise<GuardError | undefined> {
+  ): Promise<StoreMismatchError | undefined> {
     const header = await agreedHeader(connection, options);
     if (header === undefined || header.revision >= revisionSeen) return undefined;
     const { url: endpoint } = connection.address;
-    return new GuardError(
+    return new StoreMismatchError(
       "REVISION_REGRESSED",
       `${endpoint} is at revision ${header.revision}, but revision ${revisionSeen} had been seen before: its data is older`,
       header,
@@ -128,7 +129,7 @@ export async function agreedHeader(connection: Connection, options: UnaryOptions
       // A member that has just started may lose the question while a leader is elected, and answer the next one at once.
       const mayAnswer = error.status === grpcStatus.deadlineExceeded || isTransient(error);
       if (!mayAnswer || isUnprocessed(error) || !connection.isUsable) return undefined;
-      await sleep(pauseMs, options.signal);
+      await sleep(pauseMs, options.signal, { ref: false });
     }
   }
 }

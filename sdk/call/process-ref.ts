@@ -1,7 +1,7 @@
 // Keeps the process alive while somebody waits for an answer, and at no other time. Sockets and timers of the SDK are
 // all unreferenced; this one timer is referenced while the count is above zero.
 
-import { timerMsMax } from "../internal/abort.ts";
+import { maxTimerMs } from "../internal/sleep.ts";
 
 export class Hold {
   #count = 0;
@@ -9,7 +9,7 @@ export class Hold {
 
   acquire(): void {
     this.#count += 1;
-    if (this.#count === 1) this.#timer = setInterval(() => undefined, timerMsMax);
+    if (this.#count === 1) this.#timer = setInterval(() => undefined, maxTimerMs);
   }
 
   release(): void {

@@ -133,7 +133,7 @@ export function toClientError(failure: CallFailure, kind: CallKind, endpoint: st
     return new IndeterminateError(`the write has no confirmed result: ${message}`, details);
   }
   if (/user name is empty/.test(message)) {
-    const advice = "give `credentials: { name, password }` to `connect`";
+    const advice = "give `credentials: { username, password }` to `connect`";
     return errorFor(code, `${message}: ${advice}`, { ...details, cause: failure });
   }
   return errorFor(code, message, { ...details, retryable });

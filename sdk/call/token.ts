@@ -1,12 +1,13 @@
 // The token that user and password are exchanged for. Fetched once for all calls, and again when a member refuses it.
 
 import { ClientError, DeadlineError } from "../errors.ts";
-import { createDeferred, monotonicMs, onAbort, sleep } from "../internal/abort.ts";
+import { createDeferred, monotonicMs, onAbort } from "../internal/abort.ts";
+import { sleep } from "../internal/sleep.ts";
 import type { Logger } from "../logger.ts";
 import type { CallOptions, Credentials } from "../options.ts";
 import { authMethods } from "./methods.ts";
 import { abortError } from "./server-errors.ts";
-import { type Caller, deadlineMs, type TokenSource } from "./unary-invoker.ts";
+import { type Caller, type TokenSource, timeoutMsOf } from "./unary-invoker.ts";
 
 const timeoutsBeforeRenewal = 2;
 /** A login costs a Raft entry and a bcrypt check, and the timeouts may be caused by overload. */
@@ -15,12 +16,13 @@ const minRenewalIntervalMs = 5000;
 export function createTokenSource(caller: Caller, credentials: Credentials, logger: Logger): TokenSource {
   let token: string | undefined;
   let fetching: Promise<string> | undefined;
+  const request = { name: credentials.username, password: credentials.password };
   let timeouts = 0;
   let nextRenewalMs = 0;
 
   const fetchToken = async (isBackground: boolean): Promise<string> => {
     try {
-      const answer = await caller.unary(authMethods.authenticate, credentials, {}, { isAnonymous: true, isBackground });
+      const answer = await caller.unary(authMethods.authenticate, request, {}, { isAnonymous: true, isBackground });
       token = answer.token;
     } catch (error) {
       // Credentials may be configured before the cluster asks for them. It will refuse an empty token when it does.
@@ -81,11 +83,11 @@ export const fixedToken = (token: string): TokenSource => ({
 });
 
 /** Waits no longer than this one caller may; the exchange goes on for the others. */
-async function within<T>(promise: Promise<T>, { signal, deadline }: CallOptions): Promise<T> {
+async function within<T>(promise: Promise<T>, { signal, timeout }: CallOptions): Promise<T> {
   const { promise: over, reject } = createDeferred<never>();
   const stopListening = onAbort(signal, () => reject(abortError(signal!, "notApplied")));
   const done = new AbortController();
-  void sleep(deadlineMs(deadline, Number.POSITIVE_INFINITY), done.signal).then(() =>
+  void sleep(timeoutMsOf(timeout, Number.POSITIVE_INFINITY), done.signal, { ref: false }).then(() =>
     reject(new DeadlineError("the deadline passed before the login was answered; does the cluster have a leader?")),
   );
   try {

@@ -10,9 +10,11 @@ import type { EndpointPool, Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { callChannel } from "../diagnostics.ts";
 import { toMs } from "../duration.ts";
-import { ClientError, DeadlineError, GuardError, InvalidArgumentError, type Outcome } from "../errors.ts";
-import { monotonicMs, sleep } from "../internal/abort.ts";
+import { ClientError, DeadlineError, InvalidArgumentError, type Outcome, StoreMismatchError } from "../errors.ts";
+import { monotonicMs } from "../internal/abort.ts";
 import { type Backoff, backoffMs } from "../internal/backoff.ts";
+import { callOptionNames, checkOptions } from "../internal/options.ts";
+import { sleep } from "../internal/sleep.ts";
 import type { CallOptions } from "../options.ts";
 import type { RetryBudget } from "../retry.ts";
 import { type Guards, isBehind } from "./guards.ts";
@@ -106,7 +108,7 @@ export class Caller {
   }
 
   /** Asks a member that is behind `revisionSeen` whether it has another store. See {@link Guards.prove}. */
-  prove(connection: Connection, revisionSeen: bigint): Promise<GuardError | undefined> {
+  prove(connection: Connection, revisionSeen: bigint): Promise<StoreMismatchError | undefined> {
     const metadata = withToken(this.#tokens?.known);
     // A member that is cut off cannot say; it may still serve reads, and must not use up the time for finding a member.
     const timeoutMs = this.#options.connectTimeoutMs / 2;
@@ -140,6 +142,7 @@ export class Caller {
     options: CallOptions = {},
     policy: UnaryPolicy = {},
   ): Promise<Response> {
+    checkOptions(options, callOptionNames);
     const call = new UnaryCall(this.#options, method, request, options, policy, this.#tokens);
     return policy.isBackground ? call.run() : this.#options.hold.during(call.run());
   }
@@ -179,7 +182,7 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
     this.#kind = policy.kind ?? method.kind;
     this.#generation = caller.guards.generation;
     this.#tokens = policy.isAnonymous ? undefined : tokens;
-    this.#endMs = this.#startMs + deadlineMs(options.deadline, caller.deadlineMs);
+    this.#endMs = this.#startMs + timeoutMsOf(options.timeout, caller.deadlineMs);
   }
 
   async run(): Promise<Response> {
@@ -187,7 +190,7 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
     try {
       for (;;) {
         const answer = await this.#attempt();
-        if (answer instanceof CallFailure || answer instanceof GuardError) await this.#mayRepeat(answer);
+        if (answer instanceof CallFailure || answer instanceof StoreMismatchError) await this.#mayRepeat(answer);
         else return answer;
       }
     } catch (failure) {
@@ -207,12 +210,12 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
   }
 
   /** One try: the answer, or why there is none that can be used. */
-  async #attempt(): Promise<Response | CallFailure | GuardError> {
+  async #attempt(): Promise<Response | CallFailure | StoreMismatchError> {
     const { pool, guards } = this.#caller;
     const { signal } = this.#options;
     this.#throwIfOver();
     const ready = pool.ready ?? (await this.#reach());
-    const token = await this.#tokens?.current({ signal, deadline: Math.max(1, this.#endMs - monotonicMs()) });
+    const token = await this.#tokens?.current({ signal, timeout: Math.max(1, this.#endMs - monotonicMs()) });
     this.#throwIfOver();
     try {
       this.#endpoint = ready.endpoint;
@@ -250,7 +253,7 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
       this.#caller.budget.earn();
       return response;
     } catch (failure) {
-      if (failure instanceof GuardError) {
+      if (failure instanceof StoreMismatchError) {
         if (this.#endpoint !== undefined) pool.fail(this.#endpoint, failure);
         return failure;
       }
@@ -292,9 +295,9 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
   }
 
   /** Returns when the call may be made once more; throws what the caller gets when it may not. */
-  async #mayRepeat(failure: CallFailure | GuardError): Promise<void> {
+  async #mayRepeat(failure: CallFailure | StoreMismatchError): Promise<void> {
     const { pool, budget, attemptsMax, backoff } = this.#caller;
-    if (failure instanceof GuardError) {
+    if (failure instanceof StoreMismatchError) {
       // A read is asked elsewhere. A write has happened where it should not have: that must be told.
       if (this.#kind === "write" || this.#attempts >= attemptsMax) throw failure;
       return;
@@ -315,7 +318,7 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
     // What never left burdens nobody when it is sent over the next connection.
     const isFree = failure.progress === "unsent" && endpoint?.connection === undefined;
     if (!isAllowed || !(isFree || budget.spend())) throw this.#errorOf(failure);
-    if (!isElsewhere) await sleep(backoffMs(backoff, this.#attempts), this.#options.signal);
+    if (!isElsewhere) await sleep(backoffMs(backoff, this.#attempts), this.#options.signal, { ref: false });
   }
 
   #isOver(): boolean {
@@ -357,8 +360,6 @@ function lagging({ address }: Endpoint, revisionSeen: bigint): CallFailure {
 const noMetadata: Metadata = {};
 const withToken = (token: string | undefined): Metadata => (token ? { token } : noMetadata);
 
-/** Milliseconds from now until a deadline that is a duration or a moment of the wall clock. */
-export function deadlineMs(deadline: CallOptions["deadline"], defaultMs: number): number {
-  if (deadline === undefined) return defaultMs;
-  return deadline instanceof Date ? deadline.getTime() - Date.now() : toMs(deadline, "deadline");
-}
+/** Converts a call's `timeout` option to milliseconds. */
+export const timeoutMsOf = (timeout: CallOptions["timeout"], defaultMs: number): number =>
+  timeout === undefined ? defaultMs : toMs(timeout, "timeout");

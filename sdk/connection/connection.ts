@@ -12,7 +12,8 @@ import {
 } from "node:http2";
 import type { Socket } from "node:net";
 import { setImmediate as afterReading } from "node:timers/promises";
-import { monotonicMs, onAbort, timerMsMax } from "../internal/abort.ts";
+import { monotonicMs, onAbort } from "../internal/abort.ts";
+import { maxTimerMs } from "../internal/sleep.ts";
 import type { TlsSource } from "../options.ts";
 import type { Address } from "./address.ts";
 import { Call, type StreamHandlers } from "./call.ts";
@@ -147,7 +148,7 @@ export class Connection {
         resolve(new Connection(address, session, socket, options, onClose));
       };
       const onTimeout = (): void => fail(new Error(`no answer within ${options.connectTimeoutMs} ms`));
-      const timer = setTimeout(onTimeout, Math.min(options.connectTimeoutMs, timerMsMax));
+      const timer = setTimeout(onTimeout, Math.min(options.connectTimeoutMs, maxTimerMs));
       timer.unref();
       session.on("error", fail);
       session.on("close", onClosed);
@@ -184,7 +185,7 @@ export class Connection {
         const text = `no answer within ${Math.round(options.timeoutMs)} ms`;
         call.abandon(new CallFailure(grpcStatus.deadlineExceeded, text, "sent"));
       };
-      const timer = setTimeout(onTimeout, Math.min(options.timeoutMs, timerMsMax));
+      const timer = setTimeout(onTimeout, Math.min(options.timeoutMs, maxTimerMs));
       timer.unref();
       stopListening = onAbort(options.signal, () => {
         call.abandon(new CallFailure(grpcStatus.canceled, "given up by the caller", "sent"));

@@ -1,9 +1,10 @@
 // Which member the next call goes to. Remembers who failed, connects to another one when the current one is lost, and
 // races connection attempts so that a silent member delays nobody for long. Retries of calls are not its business.
 
-import { type GuardError, InvalidArgumentError } from "../errors.ts";
-import { createDeferred, type Deferred, monotonicMs, onAbort, sleep } from "../internal/abort.ts";
-import type { Balance } from "../options.ts";
+import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
+import { createDeferred, type Deferred, monotonicMs, onAbort } from "../internal/abort.ts";
+import { sleep } from "../internal/sleep.ts";
+import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
 import type { Connection, ConnectionOptions } from "./connection.ts";
 import { Endpoint, type Handshake } from "./endpoint.ts";
@@ -20,13 +21,13 @@ export type PoolState = "ready" | "searching" | "refused";
 
 export interface PoolOptions {
   readonly endpoints: readonly string[];
-  readonly balance: Balance;
+  readonly balance: LoadBalancingPolicy;
   readonly connection: ConnectionOptions;
   readonly handshake: Handshake;
   /** Called at each change of state. */
   readonly onState: (state: PoolState) => void;
   /** Called when the store that was known is gone; true to go on with the one that `refusal` speaks of. */
-  readonly onReplaced: (refusal: GuardError) => boolean;
+  readonly onReplaced: (refusal: StoreMismatchError) => boolean;
 }
 
 /** How long one connection attempt may be silent before the next member is tried beside it. */
@@ -87,7 +88,7 @@ export class EndpointPool {
     const learned = this.#endpointsAt(urls);
     const over = new AbortController();
     const stopListening = onAbort(signal, () => over.abort());
-    const tooLate = sleep(timeoutMs, over.signal).then(() => undefined);
+    const tooLate = sleep(timeoutMs, over.signal, { ref: false }).then(() => undefined);
     const reached = await Promise.race([this.#race(learned), tooLate]);
     stopListening();
     over.abort();
@@ -124,7 +125,7 @@ export class EndpointPool {
     this.#endpoints = [...endpoints, ...fallbacks];
     this.#fallbacks = new Set(fallbacks);
     // Drawn anew, so that clients that learn a list at the same time do not all turn to its first member.
-    this.#next = this.#options.balance === "ordered" ? 0 : Math.floor(Math.random() * endpoints.length);
+    this.#next = this.#options.balance === "pickFirst" ? 0 : Math.floor(Math.random() * endpoints.length);
     for (const endpoint of previous) if (!this.#endpoints.includes(endpoint)) this.#retire(endpoint);
     this.#pause?.abort();
   }
@@ -136,7 +137,7 @@ export class EndpointPool {
 
   /** A member that can be called at once, if there is one. */
   get ready(): Ready | undefined {
-    if (this.#options.balance === "rotate") return this.#rotate();
+    if (this.#options.balance === "roundRobin") return this.#rotate();
     const connection = this.#current?.connection;
     if (connection !== undefined) return { endpoint: this.#current!, connection };
     return undefined;
@@ -165,7 +166,7 @@ export class EndpointPool {
 
   /**
    * Waits for a member that can be called. Rejects with a {@link CallFailure} when the wait is over, or with the
-   * {@link GuardError} when the members were refused by a guard.
+   * {@link StoreMismatchError} when the members were refused by a guard.
    */
   async acquire(timeoutMs: number, signal: AbortSignal | undefined): Promise<Ready> {
     const endMs = monotonicMs() + timeoutMs;
@@ -205,7 +206,7 @@ export class EndpointPool {
 
   #onClosed(endpoint: Endpoint): void {
     if (this.#current === endpoint) this.#leave();
-    else if (this.#options.balance === "rotate") this.#leave();
+    else if (this.#options.balance === "roundRobin") this.#leave();
   }
 
   /** The current member is no longer the choice. Another one is looked for at once: watches and leases depend on it. */
@@ -229,13 +230,13 @@ export class EndpointPool {
    * Set when more than half of the members were refused. Those that are left, if any, cannot agree on anything without
    * them, so the store that was known is not served any more.
    */
-  get refusal(): GuardError | undefined {
+  get refusal(): StoreMismatchError | undefined {
     const refusals = this.#endpoints.flatMap((endpoint) => endpoint.refusal ?? []);
     return refusals.length * 2 > this.#endpoints.length ? refusals[0] : undefined;
   }
 
   /** True when the client goes on with the store that refused members have. They are then tried again at once. */
-  #isFollowed(refusal: GuardError): boolean {
+  #isFollowed(refusal: StoreMismatchError): boolean {
     if (!this.#options.onReplaced(refusal)) return false;
     for (const endpoint of this.#endpoints) endpoint.forgive();
     return true;
@@ -256,7 +257,7 @@ export class EndpointPool {
     const givenUp = new AbortController();
     const stopListening = onAbort(signal, () => givenUp.abort());
     try {
-      await Promise.race([this.#search!.promise, sleep(timeoutMs, givenUp.signal)]);
+      await Promise.race([this.#search!.promise, sleep(timeoutMs, givenUp.signal, { ref: false })]);
     } finally {
       stopListening();
       givenUp.abort();
@@ -292,7 +293,7 @@ export class EndpointPool {
       this.#search = createDeferred<void>();
       const nextMs = Math.min(...this.#endpoints.map((endpoint) => endpoint.retryAtMs));
       this.#pause = new AbortController();
-      await sleep(Math.max(10, nextMs - monotonicMs()), this.#pause.signal);
+      await sleep(Math.max(10, nextMs - monotonicMs()), this.#pause.signal, { ref: false });
     }
   }
 
@@ -309,7 +310,7 @@ export class EndpointPool {
 
   /** In order of preference: as configured, fallbacks last but for learners, since those serve next to nothing. */
   #ranked(): readonly Endpoint[] {
-    const start = this.#options.balance === "ordered" ? 0 : this.#next;
+    const start = this.#options.balance === "pickFirst" ? 0 : this.#next;
     const ordered = this.#endpoints.map((_, index) => this.#endpoints[(start + index) % this.#endpoints.length]!);
     const rank = (endpoint: Endpoint): number =>
       endpoint.identity?.isLearner ? 2 : Number(this.#fallbacks.has(endpoint));
@@ -318,7 +319,7 @@ export class EndpointPool {
 
   /** Nothing watches over a connection that nobody uses: one that lost the race is closed rather than kept. */
   #dropSpare(endpoint: Endpoint): void {
-    if (this.#options.balance === "rotate") return;
+    if (this.#options.balance === "roundRobin") return;
     // After the race's own promise has settled, so that a winner has become current.
     setImmediate(() => {
       if (this.#current !== endpoint && this.#search === undefined) endpoint.drop(new Error("not needed"));

@@ -1,9 +1,10 @@
 // One member as this client knows it: its address, the connection to it when there is one, and how it has behaved.
 
 import { connectionChannel } from "../diagnostics.ts";
-import { GuardError } from "../errors.ts";
-import { monotonicMs, onAbort, sleep } from "../internal/abort.ts";
+import { StoreMismatchError } from "../errors.ts";
+import { monotonicMs, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
+import { sleep } from "../internal/sleep.ts";
 import type { Address } from "./address.ts";
 import { Connection, type ConnectionOptions } from "./connection.ts";
 import { CallFailure, grpcStatus, SilenceFailure } from "./grpc-status.ts";
@@ -15,10 +16,10 @@ export interface MemberIdentity {
   readonly isLearner: boolean;
 }
 
-/** Asks a freshly connected member who it is. Throws {@link GuardError} for one that must not be used. */
+/** Asks a freshly connected member who it is. Throws {@link StoreMismatchError} for one that must not be used. */
 export type Handshake = (
   connection: Connection,
-  previousRefusal: GuardError | undefined,
+  previousRefusal: StoreMismatchError | undefined,
 ) => Promise<MemberIdentity | undefined>;
 
 interface Opened {
@@ -48,7 +49,7 @@ export class Endpoint {
   #failures = 0;
   #retryAtMs = 0;
   #lastFailure: Error | undefined;
-  #refusal: GuardError | undefined;
+  #refusal: StoreMismatchError | undefined;
   #identity: MemberIdentity | undefined;
   #patience = 1;
   #openedMs = 0;
@@ -89,7 +90,7 @@ export class Endpoint {
   }
 
   /** Set when a guard refused the member, until it proves to be ours again: that it is away now takes nothing back. */
-  get refusal(): GuardError | undefined {
+  get refusal(): StoreMismatchError | undefined {
     return this.#refusal;
   }
 
@@ -115,7 +116,7 @@ export class Endpoint {
       opened = await this.#firstAnswered();
     } catch (error) {
       this.fail(error as Error);
-      this.#publish(error instanceof GuardError ? "refused" : "failed", error as Error);
+      this.#publish(error instanceof StoreMismatchError ? "rejected" : "failed", error as Error);
       throw error;
     }
     this.#openedMs = monotonicMs();
@@ -140,7 +141,7 @@ export class Endpoint {
       for (let patienceMs = this.#options.deadAfterMs; first === undefined; patienceMs *= 2) {
         if (over.signal.aborted) throw new CallFailure(grpcStatus.canceled, "the client was closed", "unsent");
         attempts.push(this.#attempt(over.signal));
-        first = (await Promise.race([...attempts, sleep(patienceMs, over.signal)])) ?? undefined;
+        first = (await Promise.race([...attempts, sleep(patienceMs, over.signal, { ref: false })])) ?? undefined;
       }
       return first;
     } finally {
@@ -201,9 +202,9 @@ export class Endpoint {
   fail(error: Error): void {
     this.#failures += 1;
     this.#lastFailure = error;
-    const waitMs = error instanceof GuardError ? refusedMs : backoffMs(backoff, this.#failures);
+    const waitMs = error instanceof StoreMismatchError ? refusedMs : backoffMs(backoff, this.#failures);
     this.#retryAtMs = monotonicMs() + waitMs;
-    if (!(error instanceof GuardError)) return;
+    if (!(error instanceof StoreMismatchError)) return;
     this.#refusal = error;
     this.drop(error);
   }
@@ -231,7 +232,7 @@ export class Endpoint {
     this.#publish("closed", undefined);
   }
 
-  #publish(event: "open" | "closed" | "failed" | "refused", error: Error | undefined): void {
+  #publish(event: "open" | "closed" | "failed" | "rejected", error: Error | undefined): void {
     if (connectionChannel.hasSubscribers) connectionChannel.publish({ event, endpoint: this.address.url, error });
   }
 }

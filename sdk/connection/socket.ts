@@ -1,7 +1,8 @@
 // The socket below a connection: plain or TLS, to a host or to a path.
 import { connect as connectTcp, type Socket } from "node:net";
 import { checkServerIdentity, connect as connectTls } from "node:tls";
-import { onAbort, sleep } from "../internal/abort.ts";
+import { onAbort } from "../internal/abort.ts";
+import { sleep } from "../internal/sleep.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
 import type { Address } from "./address.ts";
 import { CallFailure, grpcStatus } from "./grpc-status.ts";
@@ -16,7 +17,7 @@ export async function currentTls(
   const over = new AbortController();
   const stopListening = onAbort(signal, () => over.abort());
   try {
-    const tooLate = sleep(connectTimeoutMs, over.signal).then(() =>
+    const tooLate = sleep(connectTimeoutMs, over.signal, { ref: false }).then(() =>
       Promise.reject(new Error("tls: no answer in time")),
     );
     return await Promise.race([readTls(tls), tooLate]);

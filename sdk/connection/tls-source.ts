@@ -1,9 +1,23 @@
 // Certificates as they are now. Those that are named by file, or given by a function, are read for each new connection,
 // so a renewed one is used without a restart.
+
 import { readFile } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
 import { InvalidArgumentError } from "../errors.ts";
+import { checkOptions } from "../internal/options.ts";
 import type { TlsOptions, TlsSource } from "../options.ts";
+
+const optionNames = [
+  "ca",
+  "cert",
+  "key",
+  "caFile",
+  "certFile",
+  "keyFile",
+  "passphrase",
+  "serverName",
+  "rejectUnauthorized",
+];
 
 /** The options with every file read into them. Rejects with an error that names the file or option at fault. */
 export async function readTls(source: TlsSource | undefined): Promise<TlsOptions | undefined> {
@@ -38,6 +52,7 @@ async function readPem(name: string, path: string | undefined): Promise<Uint8Arr
 
 /** Refuses what would only show as a handshake that fails. What is in files is looked at when they are read. */
 export function checkTls(options: TlsOptions): void {
+  checkOptions(options, optionNames, "tls");
   for (const name of ["ca", "cert", "key"] as const) {
     if (options[name] !== undefined && options[`${name}File`] !== undefined) {
       throw new InvalidArgumentError(`tls: \`${name}\` and \`${name}File\` exclude each other`);

@@ -26,24 +26,6 @@ export function createDeferred<T>(): Deferred<T> {
   return { promise, resolve, reject };
 }
 
-/** Longest delay that Node's timers take; a longer one would fire at once. */
-export const timerMsMax = 2 ** 31 - 1;
-
-/** Resolves after `ms`, or as soon as `signal` aborts; the caller looks at the signal to tell which. */
-export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal?.aborted) return resolve();
-    const done = (): void => {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", done);
-      resolve();
-    };
-    const timer = setTimeout(done, Math.min(ms, timerMsMax));
-    timer.unref();
-    signal?.addEventListener("abort", done, { once: true });
-  });
-}
-
 /** Calls `callback` when `signal` aborts, at once if it already has. Returns how to stop listening. */
 export function onAbort(signal: AbortSignal | undefined, callback: () => void): () => void {
   if (signal === undefined) return () => undefined;

@@ -3,10 +3,12 @@
 import { kvMethods } from "../call/methods.ts";
 import { abortError } from "../call/server-errors.ts";
 import type { Caller } from "../call/unary-invoker.ts";
-import { deadlineMs } from "../call/unary-invoker.ts";
+import { timeoutMsOf } from "../call/unary-invoker.ts";
 import { CompactedError, ContentionError, DeadlineError, InvalidArgumentError } from "../errors.ts";
-import { monotonicMs, sleep } from "../internal/abort.ts";
+import { monotonicMs } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
+import { checkCallOptions } from "../internal/options.ts";
+import { sleep } from "../internal/sleep.ts";
 import type { CallOptions } from "../options.ts";
 import { type Codec, encodeValue, string } from "./codec.ts";
 import { compare } from "./compare.ts";
@@ -21,6 +23,7 @@ import {
   type ListResult,
   type OpContext,
   op,
+  opOptionNames,
   type PutFlags,
   type PutOptions,
   type PutResult,
@@ -35,7 +38,7 @@ import { pagesOf } from "./scan.ts";
 import { Txn } from "./txn.ts";
 
 /** How fresh a read must be. */
-export interface Freshness {
+export interface ConsistencyOptions {
   /**
    * `true`: any member may answer from what it has, without asking the others. Faster, and the answer may be old, but
    * never older than what this client has already seen: such an answer is refused and the read asked again properly.
@@ -44,8 +47,8 @@ export interface Freshness {
   readonly serializable?: boolean;
 }
 
-export type ReadOptions<T> = GetOptions<T> & Freshness & CallOptions;
-export type RangeOptions<T> = ListOptions<T> & Freshness & CallOptions;
+export type ReadOptions<T> = GetOptions<T> & ConsistencyOptions & CallOptions;
+export type RangeOptions<T> = ListOptions<T> & ConsistencyOptions & CallOptions;
 
 export type CreateResult<T> =
   | { readonly created: true; readonly header: Header; readonly revision: bigint }
@@ -53,7 +56,7 @@ export type CreateResult<T> =
 
 export interface UpdateOptions extends CallOptions {
   /** Times it tries before it fails with `ContentionError`. Default 16. */
-  readonly attempts?: number;
+  readonly maxAttempts?: number;
   /** Lease for the key. Default: the one it has. */
   readonly leaseId?: bigint;
 }
@@ -73,6 +76,9 @@ export interface ScanOptions<T> extends WithCodec<T>, CallOptions {
   /** Read the keys as they were at this revision. Default: now, pinned by the first page. */
   readonly revision?: bigint;
 }
+
+const getOptionNames = [...opOptionNames.get, "serializable"];
+const listOptionNames = [...opOptionNames.list, "serializable"];
 
 const updateBackoff = { initialMs: 5, maxMs: 500 };
 const updateAttempts = 16;
@@ -100,14 +106,14 @@ export class Kv {
 
   /** Reads one key; `undefined` when there is none. */
   async get<T = string>(key: Key, options: ReadOptions<T> = {}): Promise<KeyValue<T> | undefined> {
-    const response = await this.#range(key, options, {});
+    const response = await this.#range(key, options, getOptionNames, {});
     const first = response.kvs[0];
     return first === undefined ? undefined : toKeyValue(first, readContext(options.codec, this.#context));
   }
 
   /** Reads a range of keys in one answer. For ranges that may be large use {@link scan}. */
   async list<T = string>(keys: KeyOrRange, options: RangeOptions<T> = {}): Promise<ListResult<T>> {
-    const { header, kvs, count, more } = await this.#range(keys, options, {});
+    const { header, kvs, count, more } = await this.#range(keys, options, listOptionNames, {});
     const answer = toHeader(header);
     const items = await toKeyValues(kvs, readContext(options.codec, this.#context));
     const revision = options.revision ?? answer.revision;
@@ -116,13 +122,13 @@ export class Kv {
 
   /** Reads the keys of a range without their values or lease IDs. See {@link KeyInfo}. */
   async keys(keys: KeyOrRange, options: Omit<RangeOptions<never>, "codec"> = {}): Promise<readonly KeyInfo[]> {
-    const { kvs } = await this.#range(keys, options, { keysOnly: true });
+    const { kvs } = await this.#range(keys, options, listOptionNames, { keysOnly: true });
     return kvs.map((kv) => toKeyInfo(kv, this.#context.namespace.length));
   }
 
   /** Counts the keys of a range. */
   async count(keys: KeyOrRange, options: Omit<ReadOptions<never>, "codec"> = {}): Promise<number> {
-    const { count } = await this.#range(keys, options, { countOnly: true });
+    const { count } = await this.#range(keys, options, getOptionNames, { countOnly: true });
     return Number(count);
   }
 
@@ -134,6 +140,7 @@ export class Kv {
    * for await (const { key, value } of client.kv.scan({ prefix: "users/" })) console.log(key, value);
    */
   async *scan<T = string>(keys: KeyRange, options: ScanOptions<T> = {}): AsyncGenerator<KeyValue<T>, void, undefined> {
+    checkCallOptions(options, opOptionNames.get);
     const context = readContext(options.codec, this.#context);
     for await (const page of pagesOf(this.#caller, keys, this.#context, options)) {
       yield* await toKeyValues(page.kvs, context);
@@ -150,7 +157,11 @@ export class Kv {
   ): Promise<PutResult<Out>> {
     const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
     const encoded = encodeValue(codec, value, keyText(keyBytes(key)));
-    return this.#put(putRequest(key, encoded, options, this.#context), codec, options);
+    return this.#put(
+      putRequest(key, encoded, options, this.#context),
+      codec,
+      checkCallOptions(options, opOptionNames.put),
+    );
   }
 
   /** Writes a key's lease and nothing else: attaches the key to `leaseId`, or detaches it (`0n`). The key must exist. */
@@ -170,7 +181,12 @@ export class Kv {
   /** Deletes one key or a range of them, in one revision. */
   async delete<T = string>(keys: KeyOrRange, options: DeleteOptions<T> & CallOptions = {}): Promise<DeleteResult<T>> {
     const request = deleteRequest(keys, options, this.#context);
-    const response = await this.#caller.unary(kvMethods.deleteRange, request, options, { isLinearizable: true });
+    const response = await this.#caller.unary(
+      kvMethods.deleteRange,
+      request,
+      checkCallOptions(options, opOptionNames.delete),
+      { isLinearizable: true },
+    );
     const header = toHeader(response.header);
     const previous = await toKeyValues(response.prevKvs, readContext(options.codec, this.#context));
     return { header, revision: header.revision, deleted: Number(response.deleted), previous };
@@ -195,11 +211,12 @@ export class Kv {
     options: { readonly leaseId?: bigint; readonly codec?: Codec<Out, In> } & CallOptions = {},
   ): Promise<CreateResult<Out>> {
     const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
+    const call = checkCallOptions(options, ["codec", "leaseId"]);
     const result = await new Txn(this.#caller, this.#context)
       .if(compare(key).missing())
-      .then(op.put(key, value, { ...options, codec }))
+      .then(op.put(key, value, { leaseId: options.leaseId ?? 0n, codec }))
       .else(op.get(key, { codec }))
-      .commit(options);
+      .commit(call);
     const { header, revision } = result;
     if (result.succeeded) return { created: true, header, revision };
     // The condition failed, so in the same revision the key was there.
@@ -232,15 +249,16 @@ export class Kv {
     change: (current: KeyValue<Out> | undefined) => In | undefined | Promise<In | undefined>,
     options: UpdateOptions & { readonly codec?: Codec<Out, In> } = {},
   ): Promise<UpdateResult<In>> {
+    checkCallOptions(options, ["codec", "leaseId", "maxAttempts"]);
     const own = copyOfKeys(key);
     const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
-    const { signal, attempts: attemptsMax = updateAttempts, leaseId } = options;
-    if (!(attemptsMax >= 1)) throw new InvalidArgumentError(`attempts: expected at least 1, found ${attemptsMax}`);
-    const endMs = monotonicMs() + deadlineMs(options.deadline, Number.POSITIVE_INFINITY);
+    const { signal, maxAttempts: attemptsMax = updateAttempts, leaseId } = options;
+    if (!(attemptsMax >= 1)) throw new InvalidArgumentError(`maxAttempts: expected at least 1, found ${attemptsMax}`);
+    const endMs = monotonicMs() + timeoutMsOf(options.timeout, Number.POSITIVE_INFINITY);
     const callOptions = (): CallOptions => {
       const leftMs = endMs - monotonicMs();
       if (leftMs <= 0) throw new DeadlineError("the deadline passed between two tries of an update");
-      return { signal, deadline: Number.isFinite(leftMs) ? leftMs : undefined };
+      return { signal, timeout: Number.isFinite(leftMs) ? leftMs : undefined };
     };
     for (let attempts = 1; ; attempts++) {
       const { generation } = this.#caller.guards;
@@ -259,7 +277,7 @@ export class Kv {
       if (attempts >= attemptsMax) {
         throw new ContentionError(`${attempts} tries to update a key were all beaten by other writers`, attempts);
       }
-      await sleep(Math.min(backoffMs(updateBackoff, attempts), endMs - monotonicMs()), signal);
+      await sleep(Math.min(backoffMs(updateBackoff, attempts), endMs - monotonicMs()), signal, { ref: false });
       if (signal?.aborted) throw abortError(signal, "notApplied");
     }
   }
@@ -301,19 +319,20 @@ export class Kv {
     options: { readonly physical?: boolean } & CallOptions = {},
   ): Promise<{ readonly header: Header }> {
     const request = { revision, physical: options.physical ?? false };
-    const response = await this.#caller.unary(kvMethods.compact, request, options);
+    const response = await this.#caller.unary(kvMethods.compact, request, checkCallOptions(options, ["physical"]));
     return { header: toHeader(response.header) };
   }
 
-  async #range(keys: KeyOrRange, options: RangeOptions<unknown>, flags: RangeFlags) {
+  async #range(keys: KeyOrRange, options: RangeOptions<unknown>, names: readonly string[], flags: RangeFlags) {
+    const call = checkCallOptions(options, names);
     const { serializable = false } = options;
     const request = rangeRequest(keys, options, { ...flags, serializable }, this.#context);
     const revisionMin = this.#caller.guards.revision;
-    if (!serializable) return this.#caller.unary(kvMethods.range, request, options, { isLinearizable: true });
-    const response = await this.#caller.unary(kvMethods.range, request, options);
+    if (!serializable) return this.#caller.unary(kvMethods.range, request, call, { isLinearizable: true });
+    const response = await this.#caller.unary(kvMethods.range, request, call);
     if ((response.header?.revision ?? 0n) >= revisionMin) return response;
     // That member lags behind what this client has seen: going back in time would surprise, asking properly does not.
     const fresh = { ...request, serializable: false };
-    return this.#caller.unary(kvMethods.range, fresh, options, { isLinearizable: true });
+    return this.#caller.unary(kvMethods.range, fresh, call, { isLinearizable: true });
   }
 }

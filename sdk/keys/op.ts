@@ -1,5 +1,6 @@
 // Single operations on keys: what `kv` sends on its own and what a txn combines. Each knows its request and how to read
 // its answer, with the types that follow from its arguments.
+
 import {
   type DeleteRangeRequest,
   type PutRequest,
@@ -11,6 +12,7 @@ import {
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { ClientError, InvalidArgumentError } from "../errors.ts";
+import { checkOptions } from "../internal/options.ts";
 import { type Codec, encodeValue, string } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyBytes, keyText, toWireRange } from "./keys.ts";
@@ -118,6 +120,14 @@ export class Op<Result> {
   }
 }
 
+/** Valid option names of each operation, which `kv` shares. */
+export const opOptionNames = {
+  get: ["codec", "revision"],
+  list: ["codec", "revision", "limit", "sort", "modRevision", "createRevision"],
+  put: ["codec", "leaseId", "keepLease", "previous"],
+  delete: ["codec", "previous"],
+} as const;
+
 const noValue = new Uint8Array(0);
 
 type Case = NonNullable<ResponseOp["response"]>["$case"];
@@ -202,6 +212,7 @@ export function deleteRequest(
 function putOp(key: Key, value: string, options?: PutFlags): Op<PutResult<string>>;
 function putOp<Out, In>(key: Key, value: NoInfer<In>, options: PutOptions<Out, In>): Op<PutResult<Out>>;
 function putOp<Out, In>(key: Key, value: In, options: Partial<PutOptions<Out, In>> = {}): Op<PutResult<Out>> {
+  checkOptions(options, opOptionNames.put);
   const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
   const own = copyOfKeys(key);
   // Encoded now, so that a wrong value fails where it was given, and a later change of it does not count.
@@ -217,6 +228,7 @@ function putOp<Out, In>(key: Key, value: In, options: Partial<PutOptions<Out, In
 export const op = {
   /** Reads one key; yields `undefined` when there is none. */
   get<T = string>(key: Key, options: GetOptions<T> = {}): Op<KeyValue<T> | undefined> {
+    checkOptions(options, opOptionNames.get);
     const own = copyOfKeys(key);
     return new Op(
       true,
@@ -230,6 +242,7 @@ export const op = {
 
   /** Reads a range of keys. */
   list<T = string>(keys: KeyOrRange, options: ListOptions<T> = {}): Op<ListResult<T>> {
+    checkOptions(options, opOptionNames.list);
     const own = copyOfKeys(keys);
     return new Op(
       true,
@@ -245,6 +258,7 @@ export const op = {
 
   /** Reads the keys of a range without their values or lease IDs. See {@link KeyInfo}. */
   keys(keys: KeyOrRange, options: Omit<ListOptions<never>, "codec"> = {}): Op<readonly KeyInfo[]> {
+    checkOptions(options, opOptionNames.list);
     const own = copyOfKeys(keys);
     return new Op(
       true,
@@ -273,6 +287,7 @@ export const op = {
 
   /** Deletes one key or a range of them. */
   delete<T = string>(keys: KeyOrRange, options: DeleteOptions<T> = {}): Op<DeleteResult<T>> {
+    checkOptions(options, opOptionNames.delete);
     const own = copyOfKeys(keys);
     return new Op(
       false,

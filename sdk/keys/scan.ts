@@ -37,13 +37,14 @@ export async function* pagesOf(
 ): AsyncGenerator<Page, void, undefined> {
   const whole = toWireRange(keys, context.namespace);
   let rest: WireRange = whole;
+  const call = { signal: options.signal, timeout: options.timeout };
   let limit = pageKeysFirst;
   let revision = options.revision ?? 0n;
   const { generation } = caller.guards;
   for (;;) {
     const flags = { keysOnly: options.keysOnly ?? false };
     const request = { ...rangeRequest(keys, { limit }, flags, context), ...rest, revision };
-    const response: RangeResponse = await caller.unary(kvMethods.range, request, options, { isLinearizable: true });
+    const response: RangeResponse = await caller.unary(kvMethods.range, request, call, { isLinearizable: true });
     // Pages of two stores make no listing.
     caller.guards.checkGeneration(generation, "notApplied");
     if (revision === 0n) revision = response.header?.revision ?? 0n;

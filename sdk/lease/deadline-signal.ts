@@ -5,13 +5,13 @@ import { setMaxListeners } from "node:events";
 const prototype = AbortSignal.prototype;
 const readAborted = Object.getOwnPropertyDescriptor(prototype, "aborted")?.get as (this: AbortSignal) => boolean;
 
-export interface HonestSignal {
+export interface DeadlineSignal {
   readonly signal: AbortSignal;
   abort(reason: Error): void;
 }
 
 /** For what is held for a time: `check` runs before each reading of the signal and calls `abort` if it is time. */
-export function createHonestSignal(check: () => void): HonestSignal {
+export function createDeadlineSignal(check: () => void): DeadlineSignal {
   const controller = new AbortController();
   const { signal } = controller;
   // Whatever depends on a lease, a session or a lock listens to it; many listeners are no leak here.

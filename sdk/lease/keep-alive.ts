@@ -13,9 +13,10 @@ import type { StreamCall } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import { leaseChannel } from "../diagnostics.ts";
-import { ClientError, GuardError } from "../errors.ts";
-import { monotonicMs, onAbort, sleep, timerMsMax } from "../internal/abort.ts";
+import { ClientError, StoreMismatchError } from "../errors.ts";
+import { monotonicMs, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
+import { maxTimerMs, sleep } from "../internal/sleep.ts";
 import type { Logger } from "../logger.ts";
 import { nextDueMs } from "./keep-alive-interval.ts";
 import type { LeaseHandle } from "./lease-handle.ts";
@@ -150,7 +151,7 @@ export class KeepAlive {
     if (nextMs === Infinity) return;
     const now = monotonicMs();
     this.#expectedMs = Math.max(now, nextMs);
-    this.#timer = setTimeout(() => this.#turn(), Math.min(timerMsMax, Math.ceil(this.#expectedMs - now)));
+    this.#timer = setTimeout(() => this.#turn(), Math.min(maxTimerMs, Math.ceil(this.#expectedMs - now)));
     this.#timer.unref();
   }
 
@@ -233,7 +234,7 @@ export class KeepAlive {
 
   async #openStream(): Promise<void> {
     const { signal } = this.#closing;
-    if (this.#failures > 1) await sleep(backoffMs(reopenBackoff, this.#failures - 1), signal);
+    if (this.#failures > 1) await sleep(backoffMs(reopenBackoff, this.#failures - 1), signal, { ref: false });
     try {
       const ready = this.#caller.pool.ready ?? (await this.#caller.pool.acquire(reachTimeoutMs, signal));
       const { metadata, token } = await this.#caller.metadata({ signal });
@@ -252,7 +253,7 @@ export class KeepAlive {
       if (signal.aborted) return;
       this.#failures += 1;
       this.#markAllLate();
-      if (error instanceof GuardError) this.loseAll(error);
+      if (error instanceof StoreMismatchError) this.loseAll(error);
       else if (!(error instanceof CallFailure) && !(error instanceof ClientError)) throw error;
       this.#logger.warn({ reason: error.message }, "no member to keep leases alive with");
     }
@@ -263,8 +264,8 @@ export class KeepAlive {
   }
 
   /** The store that they belong to is gone. */
-  loseAll(error: GuardError): void {
-    for (const { lease } of [...this.#kept.values()]) lease.markLost("guard", error.message, error);
+  loseAll(error: StoreMismatchError): void {
+    for (const { lease } of [...this.#kept.values()]) lease.markLost("storeMismatch", error.message, error);
   }
 
   /**
@@ -316,7 +317,7 @@ export class KeepAlive {
     try {
       this.#caller.guards.check(response.header, endpoint.address.url, "notApplied");
     } catch (error) {
-      if (!(error instanceof GuardError)) throw error;
+      if (!(error instanceof StoreMismatchError)) throw error;
       this.#endStream();
       this.#caller.pool.fail(endpoint, error);
       this.loseAll(error);
@@ -375,7 +376,7 @@ export async function renewOnce(
       });
       sentMs = monotonicMs();
       call.write(LeaseKeepAliveRequest.encode({ ID: id }).finish());
-      void sleep(timeoutMs, waiting.signal).then(() => {
+      void sleep(timeoutMs, waiting.signal, { ref: false }).then(() => {
         if (!waiting.signal.aborted) caller.reportTimeout(token);
         const status = signal?.aborted ? grpcStatus.canceled : grpcStatus.deadlineExceeded;
         reject(new CallFailure(status, "the keepalive was not answered", "sent"));

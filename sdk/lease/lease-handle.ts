@@ -6,7 +6,7 @@ import { leaseChannel } from "../diagnostics.ts";
 import { LeaseLostError, type LeaseLostReason } from "../errors.ts";
 import { monotonicMs } from "../internal/abort.ts";
 import type { CallOptions } from "../options.ts";
-import { createHonestSignal, type HonestSignal } from "./deadline-signal.ts";
+import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts";
 
 /**
  * - `held`: the last keepalive was answered in time;
@@ -43,7 +43,7 @@ const marginShare = 0.25;
 export class LeaseHandle implements AsyncDisposable {
   readonly id: bigint;
   readonly #keeper: LeaseKeeper;
-  readonly #held: HonestSignal;
+  readonly #held: DeadlineSignal;
   readonly #marginMinMs: number;
   readonly #listeners = new Set<(state: LeaseState) => void>();
   #times: LeaseTimes;
@@ -60,7 +60,7 @@ export class LeaseHandle implements AsyncDisposable {
     this.#times = times;
     this.#keeper = keeper;
     this.#marginMinMs = marginMinMs;
-    this.#held = createHonestSignal(() => this.check());
+    this.#held = createDeadlineSignal(() => this.check());
     this.#wallOffsetMs = Date.now() - monotonicMs();
   }
 

@@ -1,13 +1,16 @@
 // Leases: what the server knows of them, and handles that keep them alive.
+
 import { randomBytes } from "node:crypto";
 import { leaseMethods } from "../call/methods.ts";
 import { toClientError } from "../call/server-errors.ts";
-import { type Caller, deadlineMs } from "../call/unary-invoker.ts";
+import { type Caller, timeoutMsOf } from "../call/unary-invoker.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { leaseChannel } from "../diagnostics.ts";
-import { type Duration, toMs, toWholeSeconds } from "../duration.ts";
-import { ClientError, type GuardError, InvalidArgumentError } from "../errors.ts";
+import { type Duration, type DurationString, toMs } from "../duration.ts";
+import { ClientError, InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
 import { monotonicMs } from "../internal/abort.ts";
+import { checkCallOptions } from "../internal/options.ts";
+import { ttlToMs } from "../internal/ttl.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { keyText } from "../keys/keys.ts";
 import type { Logger } from "../logger.ts";
@@ -17,7 +20,7 @@ import { LeaseHandle, type LeaseKeeper, type LeaseTimes } from "./lease-handle.t
 
 export interface GrantOptions extends CallOptions {
   /** Time to live asked for; rounded up to whole seconds. The server may grant more. */
-  readonly ttl: Duration;
+  readonly ttl: DurationString;
   /** Id to use. Default: one drawn at random. */
   readonly id?: bigint;
 }
@@ -81,7 +84,9 @@ export class Leases {
    * of the cluster: such a lease could expire during an ordinary election.
    */
   async open(options: OpenLeaseOptions): Promise<LeaseHandle> {
-    const ttlMs = Number(toWholeSeconds(options.ttl, "ttl")) * 1000;
+    checkCallOptions(options, ["ttl", "id", "margin"]);
+    const { margin: _, ...grantOptions } = options;
+    const ttlMs = ttlSeconds(options.ttl) * 1000;
     if (ttlMs < this.#ttlMinMs) {
       throw new InvalidArgumentError(
         `ttl: expected at least ${this.#ttlMinMs} ms, four election timeouts, found ${ttlMs} ms`,
@@ -90,7 +95,7 @@ export class Leases {
     const marginMs = marginOf(options, ttlMs);
     for (;;) {
       const askedMs = monotonicMs();
-      const { id, ttlMs: grantedMs } = await this.grant(options);
+      const { id, ttlMs: grantedMs } = await this.grant(grantOptions);
       const isFresh = monotonicMs() - askedMs < grantedMs * freshShare;
       if (isFresh) return this.#keep(id, { ttlMs: grantedMs, sentMs: askedMs }, marginMs);
       // The grant may have waited for a connection, which is no time of the lease's: a renewal tells when it was sent.
@@ -105,6 +110,7 @@ export class Leases {
 
   /** Keeps a lease alive that exists already, granted here or by somebody else. */
   async adopt(id: bigint, options: { readonly margin?: Duration } & CallOptions = {}): Promise<LeaseHandle> {
+    checkCallOptions(options, ["margin"]);
     const { ttlMs, sentMs } = await this.#renew(id, options);
     return this.#keep(id, { ttlMs, sentMs }, marginOf(options, ttlMs));
   }
@@ -121,9 +127,10 @@ export class Leases {
    * again, and that the id is taken then proves that the first one worked. So a lease is never leaked unnoticed.
    */
   async grant(options: GrantOptions): Promise<LeaseGrant> {
-    const request = { TTL: toWholeSeconds(options.ttl, "ttl"), ID: options.id ?? randomLeaseId() };
-    const endMs = monotonicMs() + deadlineMs(options.deadline, this.#deadlineMs);
-    const left = (): CallOptions => ({ signal: options.signal, deadline: Math.max(1, endMs - monotonicMs()) });
+    checkCallOptions(options, ["ttl", "id"]);
+    const request = { TTL: BigInt(ttlSeconds(options.ttl)), ID: options.id ?? randomLeaseId() };
+    const endMs = monotonicMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
+    const left = (): CallOptions => ({ signal: options.signal, timeout: Math.max(1, endMs - monotonicMs()) });
     let isRepeated = false;
     for (;;) {
       try {
@@ -162,12 +169,12 @@ export class Leases {
 
   /** Renews a lease once: its new time to live. Fails with code `LEASE_NOT_FOUND` where there is none. */
   async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<{ readonly ttlMs: number }> {
-    const { ttlMs } = await this.#renew(id, options);
+    const { ttlMs } = await this.#renew(id, checkCallOptions(options, []));
     return { ttlMs };
   }
 
   async #renew(id: bigint, options: CallOptions): Promise<LeaseTimes> {
-    const timeoutMs = deadlineMs(options.deadline, this.#deadlineMs);
+    const timeoutMs = timeoutMsOf(options.timeout, this.#deadlineMs);
     if (BigInt.asIntN(64, id) !== id) throw new InvalidArgumentError(`lease id: ${id} has more than 64 bits`);
     try {
       const renewal = renewOnce(this.#caller, id, timeoutMs, options.signal);
@@ -185,7 +192,11 @@ export class Leases {
     options: { readonly keys?: boolean } & CallOptions = {},
   ): Promise<LeaseInfo | undefined> {
     const request = { ID: id, keys: options.keys ?? false };
-    const { header, TTL, grantedTTL, keys } = await this.#caller.unary(leaseMethods.timeToLive, request, options);
+    const { header, TTL, grantedTTL, keys } = await this.#caller.unary(
+      leaseMethods.timeToLive,
+      request,
+      checkCallOptions(options, ["keys"]),
+    );
     if (TTL < 0n) return undefined;
     return {
       header: toHeader(header),
@@ -203,7 +214,7 @@ export class Leases {
   }
 
   /** @internal The store that they belong to is gone. */
-  loseAll(reason: GuardError): void {
+  loseAll(reason: StoreMismatchError): void {
     this.#keepAlive.loseAll(reason);
   }
 
@@ -213,6 +224,9 @@ export class Leases {
     this.#keepAlive.close();
   }
 }
+
+/** etcd counts TTLs in whole seconds. Rounds up, so that a lease is never shorter than requested. */
+export const ttlSeconds = (ttl: DurationString): number => Math.ceil(ttlToMs(ttl) / 1000);
 
 /** The margin asked for; it must leave something of the lease. */
 function marginOf(options: { readonly margin?: Duration }, ttlMs: number): number {

@@ -144,7 +144,7 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
       if (item === undefined) this.#items.delete(key);
       else this.#items.set(key, item);
     };
-    if (batch.isWhole) {
+    if (batch.isFullState) {
       const kept = new Set(batch.events.map((event) => event.key));
       for (const key of [...this.#items.keys()]) if (!kept.has(key)) change(key, undefined);
     }

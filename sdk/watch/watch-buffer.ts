@@ -11,7 +11,7 @@ export interface RawBatch {
   readonly kind: BatchKind;
   readonly revision: bigint;
   readonly events: readonly Event[];
-  readonly isWhole: boolean;
+  readonly isFullState: boolean;
   /** What the member put above the newest of the events; undefined where they were read, not watched. */
   readonly header: Header | undefined;
 }
@@ -66,11 +66,11 @@ export class WatchBuffer {
     if (this.#batches.length < 2) return;
     const newest = new Map<string, Event>();
     let kind: BatchKind = "progress";
-    let isWhole = false;
+    let isFullState = false;
     for (const batch of this.#batches) {
       if (batch.kind === "resync" || kind === "progress") kind = batch.kind;
-      if (batch.isWhole) {
-        isWhole = true;
+      if (batch.isFullState) {
+        isFullState = true;
         newest.clear();
       }
       for (const event of batch.events) {
@@ -81,11 +81,11 @@ export class WatchBuffer {
     }
     const { revision, header } = this.#batches.at(-1)!;
     // What is the whole state has no deletes: a key that is not in it is gone.
-    const events = [...newest.values()].filter((event) => !isWhole || event.type === Event_EventType.PUT);
+    const events = [...newest.values()].filter((event) => !isFullState || event.type === Event_EventType.PUT);
     this.#batches = [];
     this.#events = 0;
     this.#bytes = 0;
-    this.push({ kind, revision, events, isWhole, header });
+    this.push({ kind, revision, events, isFullState, header });
   }
 
   #count(batch: RawBatch, sign: 1 | -1): void {

@@ -29,7 +29,7 @@ export interface WatchBatch<T> {
    * a snapshot; for a resync only when the watch had no base to compare with: its own start was compacted, or the store is
    * another one.
    */
-  readonly isWhole: boolean;
+  readonly isFullState: boolean;
   /** What the member put above the newest of the events; `undefined` for a snapshot or resync, which is read. */
   readonly header: Header | undefined;
 }
@@ -71,9 +71,9 @@ export async function toWatchBatch<T>(
   codec: Codec<T, never>,
   namespaceLength: number,
 ): Promise<WatchBatch<T>> {
-  const { kind, revision, isWhole, header } = raw;
+  const { kind, revision, isFullState, header } = raw;
   const events = await Promise.all(raw.events.map((event) => toWatchEvent(event, codec, namespaceLength)));
-  return { kind, revision, events, isWhole, header };
+  return { kind, revision, events, isFullState, header };
 }
 
 async function toWatchEvent<T>(event: Event, codec: Codec<T, never>, namespaceLength: number): Promise<WatchEvent<T>> {

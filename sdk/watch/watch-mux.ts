@@ -14,9 +14,10 @@ import type { Caller } from "../call/unary-invoker.ts";
 import type { StreamCall } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
-import { ClientError, GuardError } from "../errors.ts";
-import { monotonicMs, sleep } from "../internal/abort.ts";
+import { ClientError, StoreMismatchError } from "../errors.ts";
+import { monotonicMs } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
+import { sleep } from "../internal/sleep.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { Logger } from "../logger.ts";
 
@@ -178,7 +179,7 @@ export class WatchMux {
   async #openStream(): Promise<void> {
     const { signal } = this.#closing;
     if (this.#tokenRenewal !== undefined) await this.#tokenRenewal;
-    if (this.#failures > 0) await sleep(backoffMs(restartBackoff, this.#failures), signal);
+    if (this.#failures > 0) await sleep(backoffMs(restartBackoff, this.#failures), signal, { ref: false });
     if (this.#attached.size === 0 || signal.aborted) return;
     try {
       const ready = this.#caller.pool.ready ?? (await this.#caller.pool.acquire(this.#connectTimeoutMs, signal));
@@ -206,7 +207,7 @@ export class WatchMux {
     this.#failures += 1;
     if (error instanceof CallFailure) return;
     // No token to be had, or no member of the right cluster: waiting would hide it.
-    const isFinal = error instanceof GuardError || (error instanceof ClientError && !error.retryable);
+    const isFinal = error instanceof StoreMismatchError || (error instanceof ClientError && !error.retryable);
     if (isFinal) this.#failAll(error as ClientError);
     else if (!(error instanceof ClientError)) throw error;
   }
@@ -253,7 +254,7 @@ export class WatchMux {
     try {
       this.#caller.guards.check(response.header, endpoint.address.url, "notApplied");
     } catch (error) {
-      if (!(error instanceof GuardError)) throw error;
+      if (!(error instanceof StoreMismatchError)) throw error;
       this.#refuse(stream, error);
       return;
     }
@@ -286,7 +287,7 @@ export class WatchMux {
   }
 
   /** Its member is not ours any more: it is left, and the pool says whether there is another. */
-  #refuse({ ready }: OpenStream, refusal: GuardError): void {
+  #refuse({ ready }: OpenStream, refusal: StoreMismatchError): void {
     this.#endStream();
     this.#interrupted();
     this.#failures += 1;

@@ -1,6 +1,7 @@
 // What a watch may be told, and the defaults.
 
 import { InvalidArgumentError } from "../errors.ts";
+import { checkChoice, checkOptions } from "../internal/options.ts";
 import type { Codec } from "../keys/codec.ts";
 
 export interface WatchOptions<T> {
@@ -31,7 +32,7 @@ export interface WatchOptions<T> {
    */
   readonly overflow?: "block" | "latest" | "error";
   /** Events that the buffer holds. Default 4096. One batch is accepted whole, whatever its size. */
-  readonly bufferMax?: number;
+  readonly maxBufferedEvents?: number;
   /**
    * @internal For ranges in which most is somebody else's, together with `snapshot`: only keys with a value for which it returns
    * `true` are remembered and reported. One that had such a value is reported once more when it gets another.
@@ -43,9 +44,29 @@ export interface WatchOptions<T> {
   readonly ref?: boolean;
 }
 
-const bufferMaxDefault = 4096;
+const optionNames = Object.keys({
+  ...{ codec: true, snapshot: true, startRevision: true, only: true, previous: true, progress: true },
+  ...{ resync: true, overflow: true, maxBufferedEvents: true, select: true, signal: true, ref: true },
+} satisfies { readonly [Name in keyof Required<WatchOptions<unknown>>]: true });
 
-export function checkedBufferMax(bufferMax: number = bufferMaxDefault): number {
-  if (!(bufferMax >= 1)) throw new InvalidArgumentError(`bufferMax: expected at least 1, found ${bufferMax}`);
-  return bufferMax;
+export const defaultMaxBufferedEvents = 4096;
+
+/** @throws {InvalidArgumentError} If an option is unknown or has an invalid value. */
+export function checkWatchOptions(options: WatchOptions<unknown>): void {
+  checkOptions(options, optionNames, "watch");
+  checkChoice(options.only, ["put", "delete"], "only");
+  checkChoice(options.resync, ["diff", "error"], "resync");
+  checkChoice(options.overflow, ["block", "latest", "error"], "overflow");
+  const { maxBufferedEvents = defaultMaxBufferedEvents, startRevision = 1n } = options;
+  if (!(maxBufferedEvents >= 1)) {
+    throw new InvalidArgumentError(`invalid maxBufferedEvents: expected at least 1, got ${maxBufferedEvents}`);
+  }
+  if (options.snapshot && options.startRevision !== undefined) {
+    throw new InvalidArgumentError("invalid watch options: `snapshot` and `startRevision` are mutually exclusive");
+  }
+  if (startRevision < 1n || startRevision >= 2n ** 63n) {
+    throw new InvalidArgumentError(
+      `invalid startRevision: expected at least 1 and less than 2^63, got ${startRevision}`,
+    );
+  }
 }

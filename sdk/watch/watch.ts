@@ -6,15 +6,10 @@ import { WatchCreateRequest_FilterType } from "../../proto/gen/etcdserverpb/rpc.
 import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
 import { abortError, closedError } from "../call/server-errors.ts";
 import { watchChannel } from "../diagnostics.ts";
-import {
-  type ClientError,
-  CompactedError,
-  type GuardError,
-  InvalidArgumentError,
-  WatchOverflowError,
-} from "../errors.ts";
-import { createDeferred, type Deferred, monotonicMs, onAbort, sleep } from "../internal/abort.ts";
+import { type ClientError, CompactedError, type StoreMismatchError, WatchOverflowError } from "../errors.ts";
+import { createDeferred, type Deferred, monotonicMs, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
+import { sleep } from "../internal/sleep.ts";
 import { type Codec, string } from "../keys/codec.ts";
 import type { Header } from "../keys/key-value.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
@@ -23,7 +18,7 @@ import { type RawBatch, WatchBuffer } from "./watch-buffer.ts";
 import { toWatchBatch, type WatchBatch } from "./watch-event.ts";
 import type { WatchHost } from "./watch-host.ts";
 import type { MuxWatcher } from "./watch-mux.ts";
-import { checkedBufferMax, type WatchOptions } from "./watch-options.ts";
+import { checkWatchOptions, defaultMaxBufferedEvents, type WatchOptions } from "./watch-options.ts";
 import { byModRevision, putEvent, WatchState } from "./watch-state.ts";
 
 /** Made once: an error for each watch that ends would cost more than ending it. */
@@ -82,22 +77,16 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   /** @internal */
   constructor(host: WatchHost<Watch<unknown>>, keys: KeyOrRange, options: WatchOptions<T>) {
+    checkWatchOptions(options);
     this.#host = host;
     this.#keys = copyOfKeys(keys);
     this.#options = options;
     this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T, never>);
     const wire = toWireRange(keys, host.context.namespace);
     this.#name = keyText(wire.key) + (isRange(keys) ? "*" : "");
-    this.#buffer = new WatchBuffer(checkedBufferMax(options.bufferMax));
+    this.#buffer = new WatchBuffer(options.maxBufferedEvents ?? defaultMaxBufferedEvents);
     this.#state = options.resync === "error" ? undefined : new WatchState();
     this.#isRef = options.ref ?? true;
-    if (options.snapshot && options.startRevision !== undefined) {
-      throw new InvalidArgumentError("watch: `snapshot` and `startRevision` exclude each other");
-    }
-    const { startRevision = 1n } = options;
-    if (startRevision < 1n || startRevision >= 2n ** 63n) {
-      throw new InvalidArgumentError(`startRevision: expected at least 1 and below 2^63, found ${startRevision}`);
-    }
     this.#watcher = {
       createRequest: () => this.#createRequest(),
       onCreated: (revision) => this.#onCreated(revision),
@@ -295,7 +284,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#next = last + 1n;
     this.#host.caller.guards.see(last);
     const wanted = taken.filter((event) => event.kv!.modRevision >= this.#deliverFrom && this.#isWanted(event));
-    if (wanted.length > 0) this.#push({ kind: "delta", revision: last, events: wanted, isWhole: false, header });
+    if (wanted.length > 0) this.#push({ kind: "delta", revision: last, events: wanted, isFullState: false, header });
   }
 
   /** Takes an event into the state. False for one that concerns nobody here. */
@@ -322,7 +311,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       this.#next = revision + 1n;
     }
     if (this.#options.progress && revision >= this.#deliverFrom) {
-      this.#push({ kind: "progress", revision, events: [], isWhole: false, header });
+      this.#push({ kind: "progress", revision, events: [], isFullState: false, header });
     }
   }
 
@@ -344,19 +333,19 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     const state = this.#state;
     const keysOnly = kind === "resync" && this.#options.only === "delete";
     this.#list({ keysOnly }, (kvs, revision) => {
-      const isWhole = kind === "snapshot" || !state!.isBaseKnown;
+      const isFullState = kind === "snapshot" || !state!.isBaseKnown;
       const events = kind === "snapshot" ? [...kvs].sort(byModRevision).map(putEvent) : state!.advance(kvs, revision);
       if (kind === "snapshot") state?.setBase(kvs);
       this.#next = revision + 1n;
       if (kind === "resync") this.#publish("resync");
       const wanted = events.filter((event) => this.#isWanted(event));
-      this.#push({ kind, revision, events: wanted, isWhole, header: undefined });
+      this.#push({ kind, revision, events: wanted, isFullState, header: undefined });
       if (!this.#isPaused) this.#host.mux.attach(this.#watcher);
     });
   }
 
   /** @internal The client goes on with another store, where the watch's position means nothing: the whole is told anew. */
-  startOver(reason: GuardError): void {
+  startOver(reason: StoreMismatchError): void {
     const { snapshot, resync, only } = this.#options;
     if (resync === "error") {
       this.#end(reason);
@@ -391,7 +380,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
           // Compacted in the middle of a long listing: the next one starts at a newer revision.
           const mayWork = retryable || code === "COMPACTED";
           if (!mayWork) this.#end(error as ClientError);
-          else await sleep(backoffMs(listBackoff, attempt), this.#ending.signal);
+          else await sleep(backoffMs(listBackoff, attempt), this.#ending.signal, { ref: false });
         }
       }
     })();

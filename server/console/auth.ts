@@ -113,7 +113,7 @@ export class Visitors {
 
   /** Returns the cookie that stands for the login. Without accounts there is none: nobody would have checked its password. */
   async logIn(request: IncomingMessage, body: unknown): Promise<string> {
-    const { name, password } = readCredentials(body);
+    const { username: name, password } = readCredentials(body);
     const address = request.socket.remoteAddress ?? "";
     const underWay = this.#loginsUnderWay;
     const fromThere = underWay.filter((one) => one === address).length;
@@ -124,7 +124,7 @@ export class Visitors {
     try {
       // Before and after the password is sent: accounts may be switched either way meanwhile.
       if (!(await this.#askForAccounts())) return this.logOut(request);
-      const client = await this.#options.connect({ credentials: { name, password } });
+      const client = await this.#options.connect({ credentials: { username: name, password } });
       try {
         await prove(client);
       } catch (error) {
@@ -185,13 +185,13 @@ function readCredentials(body: unknown): Credentials {
   if (typeof name !== "string" || typeof password !== "string" || name === "" || password === "") {
     throw new ApiError("INVALID", "a login needs a name and a password");
   }
-  return { name, password };
+  return { username: name, password };
 }
 
 /** Whoever may not ask for the state of the accounts is known nevertheless. */
 async function prove(client: Client): Promise<void> {
   try {
-    const { isEnabled } = await client.auth.status({ deadline: loginDeadlineMs });
+    const { isEnabled } = await client.auth.status({ timeout: loginDeadlineMs });
     if (!isEnabled)
       throw new ApiError("LOGIN_FAILED", `the cluster has no accounts: load the page again. If this stays, ${tooOld}`);
   } catch (error) {
@@ -202,7 +202,7 @@ async function prove(client: Client): Promise<void> {
 /** Only a cluster with accounts refuses to say whether it has some. */
 async function isAccountNeeded(client: Client): Promise<boolean> {
   try {
-    return (await client.auth.status({ deadline: accountsDeadlineMs })).isEnabled;
+    return (await client.auth.status({ timeout: accountsDeadlineMs })).isEnabled;
   } catch (error) {
     if (isRefusal(error)) return true;
     if (error instanceof ClientError && error.code === "UNIMPLEMENTED") throw new ApiError("FAILED", tooOld);
@@ -210,7 +210,7 @@ async function isAccountNeeded(client: Client): Promise<boolean> {
   }
   try {
     // This a member tells without the others; with accounts, not to nobody. Its status would not do: older etcds tell it to all.
-    await client.kv.count("/", { serializable: true, deadline: accountsDeadlineMs });
+    await client.kv.count("/", { serializable: true, timeout: accountsDeadlineMs });
     return false;
   } catch (error) {
     if (isRefusal(error)) return true;

@@ -146,7 +146,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
   const { signal, timeoutMs = 3000 } = options;
   signal?.throwIfAborted();
   const own = async (url: string): Promise<Client> =>
-    client.clone({ endpoints: url, connectTimeout: timeoutMs, deadline: timeoutMs });
+    client.clone({ endpoints: url, connectTimeout: timeoutMs, requestTimeout: timeoutMs });
   const { clientOf = own } = options;
   const visitor = { signal, timeoutMs, tls: await readTls(options.tls), clientOf, isOwner: clientOf === own };
   const known = (options.knownMembers ?? []).map(({ id, name, clientUrls, peerUrls, isLearner }) => ({
@@ -217,9 +217,9 @@ async function visitAll(
 async function listMembers(client: Client, { signal, timeoutMs }: Visitor, rememberedMsMax: number): Promise<Listed> {
   let failure: Failure | undefined;
   for (const serializable of [false, true]) {
-    const deadline = Math.min(timeoutMs, serializable ? rememberedMsMax : listTimeoutMsMax);
+    const timeout = Math.min(timeoutMs, serializable ? rememberedMsMax : listTimeoutMsMax);
     try {
-      const { header, members } = await client.cluster.list({ serializable, signal, deadline });
+      const { header, members } = await client.cluster.list({ serializable, signal, timeout });
       return { clusterId: header.clusterId, members, failure: undefined };
     } catch (error) {
       signal?.throwIfAborted();
@@ -231,7 +231,7 @@ async function listMembers(client: Client, { signal, timeoutMs }: Visitor, remem
 
 async function readAlarms(client: Client, { signal, timeoutMs }: Visitor): Promise<readonly AlarmReport[]> {
   try {
-    const { alarms } = await client.maintenance.alarms({ signal, deadline: timeoutMs });
+    const { alarms } = await client.maintenance.alarms({ signal, timeout: timeoutMs });
     return alarms.map(({ memberId, alarm }) => ({ memberId: memberId.toString(16), alarm }));
   } catch {
     // Without a quorum, or the right to ask, each member's own words remain: `status.errors`.
@@ -268,7 +268,7 @@ async function visit(url: string, visitor: Visitor): Promise<Visit> {
 
 async function askStatus(url: string, visitor: Visitor): Promise<Pick<Visit, "status" | "failure">> {
   const { signal, timeoutMs, clientOf, isOwner } = visitor;
-  const call: CallOptions = { signal, deadline: timeoutMs };
+  const call: CallOptions = { signal, timeout: timeoutMs };
   let client: Client | undefined;
   try {
     client = await clientOf(url);

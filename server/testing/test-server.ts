@@ -165,7 +165,7 @@ export class TestServer implements AsyncDisposable {
    * await using server = await startTestServer();
    * await using client = await connect({ endpoints: server.endpoint });
    * server.pause();
-   * await assert.rejects(client.kv.get("a", { deadline: "100ms" }), DeadlineError);
+   * await assert.rejects(client.kv.get("a", { timeout: "100ms" }), DeadlineError);
    * server.resume();
    * await client.kv.get("a");
    */
@@ -192,7 +192,7 @@ export class TestServer implements AsyncDisposable {
    * await using server = await startTestServer();
    * await using client = await connect({ endpoints: server.endpoint });
    * server.partition();
-   * await assert.rejects(client.kv.put("a", "1", { deadline: "100ms" }));
+   * await assert.rejects(client.kv.put("a", "1", { timeout: "100ms" }));
    * server.heal();
    * await client.waitForReady();
    */

@@ -42,7 +42,7 @@ eachTarget(
         unsubscribe("quorate:watch", onWatch);
       }
       cut.proxy.heal();
-      await cut.client.waitForReady({ deadline: "30s" });
+      await cut.client.waitForReady({ timeout: "30s" });
       assert.equal(lock.state, "held");
       await direct.kv.delete(lock.key);
       await waitFor("the loss is known", () => lock.signal.aborted);

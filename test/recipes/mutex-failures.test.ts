@@ -48,7 +48,7 @@ eachTarget((world) => {
     assert(error.cause instanceof AbortError);
     const { revision } = await direct.kv.list(name);
     cut.proxy.heal();
-    await cut.client.waitForReady({ deadline: "30s" });
+    await cut.client.waitForReady({ timeout: "30s" });
     // However late it is carried out, it is taken away again, while the session goes on.
     await waitFor("its key is gone for good", async () => {
       const { items } = await direct.kv.list({ prefix: `${name}/` });
@@ -157,7 +157,7 @@ eachTarget((world) => {
     assert(successor.token > lock.token);
     assert(lock.lost instanceof LockLostError && lock.lost.cause instanceof SessionLostError);
     cut.proxy.heal();
-    await cut.client.waitForReady({ deadline: "30s" });
+    await cut.client.waitForReady({ timeout: "30s" });
     // Prepared while it was held, sent when another holds it: the server refuses, not we.
     assert(!(await late.commit()).succeeded);
     assert.equal(await other.kv.get(`${prefix}x`), undefined);

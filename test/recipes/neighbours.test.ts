@@ -67,7 +67,7 @@ eachTarget((world) => {
     await using cut = await connectThroughProxy(world);
     await cut.proxy.refuse();
     await waitFor("it is noticed", () => cut.client.status !== "connected");
-    const opening = openSession(cut.client, { ttl: "1s", deadline: "60s" });
+    const opening = openSession(cut.client, { ttl: "1s", timeout: "60s" });
     // Longer than the session itself: what counts is when it was granted, not when it was asked for.
     setTimeout(() => void cut.proxy.accept(), 1500);
     const session = await opening;

@@ -137,8 +137,8 @@ eachTarget((world) => {
     await roles.grantPermission("service", "readwrite", { prefix: "" });
     await users.grantRole("service", "service");
     await root.auth.enable();
-    const admin = await world.connect({ credentials: { name: "root", password: "root" } });
-    const client = await world.connect({ credentials: { name: "service", password: "service" } });
+    const admin = await world.connect({ credentials: { username: "root", password: "root" } });
+    const client = await world.connect({ credentials: { username: "service", password: "service" } });
     const registration = await new Registry(client).register({ service: "s", address: "a:1" });
     const allow = async (kind: "read" | "readwrite"): Promise<void> => {
       await admin.auth.roles.revokePermission("service", { prefix: "" });

@@ -122,7 +122,7 @@ eachTarget((world) => {
     await root.auth.users.grantRole("root", "root");
     await root.auth.users.add("guest", "guest");
     await root.auth.enable();
-    const guest = await world.connect({ credentials: { name: "guest", password: "guest" } });
+    const guest = await world.connect({ credentials: { username: "guest", password: "guest" } });
     const error = await rejection(new Registry(guest).resolve("s"));
     assert(error instanceof AuthError && error.code === "PERMISSION_DENIED", String(error));
     const schema = z.object({ port: z.number() });
@@ -142,7 +142,7 @@ eachTarget((world) => {
     await using config = await loadConfig({ schema, sources: [defaults({ port: 80 }), ...sources], logger });
     assert.deepEqual([config.origin.kind, config.current.port], ["incomplete", 80]);
     assert.match(warnings.join(), /without the values of the cluster: .*permission denied/);
-    const again = await world.connect({ credentials: { name: "root", password: "root" } });
+    const again = await world.connect({ credentials: { username: "root", password: "root" } });
     await again.auth.disable();
   });
 });

@@ -14,7 +14,7 @@ import { isEtcdOnly, type Target, targets } from "../support/server-under-test.t
 import { waitFor } from "../support/wait.ts";
 
 const bump = ["--bump-revision=1000000", "--mark-compacted"];
-const credentials = { name: "root", password: "secret" };
+const credentials = { username: "root", password: "secret" };
 const schema: StandardSchema = { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } };
 const configOf = (client: Client) =>
   loadConfig({ schema, sources: [cluster(client, { prefix: "config/" })], timeout: "1m" });
@@ -34,7 +34,7 @@ async function setUp(t: TestContext, target: Target, { hasAuth = false } = {}) {
   const open = async (options: Partial<ClientOptions> = {}): Promise<Client> => {
     const client = await connect({
       endpoints: server.endpoint,
-      onStoreReplaced: target.name === "quorate" ? "follow" : "refuse",
+      onStoreReplaced: target.name === "quorate" ? "follow" : "reject",
       ...fastClient,
       ...patient,
       ...(hasAuth ? { credentials } : {}),
@@ -45,8 +45,8 @@ async function setUp(t: TestContext, target: Target, { hasAuth = false } = {}) {
   };
   await using admin = await open();
   if (hasAuth) {
-    await admin.auth.users.add(credentials.name, credentials.password);
-    await admin.auth.users.grantRole(credentials.name, "root");
+    await admin.auth.users.add(credentials.username, credentials.password);
+    await admin.auth.users.grantRole(credentials.username, "root");
     await admin.auth.enable();
     // Later tokens then contain a Raft index that the restored cluster does not reach.
     for (let count = 0; count < 100; count++) await admin.kv.put("filler", "");
@@ -87,7 +87,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         await using writer = await open();
         await writer.kv.put("config/color", "undone");
         await writer.close();
-        const client = await open({ onStoreReplaced: "refuse", liveness: { probeAfter: 500, deadAfter: 1000 } });
+        const client = await open({ onStoreReplaced: "reject", liveness: { probeAfter: 500, deadAfter: 1000 } });
         await using config = await configOf(client);
         await restore();
         await waitFor("the config is stale", () => config.origin.kind === "stale");
@@ -103,7 +103,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
     }
 
     for (const [kind, options] of [
-      ["deadlines", () => ({ deadline: 1000 })],
+      ["deadlines", () => ({ timeout: 1000 })],
       ["signals", () => ({ signal: AbortSignal.timeout(1000) })],
     ] as const) {
       test(`requests that time out by ${kind} lead to a new login`, async (t) => {

@@ -33,7 +33,7 @@ export async function connectThroughProxy(world: World, options: Partial<ClientO
     lazy: true,
     ...options,
   });
-  await client.waitForReady({ deadline: "60s" });
+  await client.waitForReady({ timeout: "60s" });
   return {
     client,
     proxy,

@@ -10,7 +10,7 @@ import { ScriptedServer } from "./scripted-server.ts";
 eachTarget(
   (world) => {
     test("users, roles, permissions; tokens that expire are replaced, for calls, watches and leases", async (t) => {
-      const root = { name: "root", password: "secret" };
+      const root = { username: "root", password: "secret" };
       const admin = await world.connect({ credentials: root });
       try {
         // Credentials do no harm before authentication is on.
@@ -39,14 +39,14 @@ eachTarget(
       const refused = await rejection(anonymous.kv.put("app/a", "1"));
       assert(refused instanceof AuthError);
       assert.deepEqual([refused.code, refused.outcome], ["UNAUTHENTICATED", "notApplied"]);
-      const wrong = await world.connect({ credentials: { name: "app", password: "wrong" } });
+      const wrong = await world.connect({ credentials: { username: "app", password: "wrong" } });
       const failed = await rejection(wrong.kv.get("app/a"));
       assert(failed instanceof AuthError);
       assert.equal(failed.code, "AUTH_FAILED");
       const noWatch = await rejection(anonymous.watch("app/a").next());
       assert(noWatch instanceof AuthError);
 
-      const app = await world.connect({ credentials: { name: "app", password: "pass" } });
+      const app = await world.connect({ credentials: { username: "app", password: "pass" } });
       await app.kv.put("app/a", "2");
       const denied = await rejection(app.kv.put("other", "1"));
       assert(denied instanceof AuthError);
@@ -65,7 +65,7 @@ eachTarget(
       await app.kv.put("app/b", "3");
       assert.equal((await watch.next()).value?.events[0]?.key, "app/b");
       await world.server.restart();
-      await app.kv.put("app/c", "4", { deadline: "20s" });
+      await app.kv.put("app/c", "4", { timeout: "20s" });
       assert.equal((await watch.next()).value?.events[0]?.key, "app/c");
       await lease.revoke();
       await admin.auth.disable();
@@ -87,7 +87,7 @@ test("one exchange for all who wait; a refused token is replaced once, not again
     if (isRefusing || call.metadata["token"] !== `token-${tokens}`) call.end(16, "etcdserver: invalid auth token");
     else call.answer(PutResponse.encode({ header: server.header, prevKv: undefined }).finish());
   });
-  await using client = await connect({ endpoints: server.endpoint, credentials: { name: "a", password: "b" } });
+  await using client = await connect({ endpoints: server.endpoint, credentials: { username: "a", password: "b" } });
   await Promise.all(Array.from({ length: 20 }, (_, index) => client.kv.put(`k${index}`, "1")));
   assert.equal(tokens, 1);
   tokens = 5; // The server has forgotten the first token.

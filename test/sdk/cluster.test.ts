@@ -49,7 +49,7 @@ for (const target of targets()) {
         for (const server of servers) {
           try {
             await using single = await connect({ endpoints: server.endpoint, connectTimeout: "300ms" });
-            const { leaderId, header } = await single.maintenance.status({ deadline: "1s" });
+            const { leaderId, header } = await single.maintenance.status({ timeout: "1s" });
             if (leaderId === header.memberId) return server;
           } catch {
             // A member that is down is not the leader.
@@ -79,7 +79,7 @@ for (const target of targets()) {
           for (let index = 0; !isOver; index++) {
             const key = `w/${worker}/${index}`;
             try {
-              await writer.kv.put(key, "x", { deadline: "5s" });
+              await writer.kv.put(key, "x", { timeout: "5s" });
               outcomes.set(key, "applied");
             } catch (error) {
               assert(error instanceof ClientError, String(error));
@@ -130,7 +130,7 @@ for (const target of targets()) {
     });
 
     test("reads that go from member to member never go back", async () => {
-      const rotating = await client({ balance: "rotate" });
+      const rotating = await client({ loadBalancingPolicy: "roundRobin" });
       const writer = await client();
       const { revision: first } = await persistently(() => writer.kv.put("monotone", "0"));
       let isOver = false;
@@ -155,7 +155,7 @@ for (const target of targets()) {
     });
 
     test("calls of every kind that go from member to member do not make each other fail", async () => {
-      const rotating = await client({ balance: "rotate" });
+      const rotating = await client({ loadBalancingPolicy: "roundRobin" });
       const exists = compare("shared").exists();
       const kinds: readonly (() => Promise<unknown>)[] = [
         () => rotating.kv.put("shared", "x"),
@@ -188,7 +188,7 @@ for (const target of targets()) {
       assert((await persistently(() => single.txn().if(exists).commit())).succeeded);
       await Promise.all(others.map((server) => server.pause()));
       try {
-        const deadline = { deadline: "1s" } as const;
+        const deadline = { timeout: "1s" } as const;
         const unfounded = [
           single.txn().if(exists).commit(deadline),
           single.txn().commit(deadline),

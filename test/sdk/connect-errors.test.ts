@@ -105,7 +105,7 @@ for (const target of targets()) {
       await using fromFiles = await connect({ endpoints: endpoint, tls: renewed, lazy: true });
       await using fromFunction = await connect({ endpoints: endpoint, tls: byFunction, lazy: true });
       const [missing, refused] = await Promise.all(
-        [fromFiles, fromFunction].map((client) => rejection(client.kv.get("a", { deadline: "1s" }))),
+        [fromFiles, fromFunction].map((client) => rejection(client.kv.get("a", { timeout: "1s" }))),
       );
       assert.match(missing!.message, /tls\.certFile: .*new\.pem/);
       assert.match(refused!.message, /tls\.cert and tls\.key/);

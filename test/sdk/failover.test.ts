@@ -35,7 +35,7 @@ async function connectToFirst(
 ): Promise<Client> {
   await second.refuse();
   const endpoints = [first.endpoint, second.endpoint];
-  const client = await world.connect({ endpoints, balance: "ordered", ...options });
+  const client = await world.connect({ endpoints, loadBalancingPolicy: "pickFirst", ...options });
   await second.accept();
   return client;
 }
@@ -78,8 +78,8 @@ eachTarget(
       const startMs = performance.now();
       first.blackhole();
       const [read, write] = await Promise.all([
-        client.kv.get(key, { deadline: "30s" }),
-        rejection(client.kv.put(key, "2", { deadline: "30s" })),
+        client.kv.get(key, { timeout: "30s" }),
+        rejection(client.kv.put(key, "2", { timeout: "30s" })),
       ]);
       t.diagnostic(`answered after ${Math.round(performance.now() - startMs)} ms`);
       assert.equal(read?.value, "1");
@@ -95,7 +95,7 @@ eachTarget(
       const prefix = world.prefix();
       await client.kv.put(`${prefix}before`, "1");
       await dropAndLetFallSilent(first);
-      const writes = ["a", "b", "c"].map((name) => client.kv.put(prefix + name, "1", { deadline: "60s" }));
+      const writes = ["a", "b", "c"].map((name) => client.kv.put(prefix + name, "1", { timeout: "60s" }));
       await Promise.all(writes);
       assert.deepEqual(
         (await client.kv.list({ prefix })).items.map(({ key, version }) => [key, version]),
@@ -114,7 +114,7 @@ eachTarget(
       await dropAndLetFallSilent(proxy);
       const [aborted, late] = await Promise.all([
         rejection(client.kv.put("a", "1", { signal: AbortSignal.timeout(50) })),
-        rejection(client.kv.put("a", "1", { deadline: "50ms" })),
+        rejection(client.kv.put("a", "1", { timeout: "50ms" })),
       ]);
       assert(aborted instanceof AbortError && aborted.outcome === "notApplied", String(aborted));
       assert(late instanceof DeadlineError && late.outcome === "notApplied", String(late));
@@ -146,7 +146,7 @@ eachTarget(
       client.on("status", (status) => seen.push(status));
       await client.kv.get("a");
       await proxy.refuse();
-      const error = await rejection(client.kv.get("a", { deadline: "5s" }));
+      const error = await rejection(client.kv.get("a", { timeout: "5s" }));
       assert(error instanceof UnavailableError);
       assert.deepEqual([error.outcome, error.retryable], ["notApplied", true]);
       assert.match(error.message, /ECONNREFUSED/);
@@ -159,7 +159,10 @@ eachTarget(
     test("rotation uses every endpoint, and leaves out the ones that fail", async () => {
       await using first = await TcpProxy.start(world.server.endpoint);
       await using second = await TcpProxy.start(world.server.endpoint);
-      const client = await world.connect({ endpoints: [first.endpoint, second.endpoint], balance: "rotate" });
+      const client = await world.connect({
+        endpoints: [first.endpoint, second.endpoint],
+        loadBalancingPolicy: "roundRobin",
+      });
       await waitFor("both are connected", async () => {
         await client.kv.get("a");
         return first.connections === 1 && second.connections === 1;
@@ -256,7 +259,7 @@ test("a silent member delays nobody when there is another", async () => {
   // Without the race between members this would take the whole connect timeout.
   await using client = await connect({
     endpoints: [`http://127.0.0.1:${port}`, server.endpoint],
-    balance: "ordered",
+    loadBalancingPolicy: "pickFirst",
     connectTimeout: "1h",
   });
   assert.equal(client.inspect().endpoints[1]?.isCurrent, true);
@@ -335,7 +338,7 @@ test("a member that takes a watch and never confirms it is left", async () => {
   });
   await using client = await connect({
     endpoints: [deaf.endpoint, good.endpoint],
-    balance: "ordered",
+    loadBalancingPolicy: "pickFirst",
     liveness: { probeAfter: "50ms", deadAfter: "100ms" },
   });
   await using watch = client.watch("a", { resync: "error" });
@@ -362,7 +365,7 @@ test("a list that the cluster gives is tried before it is used, and what the use
   answering(given);
   await using client = await connect({ endpoints: given.endpoint, connectTimeout: "20s" });
   // A container's own address, say: right for the members, and nobody is there from here.
-  assert.deepEqual(await client.refreshEndpoints({ deadline: "5s" }), [given.endpoint]);
+  assert.deepEqual(await client.refreshEndpoints({ timeout: "5s" }), [given.endpoint]);
   assert.equal(await client.kv.get("a"), undefined);
   const advertised = await ScriptedServer.start();
   answering(advertised);
@@ -383,7 +386,10 @@ test("learners serve next to nothing and are used last", async () => {
   voter.on(range, (call) =>
     call.answer(RangeResponse.encode(RangeResponse.fromPartial({ header: voter.header })).finish()),
   );
-  await using client = await connect({ endpoints: [learner.endpoint, voter.endpoint], balance: "ordered" });
+  await using client = await connect({
+    endpoints: [learner.endpoint, voter.endpoint],
+    loadBalancingPolicy: "pickFirst",
+  });
   assert.equal(await client.kv.get("a"), undefined);
   assert.equal(learner.calls.filter((path) => path === range).length, 1);
   assert.equal(client.inspect().endpoints[1]?.isCurrent, true);

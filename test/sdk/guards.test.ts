@@ -10,7 +10,7 @@ import {
   RangeResponse,
   TxnResponse,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
-import { type Client, type ConnectionDiagnostics, connect, GuardError } from "../../sdk/index.ts";
+import { type Client, type ConnectionDiagnostics, connect, StoreMismatchError } from "../../sdk/index.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection, type World } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
@@ -33,7 +33,7 @@ eachTarget((world) => {
     client.on("status", (status) => seen.push(status));
     let refusals = 0;
     const onConnection = (message: unknown): void => {
-      if ((message as ConnectionDiagnostics).event === "refused") refusals += 1;
+      if ((message as ConnectionDiagnostics).event === "rejected") refusals += 1;
     };
     subscribe("quorate:connection", onConnection);
     await wipe(world);
@@ -41,11 +41,11 @@ eachTarget((world) => {
     await waitFor("it was refused three times", () => refusals >= 3);
     unsubscribe("quorate:connection", onConnection);
     assert.deepEqual(seen, ["suspended", "lost"]);
-    assert(client.lostReason instanceof GuardError);
-    assert.equal(lease.lost?.reason, "guard");
-    assert(collection.failure instanceof GuardError);
-    assert((await rejection(client.kv.put("a", "1"))) instanceof GuardError);
-    assert((await rejection(client.lease.open({ ttl: "60s" }))) instanceof GuardError);
+    assert(client.lostReason instanceof StoreMismatchError);
+    assert.equal(lease.lost?.reason, "storeMismatch");
+    assert(collection.failure instanceof StoreMismatchError);
+    assert((await rejection(client.kv.put("a", "1"))) instanceof StoreMismatchError);
+    assert((await rejection(client.lease.open({ ttl: "60s" }))) instanceof StoreMismatchError);
   });
 
   test("a client that follows goes on with the new store: leases are lost, views get the whole, calls work", async () => {
@@ -59,17 +59,17 @@ eachTarget((world) => {
     await using watch = client.watch({ prefix });
     await using deletes = client.watch({ prefix }, { only: "delete" });
     await Promise.all([strict.ready, watch.ready, deletes.ready]);
-    const reasons: GuardError[] = [];
+    const reasons: StoreMismatchError[] = [];
     client.on("storeReplaced", (reason) => {
       reasons.push(reason);
       assert(lease.signal.aborted, "the lease is lost before anything can go on");
     });
     await wipe(world);
     await waitFor("it follows", () => reasons.length === 1);
-    assert.equal(lease.lost?.reason, "guard");
-    assert((await rejection(strict.next())) instanceof GuardError);
+    assert.equal(lease.lost?.reason, "storeMismatch");
+    assert((await rejection(strict.next())) instanceof StoreMismatchError);
     const { value: batch } = await watch.next();
-    assert.deepEqual([batch?.kind, batch?.isWhole, batch?.events], ["resync", true, []]);
+    assert.deepEqual([batch?.kind, batch?.isFullState, batch?.events], ["resync", true, []]);
     const { value: gone } = await deletes.next();
     assert.deepEqual(
       gone?.events.map((event) => event.key).sort(),
@@ -94,7 +94,7 @@ eachTarget((world) => {
     const watchError = await rejection(watch.next());
     const readError = await rejection(client.kv.get(key));
     for (const error of [watchError, readError]) {
-      assert(error instanceof GuardError, String(error));
+      assert(error instanceof StoreMismatchError, String(error));
       assert(["REVISION_REGRESSED", "CLUSTER_MISMATCH"].includes(error.code), error.code);
     }
     // A new client takes the new data for what it is.
@@ -135,7 +135,7 @@ async function withServers(
     await body(first, second, async (...servers) => {
       const client = await connect({
         endpoints: servers.map((server) => server.endpoint),
-        balance: "ordered",
+        loadBalancingPolicy: "pickFirst",
         connectTimeout: "10s",
       });
       clients.push(client);
@@ -158,10 +158,10 @@ test("a member of another cluster is not used, while there is one of ours and wh
     // The address of ours now leads to the other cluster: a read is refused, nothing else is left.
     ours.clusterId = 8n;
     const error = await rejection(client.kv.get("a"));
-    assert(error instanceof GuardError);
+    assert(error instanceof StoreMismatchError);
     assert.deepEqual([error.code, error.outcome, error.retryable], ["CLUSTER_MISMATCH", "notApplied", false]);
     await waitFor("the client gives up", () => client.status === "lost");
-    assert((await rejection(client.kv.put("a", "1"))) instanceof GuardError);
+    assert((await rejection(client.kv.put("a", "1"))) instanceof StoreMismatchError);
   }));
 
 test("an answer that is older than what was seen is asked elsewhere; a write is told to have gone wrong", () =>
@@ -176,7 +176,7 @@ test("an answer that is older than what was seen is asked elsewhere; a write is 
     assert.equal(client.revision, 500n);
     current.revision = 300n;
     const error = await rejection(client.kv.put("a", "1"));
-    assert(error instanceof GuardError);
+    assert(error instanceof StoreMismatchError);
     assert.deepEqual([error.code, error.outcome], ["REVISION_REGRESSED", "applied"]);
   }));
 
@@ -234,7 +234,7 @@ test("a lease is lost for good when a keepalive is answered by another cluster",
     );
     const lease = await client.lease.open({ ttl: "12s" });
     await waitFor("it is lost", () => lease.state === "lost");
-    assert.equal(lease.lost?.reason, "guard");
-    assert(lease.lost?.cause instanceof GuardError);
+    assert.equal(lease.lost?.reason, "storeMismatch");
+    assert(lease.lost?.cause instanceof StoreMismatchError);
     assert(lease.signal.aborted);
   }));

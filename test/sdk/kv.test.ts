@@ -211,7 +211,7 @@ eachTarget((world) => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}counter`;
     const increment = (): Promise<unknown> =>
-      kv.update(key, (current) => String(Number(current?.value ?? 0) + 1), { attempts: 100 });
+      kv.update(key, (current) => String(Number(current?.value ?? 0) + 1), { maxAttempts: 100 });
     await Promise.all(Array.from({ length: 20 }, increment));
     assert.equal((await kv.get(key))?.value, "20");
     const beaten = await rejection(
@@ -221,7 +221,7 @@ eachTarget((world) => {
           await kv.put(key, "beaten");
           return `${current?.value}!`;
         },
-        { attempts: 3 },
+        { maxAttempts: 3 },
       ),
     );
     assert(beaten instanceof ContentionError);
@@ -388,13 +388,13 @@ eachTarget((world) => {
       [aborted.name, aborted.code, aborted.outcome, aborted.cause],
       ["AbortError", "ABORTED", "notApplied", reason],
     );
-    const late = await rejection(kv.put(key, "1", { deadline: new Date(Date.now() - 1000) }));
+    const late = await rejection(kv.put(key, "1", { timeout: 0 }));
     assert(late instanceof ClientError);
     assert.deepEqual([late.code, late.outcome], ["DEADLINE_EXCEEDED", "notApplied"]);
-    await assert.rejects(kv.put(key, "1", { deadline: -5 }), InvalidArgumentError);
+    await assert.rejects(kv.put(key, "1", { timeout: -5 }), InvalidArgumentError);
     await assert.rejects(kv.get(key, { revision: 2n ** 70n }), InvalidArgumentError);
     await assert.rejects(kv.put(key, "1", { leaseId: 2n ** 64n }), InvalidArgumentError);
-    await assert.rejects(kv.put(key, "1", { deadline: "5 parsecs" as "5s" }), InvalidArgumentError);
+    await assert.rejects(kv.put(key, "1", { timeout: "5 parsecs" as "5s" }), InvalidArgumentError);
     assert.equal(await kv.get(key), undefined);
   });
 });

@@ -164,7 +164,10 @@ function againstServers(world: World): void {
   test("a keepalive that fails is sent again at once through another endpoint", async () => {
     await using first = await TcpProxy.start(world.server.endpoint);
     await using second = await TcpProxy.start(world.server.endpoint);
-    const client = await world.connect({ endpoints: [first.endpoint, second.endpoint], balance: "ordered" });
+    const client = await world.connect({
+      endpoints: [first.endpoint, second.endpoint],
+      loadBalancingPolicy: "pickFirst",
+    });
     const lease = await client.lease.open({ ttl: "18s" });
     const isUsed = (proxy: TcpProxy): boolean =>
       client.inspect().endpoints.some(({ url, isCurrent }) => isCurrent && url === proxy.endpoint);
@@ -243,7 +246,7 @@ function clocks(): void {
         setTimeout(() => call.send(renewal(world, id, ttlMs / 1000)), delayMs);
       },
       async ({ client }) => {
-        const lease = await client.lease.open({ ttl: ttlMs });
+        const lease = await client.lease.open({ ttl: `${ttlMs}ms` });
         const first = lease.deadlineMs;
         await untilRenewed(lease);
         // The server got it after it was sent and before it was answered. Counted from the answer, the deadline would be
@@ -265,7 +268,7 @@ function clocks(): void {
         setTimeout(() => call.send(renewal(world, id, ttlMs / 1000)), delayMs);
       },
       async (world) => {
-        const lease = await world.client.lease.open({ ttl: ttlMs });
+        const lease = await world.client.lease.open({ ttl: `${ttlMs}ms` });
         const first = lease.deadlineMs;
         await waitFor(
           "it is long past its first deadline",

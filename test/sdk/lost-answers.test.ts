@@ -102,7 +102,7 @@ eachTarget((world) => {
     const direct = await world.connect();
     const prefix = world.prefix();
     proxy.blackhole("toClient");
-    const late = await rejection(client.kv.put(`${prefix}late`, "1", { deadline: "1s" }));
+    const late = await rejection(client.kv.put(`${prefix}late`, "1", { timeout: "1s" }));
     assert(late instanceof DeadlineError);
     assert.equal(late.outcome, "unknown");
     const controller = new AbortController();
@@ -139,7 +139,10 @@ eachTarget((world) => {
     await using first = await TcpProxy.start(world.server.endpoint);
     await using second = await TcpProxy.start(world.server.endpoint);
     const proxies = [first, second];
-    const client = await world.connect({ endpoints: [first.endpoint, second.endpoint], balance: "rotate" });
+    const client = await world.connect({
+      endpoints: [first.endpoint, second.endpoint],
+      loadBalancingPolicy: "roundRobin",
+    });
     const prefix = world.prefix();
     const outcomes = new Map<string, string>();
     let isOver = false;
@@ -251,7 +254,7 @@ test("in a long outage repetitions stay a small share of the calls", () =>
     server.on(rangePath, (call) => call.end(14, "etcdserver: no leader"));
     const total = 150;
     for (let index = 0; index < total; index++) {
-      const error = await rejection(client.kv.get("a", { deadline: "20s" }));
+      const error = await rejection(client.kv.get("a", { timeout: "20s" }));
       assert(error instanceof UnavailableError && error.retryable, String(error));
     }
     const made = server.calls.filter((path) => path === rangePath).length;

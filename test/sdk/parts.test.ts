@@ -8,11 +8,12 @@ import { parseAddress } from "../../sdk/connection/address.ts";
 import { userAgent } from "../../sdk/connection/connection.ts";
 import { FrameReader, frameMessage } from "../../sdk/connection/framing.ts";
 import { CallFailure, grpcStatus, type Progress } from "../../sdk/connection/grpc-status.ts";
-import { toMs, toWholeSeconds } from "../../sdk/duration.ts";
+import { toMs } from "../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../sdk/errors.ts";
 import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../sdk/keys/keys.ts";
 import { nextDueMs } from "../../sdk/lease/keep-alive-interval.ts";
+import { ttlSeconds } from "../../sdk/lease/lease.ts";
 import { Agenda } from "../../sdk/lease/timer-queue.ts";
 import { RetryBudget } from "../../sdk/retry.ts";
 import { repositoryRoot } from "../support/paths.ts";
@@ -28,7 +29,7 @@ test("durations are milliseconds or carry their unit, and nothing else is taken"
       (error) => error instanceof InvalidArgumentError && /^ttl:/.test(error.message),
     );
   }
-  assert.deepEqual([toWholeSeconds(1, "x"), toWholeSeconds("1s", "x"), toWholeSeconds(1001, "x")], [1n, 1n, 2n]);
+  assert.deepEqual([ttlSeconds("1ms"), ttlSeconds("1s"), ttlSeconds("1001ms")], [1, 1, 2]);
 });
 
 test("addresses: what is accepted, what it becomes, what is refused", () => {

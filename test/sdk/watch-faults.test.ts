@@ -87,13 +87,13 @@ class Checker {
   }
 
   check(batch: WatchBatch<string>): void {
-    const { kind, revision, events, isWhole } = batch;
+    const { kind, revision, events, isFullState } = batch;
     this.kinds[kind] = (this.kinds[kind] ?? 0) + 1;
     assert(revision > this.#last, `${this.name}: ${kind} at ${revision} after ${this.#last}`);
     let previous = 0n;
     for (const event of events) {
       assert(event.modRevision >= previous, `${this.name}: event at ${event.modRevision} after ${previous}`);
-      assert(isWhole || event.modRevision > this.#last, `${this.name}: event of ${event.modRevision} again`);
+      assert(isFullState || event.modRevision > this.#last, `${this.name}: event of ${event.modRevision} again`);
       assert(event.modRevision <= revision);
       previous = event.modRevision;
     }
@@ -104,7 +104,7 @@ class Checker {
       // A revision that is not whole, doubled or left out shows here.
       assert.deepEqual(found.sort(), this.#history.between(this.#last, revision).sort(), this.name);
     }
-    if (isWhole) this.#state.clear();
+    if (isFullState) this.#state.clear();
     for (const event of events) {
       if (event.type === "put") this.#state.set(event.key, event.kv.value);
       else this.#state.delete(event.key);
@@ -168,8 +168,8 @@ eachTarget((world) => {
     };
     open("prompt", { startRevision: start + 1n }, true, () => 0);
     open("snapshot", { snapshot: true }, true, () => 0);
-    open("dawdling", { startRevision: start + 1n, bufferMax: 8 }, true, () => (random() < 0.2 ? 60 : 0));
-    open("latest", { startRevision: start + 1n, bufferMax: 8, overflow: "latest" }, false, () =>
+    open("dawdling", { startRevision: start + 1n, maxBufferedEvents: 8 }, true, () => (random() < 0.2 ? 60 : 0));
+    open("latest", { startRevision: start + 1n, maxBufferedEvents: 8, overflow: "latest" }, false, () =>
       random() < 0.3 ? 50 : 0,
     );
     const following = watches.map((entry) => follow(...entry));

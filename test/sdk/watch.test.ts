@@ -48,7 +48,7 @@ eachTarget((world) => {
       .commit();
     const first = await take(watch);
     assert.equal(brief(first), "delta +a=1");
-    assert.deepEqual([first.revision, first.isWhole], [put.revision, false]);
+    assert.deepEqual([first.revision, first.isFullState], [put.revision, false]);
     const second = await take(watch);
     assert.deepEqual(
       second.events.map((event) => event.modRevision),
@@ -221,7 +221,7 @@ eachTarget((world) => {
     assert.throws(() => client.watch({ prefix }, { snapshot: true, startRevision: 5n }), InvalidArgumentError);
     assert.throws(() => client.watch({ prefix }, { startRevision: 0n }), InvalidArgumentError);
     assert.throws(() => client.watch({ prefix }, { startRevision: 2n ** 63n }), InvalidArgumentError);
-    assert.throws(() => client.watch({ prefix }, { bufferMax: 0 }), InvalidArgumentError);
+    assert.throws(() => client.watch({ prefix }, { maxBufferedEvents: 0 }), InvalidArgumentError);
     const nothing = client.watch({ from: "b", to: "a" });
     assert((await rejection(nothing.ready)) instanceof InvalidArgumentError);
   });
@@ -239,7 +239,7 @@ eachTarget((world) => {
   test("block: a reader that stands still stops the flow, not the events", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    await using slow = client.watch({ prefix }, { bufferMax: 10 });
+    await using slow = client.watch({ prefix }, { maxBufferedEvents: 10 });
     await using fast = client.watch({ prefix });
     await Promise.all([slow.ready, fast.ready]);
     const total = 300;
@@ -259,7 +259,7 @@ eachTarget((world) => {
   test("latest: a reader that stands still finds the newest state", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    await using watch = client.watch({ prefix }, { bufferMax: 10, overflow: "latest" });
+    await using watch = client.watch({ prefix }, { maxBufferedEvents: 10, overflow: "latest" });
     await watch.ready;
     for (let index = 0; index < 100; index++) await client.kv.put(`${prefix}${index % 3}`, String(index));
     const { revision } = await client.kv.delete(`${prefix}0`);
@@ -286,7 +286,7 @@ eachTarget((world) => {
   test("error: a reader that stands still is told, after what had been received", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
-    const watch = client.watch({ prefix }, { bufferMax: 5, overflow: "error" });
+    const watch = client.watch({ prefix }, { maxBufferedEvents: 5, overflow: "error" });
     await watch.ready;
     for (let index = 0; index < 10; index++) await client.kv.put(`${prefix}k`, String(index));
     await waitFor("it has overflowed", () => watch.inspect().state === "ended");
@@ -304,7 +304,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const prefix = world.prefix();
     for (const name of ["kept", "changed", "gone"]) await client.kv.put(prefix + name, "0");
-    await using watch = client.watch({ prefix }, { bufferMax: 2 });
+    await using watch = client.watch({ prefix }, { maxBufferedEvents: 2 });
     await watch.ready;
     for (const value of ["1", "2", "3", "4"]) await client.kv.put(`${prefix}changed`, value);
     await waitFor("it is paused", () => watch.inspect().state === "paused");
@@ -318,7 +318,7 @@ eachTarget((world) => {
     assert.equal(brief(await take(watch)), "delta +changed=2");
     const resync = await take(watch);
     assert.equal(brief(resync), "resync +changed=5 +new=1 -gone");
-    assert.deepEqual([resync.revision, resync.isWhole], [revision, false]);
+    assert.deepEqual([resync.revision, resync.isFullState], [revision, false]);
     await client.kv.put(`${prefix}after`, "1");
     assert.equal(brief(await take(watch)), "delta +after=1");
   });
@@ -330,7 +330,7 @@ eachTarget((world) => {
       await client.kv.put(prefix + name, value);
     }
     const select = (value: Uint8Array): boolean => Buffer.from(value).toString() === "mine";
-    await using watch = client.watch({ prefix }, { snapshot: true, select, bufferMax: 1 });
+    await using watch = client.watch({ prefix }, { snapshot: true, select, maxBufferedEvents: 1 });
     assert.equal(brief(await take(watch)), "snapshot +a=mine +c=mine +d=mine");
     await client.kv.put(`${prefix}b`, "still theirs");
     await client.kv.put(`${prefix}a`, "theirs");
@@ -352,7 +352,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const key = `${world.prefix()}lock`;
     const { revision } = await client.kv.put(key, "held");
-    await using watch = client.watch(key, { startRevision: revision + 1n, bufferMax: 1 });
+    await using watch = client.watch(key, { startRevision: revision + 1n, maxBufferedEvents: 1 });
     await watch.ready;
     await client.kv.put(key, "again");
     await waitFor("it is paused", () => watch.inspect().state === "paused");
@@ -374,7 +374,7 @@ eachTarget((world) => {
     await client.kv.compact(last.revision);
     await using watch = client.watch({ prefix }, { startRevision: revision });
     const batch = await take(watch);
-    assert.deepEqual([brief(batch), batch.isWhole], ["resync +b=1 +a=2", true]);
+    assert.deepEqual([brief(batch), batch.isFullState], ["resync +b=1 +a=2", true]);
     const strict = client.watch({ prefix }, { startRevision: revision, resync: "error" });
     const error = await rejection(strict.next());
     assert(error instanceof CompactedError);

@@ -6,7 +6,7 @@ import {
   ClosedError,
   type Compare,
   compare,
-  createHonestSignal,
+  createDeadlineSignal,
   type Op,
   op,
   type Txn,
@@ -55,7 +55,7 @@ export abstract class Ownership implements AsyncDisposable {
   /** For those who extend it: the place in the queue. */
   protected readonly entry: QueueEntry;
   readonly #kind: OwnershipKind;
-  readonly #honest = createHonestSignal(() => this.#check());
+  readonly #honest = createDeadlineSignal(() => this.#check());
   readonly #sinceMs = monotonicMs();
   readonly #onSessionLost = (): void => this.#check();
   #watching: AbortController | undefined;

@@ -35,8 +35,8 @@ export async function readClientOptions(flags: FlagValues, io: Io): Promise<Omit
   const receiveBytesMax = Number(flags.integer("max-recv-bytes"));
   return {
     ...readTimes(flags),
-    balance: "ordered",
-    ...(receiveBytesMax > 0 ? { messageBytesMax: receiveBytesMax } : {}),
+    loadBalancingPolicy: "pickFirst",
+    ...(receiveBytesMax > 0 ? { maxReceiveBytes: receiveBytesMax } : {}),
     ...(tls === undefined ? {} : { tls }),
     ...(credentials === undefined ? {} : { credentials }),
     ...(token === "" ? {} : { token }),
@@ -47,7 +47,7 @@ export async function readClientOptions(flags: FlagValues, io: Io): Promise<Omit
 function readTimes(flags: FlagValues) {
   const probeAfter = flags.durationMs("keepalive-time");
   return {
-    deadline: flags.durationMs("command-timeout"),
+    requestTimeout: flags.durationMs("command-timeout"),
     connectTimeout: flags.durationMs("dial-timeout"),
     liveness: { probeAfter, deadAfter: probeAfter + flags.durationMs("keepalive-timeout") },
   } as const;
@@ -66,12 +66,12 @@ export function connectTo(
 
 /** Connects to the cluster that the `--dest-` flags describe; times are those of all connections. */
 export async function connectToDestination(endpoint: string, flags: FlagValues, io: Io): Promise<Client> {
-  const { deadline, connectTimeout, liveness } = readTimes(flags);
+  const { requestTimeout, connectTimeout, liveness } = readTimes(flags);
   const tls = readTls(flags, "dest-");
   const credentials = await readCredentials(flags, io, "dest-");
   const isTls = tls !== undefined || !flags.boolean("dest-insecure-transport");
   return connect({
-    deadline,
+    requestTimeout,
     connectTimeout,
     liveness,
     endpoints: endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`,
@@ -117,10 +117,10 @@ async function readCredentials(flags: FlagValues, io: Io, side: Side): Promise<C
       throw badArguments(`--${side}password belongs to --${side}user: type --${side}user=NAME`);
     return undefined;
   }
-  if (password !== undefined) return { name: user, password };
+  if (password !== undefined) return { username: user, password };
   const at = user.indexOf(":");
-  if (at >= 0) return { name: user.slice(0, at), password: user.slice(at + 1) };
-  return { name: user, password: await askPassword(side === "" ? "Password: " : "Destination password: ", io) };
+  if (at >= 0) return { username: user.slice(0, at), password: user.slice(at + 1) };
+  return { username: user, password: await askPassword(side === "" ? "Password: " : "Destination password: ", io) };
 }
 
 /** Lines like the server's, on standard error. */

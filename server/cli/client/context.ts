@@ -77,7 +77,10 @@ export class CommandContext implements AsyncDisposable {
   }
 
   /** A client for these endpoints alone. It is closed when the command ends. */
-  async connect(endpoints: readonly string[], more: Pick<ClientOptions, "balance" | "lazy"> = {}): Promise<Client> {
+  async connect(
+    endpoints: readonly string[],
+    more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy"> = {},
+  ): Promise<Client> {
     this.#options ??= readClientOptions(this.flags, this.io);
     return this.#keep(await connectTo(endpoints, this.flags, { ...(await this.#options), ...more }));
   }
@@ -96,7 +99,7 @@ export class CommandContext implements AsyncDisposable {
 
   /** How long a call may take. */
   get callOptions(): CallOptions {
-    return { deadline: this.flags.durationMs("command-timeout") };
+    return { timeout: this.flags.durationMs("command-timeout") };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -40,7 +40,7 @@ export const perf = {
     context.expectAtMost(0, "check perf takes no arguments");
     const durationMs = context.flags.durationMs("duration");
     const prefix = toBytes(context.flags.text("prefix"));
-    const client = await context.connect(await context.endpoints(), { balance: "rotate" });
+    const client = await context.connect(await context.endpoints(), { loadBalancingPolicy: "roundRobin" });
     await expectNoKeys(client, prefix);
     using stop = onStop();
     const bar = showProgress(context.io.errors, Math.round(durationMs / 1000), "seconds");

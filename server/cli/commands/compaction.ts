@@ -13,7 +13,7 @@ export async function run(context: CommandContext): Promise<void> {
   const physical = context.flags.boolean("physical");
   const client = await context.client();
   // Waiting for the disk has no limit of its own: how long it takes depends on how much there is.
-  const options = physical ? { deadline: 3_600_000 } : context.callOptions;
+  const options = physical ? { timeout: 3_600_000 } : context.callOptions;
   await client.raw.call(methods.kv.compact, { revision, physical }, options);
   await context.out.write(`compacted revision ${revision}\n`);
 }

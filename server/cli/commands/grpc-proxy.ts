@@ -106,7 +106,7 @@ function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
   const probeAfter = flags.durationMs("dial-keepalive-time") || probeAfterMsDefault;
   return {
     liveness: { probeAfter, deadAfter: probeAfter + flags.durationMs("dial-keepalive-timeout") },
-    messageBytesMax: Number(flags.integer("max-recv-bytes")),
+    maxReceiveBytes: Number(flags.integer("max-recv-bytes")),
     // A proxy that starts before its cluster waits for it.
     lazy: true,
     ...(tls === undefined ? {} : { tls }),

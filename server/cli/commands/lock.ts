@@ -12,7 +12,7 @@ export async function run(context: CommandContext): Promise<void> {
   if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
   using stop = onStop();
   const client = await context.client();
-  await using session = await openSession(client, { ttl: Number(context.flags.integer("ttl")) * 1000 });
+  await using session = await openSession(client, { ttl: `${Number(context.flags.integer("ttl"))}s` });
   const lock = await acquire(new Mutex(client, name, { session }), stop.signal);
   const status =
     command.length === 0

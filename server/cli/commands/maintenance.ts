@@ -72,7 +72,7 @@ export const defrag = {
       );
       endpoints = members.flatMap(({ clientURLs }) => clientURLs);
     }
-    const callOptions = context.flags.isSet("command-timeout") ? context.callOptions : { deadline: defragTimeoutMs };
+    const callOptions = context.flags.isSet("command-timeout") ? context.callOptions : { timeout: defragTimeoutMs };
     let hasFailed = false;
     for (const endpoint of endpoints) {
       try {

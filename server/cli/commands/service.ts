@@ -128,7 +128,7 @@ export const run = {
 };
 
 const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
-  new Registry(client, { session: { ttl: Number(flags.integer("ttl")) * 1000 } });
+  new Registry(client, { session: { ttl: `${Number(flags.integer("ttl"))}s` } });
 
 /** Everything that can be wrong with it is told before anything is begun. */
 function readRegistration({ args, flags }: CommandContext, command: "register" | "run"): RegisterOptions {

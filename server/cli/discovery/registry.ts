@@ -111,13 +111,13 @@ function clientOptions(settings: RegistryDiscovery): ClientOptions {
   return {
     endpoints: endpoints.map((endpoint) => (endpoint.includes("://") ? endpoint : `${scheme}://${endpoint}`)),
     connectTimeout: settings.connectTimeoutMs,
-    deadline: settings.requestTimeoutMs,
+    requestTimeout: settings.requestTimeoutMs,
     liveness: { probeAfter: settings.keepaliveMs, deadAfter: settings.keepaliveMs + settings.keepaliveTimeoutMs },
     tls: {
       ...(caFile === "" ? {} : { ca: readFileSync(caFile) }),
       ...(certFile === "" ? {} : { cert: readFileSync(certFile), key: readFileSync(keyFile) }),
       ...(settings.skipsVerification ? { rejectUnauthorized: false } : {}),
     },
-    ...(user === "" ? {} : { credentials: { name: user, password } }),
+    ...(user === "" ? {} : { credentials: { username: user, password } }),
   };
 }

@@ -5,7 +5,7 @@ import type { CommandContext } from "../client/context.ts";
 import { goQuote } from "../printers/go-text.ts";
 
 /** Deleting millions of keys, compacting and defragmenting take as long as they take. */
-const patientCall = { deadline: 600_000 } as const;
+const patientCall = { timeout: 600_000 } as const;
 
 export async function expectNoKeys(client: Client, prefix: Uint8Array): Promise<void> {
   if ((await client.kv.count({ prefix })) === 0) return;

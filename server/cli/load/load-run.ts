@@ -44,7 +44,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
     key.set(options.prefix);
     key.write(randomBytes(uniqueBytes).toString("hex"), options.prefix.length);
     try {
-      await options.client.kv.put(key, value, { codec: bytes, deadline: patientMs });
+      await options.client.kv.put(key, value, { codec: bytes, timeout: patientMs });
       latencies.add(performance.now() - beganMs);
     } catch (error) {
       latencies.fail(error as Error);

@@ -64,9 +64,9 @@ export class Mirror {
       await this.#copy();
       say(`copied the keys as of revision ${this.#revision} (${this.written} written); following what happens`);
     }
-    for await (const { kind, revision, events, isWhole } of watch) {
+    for await (const { kind, revision, events, isFullState } of watch) {
       // Without a base to compare with, nobody knows what was deleted.
-      if (kind === "resync" && isWhole) throw compacted(startRevision);
+      if (kind === "resync" && isFullState) throw compacted(startRevision);
       // Skip changes that the initial copy contains. A resync counts by its own revision: a restore lowers those of keys.
       const pending = events.filter(
         (event) => (kind === "resync" ? revision : event.modRevision) > this.#copiedAt(event.keyBytes),

@@ -44,7 +44,8 @@ export async function importKeys(
       if (kind !== "same" && examples.length < examplesMax) examples.push({ ...named(entry.key), kind });
     }
   }
-  if (!Number.isFinite(revision)) revision = Number((await client.maintenance.status(options)).header.revision);
+  if (!Number.isFinite(revision))
+    revision = Number((await client.maintenance.status({ signal: options.signal })).header.revision);
   return { revision, counts, examples };
 }
 

@@ -20,7 +20,7 @@ export function createPages({ client, metrics, endpoints, tls }: PagesOptions): 
   const health = async (): Promise<HttpResponse> => {
     let reason = "";
     try {
-      await client.kv.get("health", { deadline: healthMs });
+      await client.kv.get("health", { timeout: healthMs });
     } catch (error) {
       const isAnswer = error instanceof ClientError && ["PERMISSION_DENIED", "UNAUTHENTICATED"].includes(error.code);
       if (!isAnswer) reason = (error as Error).message;

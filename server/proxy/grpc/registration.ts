@@ -26,7 +26,7 @@ export async function register(options: RegistrationOptions, signal: AbortSignal
   const value = JSON.stringify({ Op: 0, Addr: address, Metadata: JSON.stringify({ name: hostname() }) });
   while (!signal.aborted) {
     try {
-      await using lease = await client.lease.open({ ttl: ttlSeconds * 1_000, signal });
+      await using lease = await client.lease.open({ ttl: `${ttlSeconds}s`, signal });
       await client.kv.put(`${prefix}/${address}`, value, { leaseId: lease.id, signal });
       logger.log("info", "registered session with lease", { addr: address, "lease-ttl": ttlSeconds });
       await new Promise<void>((resolve) => {

@@ -53,7 +53,7 @@ export class Upstream {
         ? context.deadlineMs - performance.now()
         : timeoutMsDefault;
     try {
-      const answer = await this.#client.raw.pass(path, message, {
+      const answer = await this.#client.raw.forward(path, message, {
         metadata: metadataOf(context),
         timeoutMs: Math.max(1, leftMs),
         signal: context.signal,
@@ -67,7 +67,7 @@ export class Upstream {
 
   /** Opens a stream. Rejects with a {@link CallFailure}. */
   stream(path: string, metadata: Metadata, handlers: StreamHandlers, signal?: AbortSignal): Promise<StreamCall> {
-    return this.#client.raw.passStream(path, metadata, handlers, signal);
+    return this.#client.raw.forwardStream(path, metadata, handlers, signal);
   }
 }
 

@@ -64,7 +64,7 @@ async function grow(target: Target, keys: number, bytes: number): Promise<Growth
   await using server = await target.start({ args: ["--quota-backend-bytes", String(quotaBytes)], startTimeoutMs });
   const progress = new Progress(`writing to ${target.name}`);
   let startMs = performance.now();
-  await using client = await connect({ endpoints: server.endpoint, deadline: "5m" });
+  await using client = await connect({ endpoints: server.endpoint, requestTimeout: "5m" });
   await write(client, keys, bytes, progress);
   const writeSeconds = (performance.now() - startMs) / 1000;
   const writeMemoryBytes = peakMemoryBytes(server.pid!);
@@ -100,7 +100,7 @@ async function write(client: Client, keys: number, bytes: number, progress: Prog
 
 /** When the first read was answered, in seconds of the monotonic clock. */
 async function firstRead(server: ServerUnderTest, keys: number): Promise<number> {
-  await using client = await connect({ endpoints: server.endpoint, deadline: "5m", connectTimeout: "5m" });
+  await using client = await connect({ endpoints: server.endpoint, requestTimeout: "5m", connectTimeout: "5m" });
   const found = await client.kv.get(keyOf(Math.floor(keys / 2)));
   if (found === undefined) throw new Error(`${server.target} has lost a key`);
   return performance.now() / 1000;

@@ -29,10 +29,10 @@ export async function runLeases(args: readonly string[]): Promise<number> {
   const target = targets().find(({ name }) => name === options.server);
   if (target === undefined) throw new UsageError(`--server ${options.server}: there is no such server here`);
   await using server = await target.start();
-  await using client = await connect({ endpoints: server.endpoint, deadline: "60s" });
+  await using client = await connect({ endpoints: server.endpoint, requestTimeout: "60s" });
   for (let count = 0; count < options.leases; count += grantsAtOnce) {
     const open = Math.min(grantsAtOnce, options.leases - count);
-    await Promise.all(Array.from({ length: open }, () => client.lease.open({ ttl: options.ttlSeconds * 1000 })));
+    await Promise.all(Array.from({ length: open }, () => client.lease.open({ ttl: `${options.ttlSeconds}s` })));
   }
   // Leases that were granted together are renewed together; a first round spreads them as in a program that runs.
   await sleep((options.ttlSeconds * 1000) / 3);

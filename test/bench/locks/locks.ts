@@ -74,7 +74,7 @@ const sessionsAtOnce = 50;
 let locks = 0;
 
 async function contendHere(endpoint: string, contenders: number): Promise<Figures> {
-  await using client = await connect({ endpoints: endpoint, deadline: "60s" });
+  await using client = await connect({ endpoints: endpoint, requestTimeout: "60s" });
   const sessions: Session[] = [];
   while (sessions.length < contenders) {
     const count = Math.min(sessionsAtOnce, contenders - sessions.length);

@@ -9,7 +9,7 @@ import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 
-const quick = { liveness: { probeAfter: 200, deadAfter: 1_000 }, deadline: 2_000, connectTimeout: 500 } as const;
+const quick = { liveness: { probeAfter: 200, deadAfter: 1_000 }, requestTimeout: 2_000, connectTimeout: 500 } as const;
 
 interface Side {
   readonly proxy: TcpProxy;

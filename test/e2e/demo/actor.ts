@@ -1,6 +1,6 @@
 // What the actors share: each is a process of its own, told what to do over its channel to the director. One that has
 // lost its director ends.
-import { type Client, connect, type Duration } from "../../../sdk/index.ts";
+import { type Client, connect, type DurationString } from "../../../sdk/index.ts";
 import type { Order, Report } from "./messages.ts";
 
 export const report = (message: Report): void => {
@@ -9,7 +9,7 @@ export const report = (message: Report): void => {
 
 /** Connects to the endpoints, with the name and TTL that the director gave. `onOrder` gets the orders, one after the other. */
 export async function enter(
-  play: (client: Client, name: string, ttl: Duration) => Promise<(order: Order) => Promise<void> | void>,
+  play: (client: Client, name: string, ttl: DurationString) => Promise<(order: Order) => Promise<void> | void>,
 ): Promise<void> {
   const [endpoints, name, ttl] = process.argv.slice(2);
   if (endpoints === undefined || name === undefined || ttl === undefined) {
@@ -26,7 +26,7 @@ export async function enter(
   process.on("message", (order: Order) => {
     work = work.then(() => onOrder(order));
   });
-  onOrder = await play(client, name, ttl as Duration);
+  onOrder = await play(client, name, ttl as DurationString);
   for (const order of early.splice(0)) work = work.then(() => onOrder(order));
 }
 

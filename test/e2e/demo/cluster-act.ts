@@ -56,7 +56,7 @@ export async function cluster({ stage }: Scene): Promise<void> {
   const members = await Member.startCluster(["north", "east", "west"]);
   try {
     const endpoints = members.map(({ endpoint }) => endpoint);
-    await using client = await connect({ endpoints, balance: "rotate" });
+    await using client = await connect({ endpoints, loadBalancingPolicy: "roundRobin" });
     await using cast = new Cast(endpoints.join());
     await play(stage, members, client, cast);
   } finally {

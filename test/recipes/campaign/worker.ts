@@ -151,7 +151,7 @@ const client = await connect({
   liveness: { probeAfter: 200, deadAfter: 400 },
   lazy: true,
 });
-const sessions = new SessionSource(client, { ttl: order.ttlSeconds * 1000 });
+const sessions = new SessionSource(client, { ttl: `${order.ttlSeconds}s` });
 const random = createRandom(order.seed);
 const shelfUser: ShelfUser = {
   client,

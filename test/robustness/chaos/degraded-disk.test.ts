@@ -15,7 +15,7 @@ import { DataVolume } from "./cluster/data-volume.ts";
 
 const mebibyte = 2 ** 20;
 const smallDisk = { name: "m1", sizeBytes: 128 * mebibyte };
-const credentials = { name: "root", password: "secret" };
+const credentials = { username: "root", password: "secret" };
 const value = "v".repeat(256 * 1024);
 
 /** Enables auth and makes m1 the leader. */
@@ -27,14 +27,14 @@ async function prepare(cluster: Cluster): Promise<ClusterMember> {
     return leader === member;
   });
   await using client = await connect(member.endpoint);
-  await client.auth.users.add(credentials.name, credentials.password);
-  await client.auth.users.grantRole(credentials.name, "root");
+  await client.auth.users.add(credentials.username, credentials.password);
+  await client.auth.users.grantRole(credentials.username, "root");
   await client.auth.enable();
   return member;
 }
 
 const connectTo = (...members: ClusterMember[]): Promise<Client> =>
-  connect({ endpoints: members.map(({ endpoint }) => endpoint), credentials, deadline: "30s" });
+  connect({ endpoints: members.map(({ endpoint }) => endpoint), credentials, requestTimeout: "30s" });
 
 function quorate({ endpoint }: ClusterMember, ...args: string[]): Promise<{ status: unknown; output: string }> {
   const flags = [`--endpoints=${endpoint}`, "--user=root:secret", "--command-timeout=60s", "--dial-timeout=30s"];
@@ -76,7 +76,12 @@ test("a leader whose WAL hangs reports it and transfers leadership, and clients 
   await using other = await connectTo(cluster.member("m2"));
   await using both = await connectTo(member, cluster.member("m2"));
   const endpoints = [member.endpoint, cluster.member("m2").endpoint];
-  await using watcher = await connect({ endpoints, credentials, balance: "ordered", deadline: "30s" });
+  await using watcher = await connect({
+    endpoints,
+    credentials,
+    loadBalancingPolicy: "pickFirst",
+    requestTimeout: "30s",
+  });
   await using watch = watcher.watch("watched");
   await watch.ready;
   process.kill(member.process.pid, "SIGUSR2");
@@ -186,11 +191,11 @@ if (DataVolume.canMount()) {
       await waitFor("the reserve is released", () => !existsSync(join(member.volume.folder, "member", "reserve")));
       member.volume.fill(8 * mebibyte);
 
-      await client.kv.delete({ prefix: "small/" }, { deadline: "2m" });
+      await client.kv.delete({ prefix: "small/" }, { timeout: "2m" });
       await waitFor("a flush fails", () => cluster.logs().join().includes("writes are refused until there is room"));
       // A compaction keeps the tombstones of its own revision.
       await client.kv.compact((await client.kv.delete("last")).header.revision);
-      await client.maintenance.defragment({ deadline: "2m" });
+      await client.maintenance.defragment({ timeout: "2m" });
       assert((await client.maintenance.status()).dbSizeBytes < mebibyte);
       assert.deepEqual(cluster.unexpectedEnds, []);
     });

@@ -27,7 +27,7 @@ export async function measureFailovers(
   onEach: (failover: Failover) => void = () => undefined,
 ): Promise<readonly Failover[]> {
   const endpoints = cluster.members.map(({ endpoint }) => endpoint);
-  const options = { endpoints, balance: "rotate", deadline: 5000 } as const;
+  const options = { endpoints, loadBalancingPolicy: "roundRobin", requestTimeout: 5000 } as const;
   await using many = await connect(options);
   await using one = await connect(options);
   const found: Failover[] = [];

@@ -38,12 +38,12 @@ export async function watchSteadiness(
   trouble: () => Promise<void>,
 ): Promise<Steadiness> {
   const endpoints = cluster.members.map(({ endpoint }) => endpoint);
-  await using client = await connect({ endpoints, balance: "rotate" });
+  await using client = await connect({ endpoints, loadBalancingPolicy: "roundRobin" });
   const leader = await cluster.untilLeader();
   const before = await cluster.statusOf(leader);
   const leases: LeaseHandle[] = [];
   for (let at = 0; at < leaseCount; at++) {
-    const lease = await client.lease.open({ ttl: leaseTtlMs });
+    const lease = await client.lease.open({ ttl: `${leaseTtlMs}ms` });
     await client.kv.put(`steady/lease-${at}`, "held", { leaseId: lease.id });
     leases.push(lease);
   }
@@ -156,9 +156,7 @@ async function fill(cluster: Cluster, mebibytes: number): Promise<void> {
   await using client = await connect({ endpoints: cluster.members.map(({ endpoint }) => endpoint) });
   const value = "v".repeat(256 * 1024);
   for (let at = 0; at < mebibytes * 4; at += 8) {
-    await Promise.all(
-      Array.from({ length: 8 }, (_, i) => client.kv.put(`fill/${at + i}`, value, { deadline: 30_000 })),
-    );
+    await Promise.all(Array.from({ length: 8 }, (_, i) => client.kv.put(`fill/${at + i}`, value, { timeout: 30_000 })));
   }
 }
 

@@ -18,20 +18,16 @@ test("renewed leases survive a put that waits behind a large deletion", async ()
   await setup.auth.users.add("root", "secret");
   await setup.auth.users.grantRole("root", "root");
   await setup.auth.enable();
-  await using client = await connect({ endpoints: [endpoint], credentials: { name: "root", password: "secret" } });
+  await using client = await connect({ endpoints: [endpoint], credentials: { username: "root", password: "secret" } });
   const ids = await Promise.all(Array.from({ length: 20 }, async () => (await client.lease.grant({ ttl })).id));
 
   let isDone = false;
   const renewals = Promise.allSettled(
     ids.map((id) =>
-      waitFor(
-        "the deletion ends",
-        () => client.lease.keepAliveOnce(id, { deadline: "1m" }).then(() => isDone),
-        120_000,
-      ),
+      waitFor("the deletion ends", () => client.lease.keepAliveOnce(id, { timeout: "1m" }).then(() => isDone), 120_000),
     ),
   );
-  const deletion = client.kv.delete({ prefix: "many/" }, { deadline: "2m" });
+  const deletion = client.kv.delete({ prefix: "many/" }, { timeout: "2m" });
   await waitFor("the deletion is visible", async () => (await client.kv.get("many/3/0")) === undefined);
   // The put may time out on the server; it blocks apply all the same.
   await Promise.allSettled([client.kv.put("many/3/99", "x")]);

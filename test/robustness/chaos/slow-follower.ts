@@ -63,7 +63,7 @@ async function fill(client: Client, mebibytes: number): Promise<void> {
   const value = "v".repeat(valueBytes);
   const count = (mebibytes * mebibyte) / valueBytes;
   for (let at = 0; at < count; at += 16) {
-    const puts = Array.from({ length: 16 }, (_, i) => client.kv.put(`fill/${at + i}`, value, { deadline: 60_000 }));
+    const puts = Array.from({ length: 16 }, (_, i) => client.kv.put(`fill/${at + i}`, value, { timeout: 60_000 }));
     await Promise.all(puts);
   }
 }
@@ -89,7 +89,7 @@ async function writeOn(
   while (!signal.aborted) {
     const due = ((performance.now() - startedMs) / 1000) * (bytesPerSecond / valueBytes);
     while (begun < due && underWay.size < 32) {
-      const write = client.kv.put(`steady/${begun++ % keyCount}`, value, { deadline: 30_000 }).then(
+      const write = client.kv.put(`steady/${begun++ % keyCount}`, value, { timeout: 30_000 }).then(
         () => {
           written++;
         },

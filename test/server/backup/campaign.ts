@@ -25,7 +25,7 @@ const txnsAtOnce = 20;
 const valueBytes = 100;
 const steadySeconds = 5;
 /** How long things take is told, and is no failure. */
-const patience = { deadline: "2m" } as const;
+const patience = { timeout: "2m" } as const;
 const memoryBytesMax = 200 * 1024 * 1024;
 
 /** Memory of a process, in bytes: what it has for itself, and what it shows of files, which the system takes back at will. */

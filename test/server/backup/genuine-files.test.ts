@@ -167,7 +167,7 @@ test("accounts of a genuine etcd stay in force: strangers stay outside, password
   const url = member.clientUrls[0] as string;
   await using stranger = await connect(url);
   await assert.rejects(stranger.kv.get("a"), /user name is empty/);
-  await using alice = await connect({ endpoints: [url], credentials: { name: "alice", password: "alice-pw" } });
+  await using alice = await connect({ endpoints: [url], credentials: { username: "alice", password: "alice-pw" } });
   assert.equal((await alice.kv.get("a"))?.value, "again");
   await assert.rejects(alice.kv.get("b"), /permission denied/);
   const saving = async (client: Client): Promise<number> => {
@@ -177,6 +177,6 @@ test("accounts of a genuine etcd stay in force: strangers stay outside, password
   };
   // It has everybody's keys.
   await assert.rejects(saving(alice), /permission denied/);
-  await using root = await connect({ endpoints: [url], credentials: { name: "root", password: "root-pw" } });
+  await using root = await connect({ endpoints: [url], credentials: { username: "root", password: "root-pw" } });
   assert((await saving(root)) > 0);
 });

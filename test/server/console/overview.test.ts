@@ -100,7 +100,7 @@ test("with accounts and without a quorum, a member that runs is not said to be d
   const before = await reportCluster(client, { timeoutMs: 30_000 });
   await enableAccounts(client);
   await other.kill();
-  await using root = client.clone({ credentials: { name: "root", password: "secret" } });
+  await using root = client.clone({ credentials: { username: "root", password: "secret" } });
   let report = before;
   await waitFor("the leader is missed", async () => {
     report = await reportCluster(root, { timeoutMs: 1_000, knownMembers: before.members });

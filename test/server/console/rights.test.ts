@@ -22,7 +22,10 @@ for (const target of targets()) {
       await client.auth.users.grantRole(name, "root");
     }
     await client.auth.enable();
-    await using root = await connect({ endpoints: member.endpoint, credentials: { name: "root", password: "secret" } });
+    await using root = await connect({
+      endpoints: member.endpoint,
+      credentials: { username: "root", password: "secret" },
+    });
     await using server = await startConsole({ endpoints: member.endpoint });
     const { cookie } = await ask(server, "/login", { body: { name: "ann", password: "secret" } });
     const open = () => lineThat<Partial<ServicesNews & Failure>>(server, "/services", undefined, cookie);

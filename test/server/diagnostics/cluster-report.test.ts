@@ -148,7 +148,7 @@ test("with accounts and without a quorum nobody can log in, and the doctor says 
   await using client = await connect({ endpoints: survivor.endpoint, ...patient });
   await enableAccounts(client);
   await other.kill();
-  const credentials = { name: "root", password: "secret" };
+  const credentials = { username: "root", password: "secret" };
   await using root = await connect({ endpoints: survivor.endpoint, credentials, lazy: true });
   for (const asker of [client, root]) {
     await waitFor("the leader is missed, and nothing else", async () => {

@@ -188,10 +188,10 @@ testEachStore("who may not look is told which grant is missing", async (server) 
   await root.auth.users.add("ann", "secret");
   await root.auth.roles.add("reports");
   await root.auth.users.grantRole("ann", "reports");
-  const { id } = await root.lease.grant({ ttl: 600_000 });
+  const { id } = await root.lease.grant({ ttl: "10m" });
   await root.kv.put("secret", "x", { leaseId: id });
   await root.auth.enable();
-  const credentials = { name: "ann", password: "secret" };
+  const credentials = { username: "ann", password: "secret" };
   await using client = await connect({ endpoints: server.endpoint, credentials });
   const explanation = await explain(client, "lock", "orders/42", { user: "ann" });
   assert.deepEqual(codes(explanation), ["name.denied"]);

@@ -11,7 +11,7 @@ eachServer((world) => {
   test("a key's history goes back over its deletions", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}key`;
-    const { id } = await client.lease.grant({ ttl: 60 * 1000 });
+    const { id } = await client.lease.grant({ ttl: "60s" });
     await client.kv.put(key, "one", { leaseId: id });
     await client.kv.put(key, "two");
     await client.kv.delete(key);

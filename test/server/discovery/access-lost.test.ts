@@ -9,7 +9,7 @@ import { waitFor } from "../../support/wait.ts";
 import { ask, startDns } from "./dns-support.ts";
 import { goValue } from "./http-support.ts";
 
-const credentials = { name: "root", password: "root" };
+const credentials = { username: "root", password: "root" };
 
 async function enableAuth(endpoints: string): Promise<void> {
   await using admin = await connect({ endpoints });

@@ -92,7 +92,7 @@ testEachStore("without the permission to read it says so, and finds out by itsel
   await using root = await connect({
     endpoints: server.endpoint,
     ...patient,
-    credentials: { name: "root", password: "root" },
+    credentials: { username: "root", password: "root" },
     lazy: true,
   });
   await using admin = await connect({ endpoints: server.endpoint, ...patient });
@@ -104,7 +104,7 @@ testEachStore("without the permission to read it says so, and finds out by itsel
   await using client = await connect({
     endpoints: server.endpoint,
     ...patient,
-    credentials: { name: "reader", password: "reader" },
+    credentials: { username: "reader", password: "reader" },
   });
   const clock = new VirtualClock();
   await using discovery = await startDiscovery(client, { isWaitedFor: false, clock });

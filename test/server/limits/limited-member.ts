@@ -6,7 +6,7 @@ import { type ServerUnderTest, targets } from "../../support/server-under-test.t
 import { eventLoopCpuMs, mebibyte, peakAnonymousRssBytes } from "./process-usage.ts";
 
 export const budgetBytes = 256 * mebibyte;
-export const credentials = { name: "root", password: "secret" };
+export const credentials = { username: "root", password: "secret" };
 
 /** Starts a cluster that is stopped when the test ends. */
 export async function startLimited(
@@ -28,13 +28,13 @@ export async function clientOf(
   options: Partial<ClientOptions> = {},
 ): Promise<Client> {
   const liveness = { probeAfter: "60s", deadAfter: "120s" } as const;
-  return await connect({ endpoints: [endpoint], deadline: "120s", liveness, ...options });
+  return await connect({ endpoints: [endpoint], requestTimeout: "120s", liveness, ...options });
 }
 
 /** Enables auth and returns a client that is logged in as root. */
 export async function enableAuth(endpoint: string): Promise<Client> {
   await using admin = await clientOf({ endpoint });
-  await admin.auth.users.add(credentials.name, credentials.password);
+  await admin.auth.users.add(credentials.username, credentials.password);
   await admin.auth.users.grantRole("root", "root");
   await admin.auth.enable();
   return await clientOf({ endpoint }, { credentials });

@@ -113,7 +113,7 @@ test("who joins a watch is judged by the rights of now, not by those of its begi
   await can("enable", {});
   const { token } = await admin.raw.call(methods.auth.authenticate, { name: "u", password: "pw" });
   const proxy = await startProxy(t, server.endpoint);
-  const root = await connectTo(t, proxy.url, { credentials: { name: "root", password: "pw" } });
+  const root = await connectTo(t, proxy.url, { credentials: { username: "root", password: "pw" } });
   const watch = async (): Promise<void> =>
     (await connectTo(t, proxy.url, { token })).watch("a", { resync: "error" }).ready;
   await Promise.all([watch(), watch()]);
@@ -158,7 +158,7 @@ test("a client that does not read holds up nobody, and gets all of it later", as
   const created = new Promise<void>((resolve) => {
     onCreated = resolve;
   });
-  const call = await slow.raw.passStream(
+  const call = await slow.raw.forwardStream(
     "/etcdserverpb.Watch/Watch",
     {},
     {

@@ -19,7 +19,7 @@ const rejectRead = (): Promise<void> => Promise.reject(new ReplicaError("stalled
 
 test("a member that stalls during a call", async (t) => {
   await using member = await startLocalMember(tempDir(t));
-  await using client = await connect({ endpoints: [member.clientUrls[0]!], deadline: "60s" });
+  await using client = await connect({ endpoints: [member.clientUrls[0]!], requestTimeout: "60s" });
   const channel = createChannel(member.clientUrls[0]!);
   t.after(() => channel.close());
 

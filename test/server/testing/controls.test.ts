@@ -118,12 +118,12 @@ test("a partition breaks connections off and lets none in, until it is healed", 
   const { server, client } = pair;
   await client.kv.put("a", "1");
   server.partition();
-  assert.match((await rejection(client.kv.get("a", { deadline: 200 }))).name, /UnavailableError|DeadlineError/);
+  assert.match((await rejection(client.kv.get("a", { timeout: 200 }))).name, /UnavailableError|DeadlineError/);
   assert.match((await rejection(connect({ endpoints: server.endpoint, connectTimeout: 200 }))).name, /Unavailable/);
   server.heal();
   server.heal();
-  await client.waitForReady({ deadline: "30s" });
-  assert.equal((await client.kv.get("a", { deadline: "30s" }))?.value, "1");
+  await client.waitForReady({ timeout: "30s" });
+  assert.equal((await client.kv.get("a", { timeout: "30s" }))?.value, "1");
 });
 
 test("a silent partition keeps what is sent until it is healed, while leases run out", async () => {
@@ -147,7 +147,7 @@ test("a registration comes back after a partition that outlasted its session", a
     address: "10.0.0.7",
     port: 8443,
   });
-  const list = async () => (await visitor.kv.list({ prefix: "" }, { deadline: "30s" })).items;
+  const list = async () => (await visitor.kv.list({ prefix: "" }, { timeout: "30s" })).items;
   const [before] = await list();
   assert(before !== undefined);
   server.partition();
@@ -170,7 +170,7 @@ test("a watch goes on over restarts, crashes and compaction, and misses nothing"
       if (seen.length === 8) return;
     }
   })();
-  const put = (key: string): Promise<unknown> => client.kv.put(key, "", { deadline: "30s" });
+  const put = (key: string): Promise<unknown> => client.kv.put(key, "", { timeout: "30s" });
   await put("n/1");
   await server.restart();
   await put("n/2");
@@ -198,7 +198,7 @@ test("what was acknowledged is there after a crash, with its lease", async () =>
   let isOver = false;
   const writing = (async () => {
     for (let next = 1; !isOver; next++) {
-      await client.kv.put("counter", `${next}`, { deadline: "30s" }).then(
+      await client.kv.put("counter", `${next}`, { timeout: "30s" }).then(
         () => {
           acknowledged = next;
         },
@@ -265,7 +265,10 @@ test("snapshots, accounts and pages are those of every member", async () => {
   await client.auth.roles.add("root");
   await client.auth.users.grantRole("root", "root");
   await client.auth.enable();
-  await using root = await connect({ endpoints: server.endpoint, credentials: { name: "root", password: "secret" } });
+  await using root = await connect({
+    endpoints: server.endpoint,
+    credentials: { username: "root", password: "secret" },
+  });
   assert.equal((await root.kv.get("a"))?.value, "1");
   // Its token has run out by now; it gets another.
   await server.advance("10m");

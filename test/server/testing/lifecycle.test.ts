@@ -110,7 +110,7 @@ test("a server that cannot go on breaks off, and says why to whoever runs the te
   // Time enough for what was written to reach the store.
   assert.match((await rejection(server.advance("10s"))).message, text);
   mock.restore();
-  assert.match((await rejection(client.kv.get("key", { deadline: 200 }))).name, /UnavailableError|DeadlineError/);
+  assert.match((await rejection(client.kv.get("key", { timeout: 200 }))).name, /UnavailableError|DeadlineError/);
   assert.match((await rejection(server.compact())).message, text);
   assert.match((await rejection(server.close())).message, text);
 });

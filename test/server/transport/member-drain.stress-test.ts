@@ -170,11 +170,11 @@ async function assertSawAll(client: Client, seen: Seen, acknowledged: ReadonlyMa
 test("drain: members restart one after the other, watches go on elsewhere and miss nothing", async (t) => {
   const members = await startCluster(t, { size: 3 });
   const endpoints = members.map(({ endpoint }) => endpoint);
-  await using writer = await connect({ endpoints, balance: "rotate" });
+  await using writer = await connect({ endpoints, loadBalancingPolicy: "roundRobin" });
   // Each watch is at another member.
   const clients = await Promise.all(
     endpoints.map(async (own, index) => {
-      const client = await connect({ ...patience, endpoints: own, balance: "ordered" });
+      const client = await connect({ ...patience, endpoints: own, loadBalancingPolicy: "pickFirst" });
       client.setEndpoints([...endpoints.slice(index), ...endpoints.slice(0, index)]);
       return client;
     }),

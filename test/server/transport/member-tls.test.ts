@@ -49,7 +49,7 @@ const putBySdk: Put = async (endpoint, ca, identity, limitMs = patienceMs) => {
     endpoints: endpoint,
     tls: tlsOptions(ca, identity),
     connectTimeout: limitMs,
-    deadline: limitMs,
+    requestTimeout: limitMs,
   });
   await client.kv.put("k", "v");
 };

@@ -34,7 +34,7 @@ const sdkMethods = {
 export async function askSdk(client: Client, request: Request, deadlineMs: number): Promise<Answer> {
   const { method, message } = toWire(request);
   try {
-    const response = await client.raw.call(sdkMethods[method] as never, message as never, { deadline: deadlineMs });
+    const response = await client.raw.call(sdkMethods[method] as never, message as never, { timeout: deadlineMs });
     return { kind: "returned", result: fromWire(request, response as object) };
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;

@@ -34,8 +34,8 @@ export async function runSdkClient(name: string, options: ClientOptions): Promis
     if (wanted !== endpoints) {
       // Members came or went: a program would be told by its configuration.
       await client?.close();
-      const balance = random.below(2) === 0 ? "sticky" : "rotate";
-      client = await connect({ endpoints: cluster.endpoints, balance, lazy: true });
+      const balance = random.below(2) === 0 ? "sticky" : "roundRobin";
+      client = await connect({ endpoints: cluster.endpoints, loadBalancingPolicy: balance, lazy: true });
       endpoints = wanted;
     }
     const request = source.next();

@@ -14,7 +14,7 @@ export async function connectTo(t: TestContext, endpoint: string, user?: string)
   const client = await connect({
     endpoints: endpoint,
     liveness: { probeAfter: "15s", deadAfter: "30s" },
-    ...(user === undefined ? {} : { credentials: { name: user, password } }),
+    ...(user === undefined ? {} : { credentials: { username: user, password } }),
   });
   t.after(() => client.close());
   return client;
@@ -47,7 +47,7 @@ export const logIn = async (client: Client, name: string): Promise<string> =>
 /** Watches {@link key}. `next` resolves to `event <value>`, `canceled: <reason>` or `ended: <gRPC status>`. */
 export async function openWatch(client: Client, token: string | undefined): Promise<{ next(): Promise<string> }> {
   const received: string[] = [];
-  const call = await client.raw.passStream("/etcdserverpb.Watch/Watch", token === undefined ? {} : { token }, {
+  const call = await client.raw.forwardStream("/etcdserverpb.Watch/Watch", token === undefined ? {} : { token }, {
     onMessage: (message) => {
       const { created, canceled, cancelReason, events } = WatchResponse.decode(message);
       if (canceled) received.push(`canceled: ${cancelReason.replace(/^.*etcdserver: /, "")}`);

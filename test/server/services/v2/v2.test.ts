@@ -252,7 +252,7 @@ test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) =
   // Whoever waits when the right is taken away is told so, though the status was sent before.
   const waiting = await fetch(`${endpoint}/v2/keys/app/x?wait=true`, as("app:a:b"));
   assert.equal(waiting.status, 200);
-  await using client = await connect({ endpoints: endpoint, credentials: { name: "root", password: "r" } });
+  await using client = await connect({ endpoints: endpoint, credentials: { username: "root", password: "r" } });
   await client.auth.users.revokeRole("app", "app");
   assert.deepEqual(await waiting.json(), { message: "Insufficient credentials" });
 });

@@ -30,7 +30,7 @@ const largeKeys = 30;
 
 /** Attackers and member share the machine's cores, so honest clients may wait; they must be served all the same. */
 const patience = {
-  deadline: "60s",
+  requestTimeout: "60s",
   connectTimeout: "60s",
   liveness: { probeAfter: "30s", deadAfter: "60s" },
 } as const;

@@ -1,0 +1,100 @@
+// Run-time validation of option names, for the SDK and the recipes. In JavaScript a misspelled option would otherwise be
+// ignored silently: the call would run without its timeout, or without credentials.
+import { InvalidArgumentError } from "../errors.ts";
+import type { CallOptions } from "../options.ts";
+
+/** Names that users are likely to try (from etcd, the etcd3 package or gRPC), mapped to the names they may mean. */
+const synonyms = new Map<string, readonly string[]>(
+  Object.entries({
+    attempts: ["maxAttempts"],
+    auth: ["credentials"],
+    balance: ["loadBalancingPolicy"],
+    bufferMax: ["maxBufferedEvents"],
+    cacheFolder: ["cacheDir"],
+    certChain: ["cert"],
+    deadline: ["timeout", "requestTimeout"],
+    defaultCallOptions: ["requestTimeout"],
+    dialTimeout: ["connectTimeout"],
+    failuresMax: ["failureThreshold"],
+    faultHandling: ["retry"],
+    grpcOptions: ["channelOptions"],
+    hosts: ["endpoints"],
+    ignoreLease: ["keepLease"],
+    interceptors: ["middleware"],
+    lease: ["leaseId"],
+    limit: ["gracePeriod"],
+    messageBytesMax: ["maxReceiveBytes"],
+    name: ["username"],
+    ordered: ["pickFirst"],
+    password: ["credentials"],
+    prevKv: ["previous"],
+    privateKey: ["key"],
+    progressNotify: ["progress"],
+    refuse: ["reject"],
+    requestTimeout: ["timeout"],
+    rev: ["revision", "startRevision"],
+    revision: ["startRevision"],
+    rootCertificate: ["ca"],
+    rotate: ["roundRobin"],
+    timeout: ["requestTimeout"],
+    user: ["username", "credentials"],
+    username: ["credentials"],
+    wait: ["timeout", "drainDelay"],
+  }),
+);
+
+/**
+ * Rejects unknown options, and suggests the name that was probably meant.
+ *
+ * @param options The caller's options object. `undefined` is accepted.
+ * @param known All valid option names.
+ * @param subject What the options belong to, such as `"tls"` or `"Mutex"`, for the error message.
+ * @throws {InvalidArgumentError} If `options` is not an object or has a property that is not in `known`.
+ */
+export function checkOptions(options: object | undefined, known: readonly string[], subject?: string): void {
+  if (options === undefined) return;
+  const prefix = subject === undefined ? "" : `${subject} `;
+  if (typeof options !== "object" || options === null || options instanceof AbortSignal) {
+    const got = options instanceof AbortSignal ? "an AbortSignal; pass it as { signal }" : String(options);
+    throw new InvalidArgumentError(`invalid ${prefix}options: expected an object, got ${got}`);
+  }
+  for (const name of Object.keys(options)) {
+    if (!known.includes(name)) throw new InvalidArgumentError(`unknown ${prefix}option "${name}"${hint(name, known)}`);
+  }
+}
+
+/**
+ * Rejects a value that is not one of `choices`. `undefined` is accepted.
+ *
+ * @throws {InvalidArgumentError} Naming the option `name`.
+ */
+export function checkChoice(value: string | undefined, choices: readonly string[], name: string): void {
+  if (value === undefined || choices.includes(value)) return;
+  throw new InvalidArgumentError(`invalid ${name} ${JSON.stringify(value)}${hint(String(value), choices)}`);
+}
+
+export const callOptionNames: readonly string[] = ["signal", "timeout"];
+
+/** Validates the options of a call that accepts `extraNames` besides {@link CallOptions}, and returns the latter. */
+export function checkCallOptions(options: CallOptions, extraNames: readonly string[]): CallOptions {
+  checkOptions(options, [...extraNames, ...callOptionNames]);
+  return { signal: options.signal, timeout: options.timeout };
+}
+
+function hint(name: string, known: readonly string[]): string {
+  const maxFirst = name.replace(/^(.)(.*)Max$/, (_, first: string, rest: string) => `max${first.toUpperCase()}${rest}`);
+  const withoutUnit = name.replace(/(Ms|Seconds)$/, "");
+  const meant =
+    [...(synonyms.get(name) ?? []), maxFirst, withoutUnit].find((candidate) => known.includes(candidate)) ??
+    known.find((candidate) => isTypo(name.toLowerCase(), candidate.toLowerCase()));
+  return meant === undefined ? `: expected one of ${known.join(", ")}` : `: did you mean "${meant}"?`;
+}
+
+/** Whether the two names differ only in one run of at most two characters (one, for short names). */
+function isTypo(a: string, b: string): boolean {
+  const shorter = Math.min(a.length, b.length);
+  let common = 0;
+  while (common < shorter && a[common] === b[common]) common++;
+  for (let back = 1; common < shorter && a.at(-back) === b.at(-back); back++) common++;
+  return Math.max(a.length, b.length) - common <= (shorter > 4 ? 2 : 1);
+}
