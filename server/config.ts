@@ -2,7 +2,7 @@
 // is resolved: no defaults are left to fill in, no text to parse.
 import type { AutoCompaction } from "./replica/maintenance/auto-compactor.ts";
 import type { UpkeepTimes } from "./replica/maintenance/maintenance-intervals.ts";
-import type { TokenSettings } from "./services/auth/open-tokens.ts";
+import type { TokenSettings } from "./services/auth/token-settings.ts";
 import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";
 import type { TlsOptions, TlsRules } from "./transport/tls/tls-context.ts";

@@ -35,10 +35,10 @@ import type { RoleState } from "./raft/types.ts";
 import { ReplicaError } from "./replica/errors.ts";
 import { AutoCompactor } from "./replica/maintenance/auto-compactor.ts";
 import type { Replica } from "./replica/replica.ts";
-import { type Accounts, openAccounts } from "./services/auth/open-accounts.ts";
-import { Departures } from "./services/concurrency/waiter-cleanup.ts";
+import { type AuthComponents, createAuthComponents } from "./services/auth/auth-components.ts";
+import { WaiterCleanup } from "./services/concurrency/waiter-cleanup.ts";
 import { WaitingCalls } from "./services/concurrency/waiting-calls.ts";
-import { createDebugPages } from "./services/debug/debug-pages.ts";
+import { createDebugHandler } from "./services/debug/debug-handler.ts";
 import { Profiles } from "./services/debug/profiles.ts";
 import { debugVariables } from "./services/debug/variables.ts";
 import { ServingState } from "./services/grpc/health-service.ts";
@@ -47,7 +47,7 @@ import { createHttpRoutes } from "./services/http/routes.ts";
 import { PrometheusMetrics } from "./services/metrics.ts";
 import { systemUser } from "./state/auth/auth-command.ts";
 import { acceptedFeatureVersions } from "./state/feature-version.ts";
-import { FrontDoor } from "./transport/connection-mux.ts";
+import { ConnectionMux } from "./transport/connection-mux.ts";
 import { createCallMetrics } from "./transport/grpc/call-metrics.ts";
 import { reportSlowCalls } from "./transport/grpc/slow-calls.ts";
 import { GrpcServer } from "./transport/grpc-server.ts";
@@ -269,17 +269,19 @@ async function buildMember(
   const accounts = await openAccountsOf(config, replica, clock);
   parts.add(() => accounts.passwords.close());
   const serving = new ServingState();
-  const waitingCalls = new WaitingCalls(new Departures({ replica, clock, logger: logger.child("services/ownership") }));
+  const waitingCalls = new WaitingCalls(
+    new WaiterCleanup({ replica, clock, logger: logger.child("services/concurrency") }),
+  );
   const services = createServices({
     ...config,
     clusterId: identity.clusterId,
     replica,
     storeSizeBytes: () => backend.sizeBytes(),
-    meetsOtherHistory: () => core.gatekeeper.meetsOtherHistory,
+    hasDivergedPeer: () => core.gatekeeper.meetsOtherHistory,
     snapshots,
-    accounts,
+    authComponents: accounts,
     hub,
-    responsePool: memory.transportPools.room.large,
+    responsePool: memory.transportPools.sendQuota.large,
     serving,
     waitingCalls,
     clock,
@@ -291,11 +293,11 @@ async function buildMember(
   const pages = createHttpRoutes({ ...pageOptions, apiVersion: config.apiVersion });
   const profiles = config.servesProfiles ? new Profiles(clock) : undefined;
   if (profiles !== undefined) parts.add(() => profiles.close());
-  const debug = createDebugPages({ variables: () => debugVariables(replica), profiles, logLevel });
+  const debug = createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel });
   const received = metrics.counter("etcd_network_client_grpc_received_bytes_total");
   const sent = metrics.counter("etcd_network_client_grpc_sent_bytes_total");
   const callMetrics = createCallMetrics(metrics);
-  metrics.beforeScrape(callMetrics.showOffered);
+  metrics.beforeScrape(callMetrics.initializeSeries);
   const observer = reportSlowCalls(callMetrics, config.slowCallMs, logger.child("transport/slow-calls"));
   const site = createClientSite({
     config,
@@ -317,9 +319,9 @@ async function buildMember(
       pools: memory.transportPools,
       limits: {
         ...memory.transportLimits,
-        connectionsMax: Math.min(connectionsMax, memory.transportLimits.connectionsMax),
-        receiveMessageBytesMax: config.requestBytesMax + grpcOverheadBytes,
-        streamsMax: config.streamsMax,
+        maxConnections: Math.min(connectionsMax, memory.transportLimits.maxConnections),
+        maxReceiveMessageBytes: config.requestBytesMax + grpcOverheadBytes,
+        maxStreams: config.streamsMax,
       },
       keepalive: config.keepalive,
       ...(hasHttpUrls ? {} : { http: site }),
@@ -338,7 +340,7 @@ async function buildMember(
   const listenUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
   const clientTls = openTls(certificatesOf(config.clientTls, folder, "client", listenUrls, clock));
   const { reusesPorts } = config;
-  const clientDoor = new FrontDoor({
+  const clientDoor = new ConnectionMux({
     grpc,
     http: site,
     logger,
@@ -347,7 +349,7 @@ async function buildMember(
     isStarting,
     ...clientTls,
   });
-  const metricsDoor = new FrontDoor({
+  const metricsDoor = new ConnectionMux({
     grpc: createGrpc(connections.metrics),
     http: createHttpRoutes({ ...pageOptions, apiVersion: undefined }),
     logger,
@@ -423,9 +425,9 @@ async function buildMember(
 
 const drawId = (): bigint => randomBytes(8).readBigUInt64BE();
 
-async function openAccountsOf(config: MemberConfig, replica: Replica, clock: Clock): Promise<Accounts> {
+async function openAccountsOf(config: MemberConfig, replica: Replica, clock: Clock): Promise<AuthComponents> {
   try {
-    return await openAccounts({ ...config, replica, clock });
+    return await createAuthComponents({ ...config, replica, clock });
   } catch (cause) {
     throw new StartError(`cannot use the keys of --auth-token: ${(cause as Error).message}`, { cause });
   }

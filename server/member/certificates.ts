@@ -5,7 +5,7 @@ import type { AutoTls, TlsConfig } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
 import type { Clock } from "../lib/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
-import { keepSelfSigned } from "../transport/tls/self-signed.ts";
+import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
 
 /** @throws StartError when a certificate of our own cannot be made or read. */
 export function certificatesOf(
@@ -18,7 +18,7 @@ export function certificatesOf(
   if (tls === undefined || "certFile" in tls) return tls;
   const { validYears, ...versions } = tls;
   try {
-    const files = keepSelfSigned(join(folder, `${side}-certificate`), {
+    const files = loadOrCreateSelfSigned(join(folder, `${side}-certificate`), {
       hosts: hostsOf(listenUrls),
       validYears,
       nowMs: clock.wallMs(),

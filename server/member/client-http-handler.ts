@@ -3,15 +3,15 @@ import type { MemberConfig } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Access } from "../services/auth/access.ts";
-import { BasicAccounts } from "../services/basic-auth.ts";
+import { BasicAuth } from "../services/basic-auth.ts";
 import { createGateway } from "../services/gateway/gateway.ts";
 import { gatewayRoots } from "../services/gateway/gateway-paths.ts";
 import { errorJson } from "../services/gateway/gateway-status.ts";
 import { createKeyEvents } from "../services/gateway/key-events.ts";
-import type { OfferedService } from "../services/grpc/offered-service.ts";
+import type { BoundService } from "../services/grpc/bound-service.ts";
 import { grpcOverheadBytes } from "../services/grpc/register.ts";
 import { guardHttp } from "../services/http/http-access.ts";
-import { createSite, type Rooms } from "../services/http/router.ts";
+import { createRouter, type Mounts } from "../services/http/router.ts";
 import { HttpCallers } from "../services/http-callers.ts";
 import { LocalCalls } from "../services/local-calls.ts";
 import { createV2 } from "../services/v2/v2.ts";
@@ -25,7 +25,7 @@ export interface ClientSiteOptions {
   readonly config: MemberConfig;
   readonly memory: MemberMemory;
   readonly access: Access;
-  readonly services: readonly OfferedService[];
+  readonly services: readonly BoundService[];
   /** Counts the calls that come this way. */
   readonly observer: CallObserver;
   readonly clock: Clock;
@@ -35,7 +35,7 @@ export interface ClientSiteOptions {
   /** Version, health, metrics. */
   readonly pages: HttpHandler;
   /** Whatever else answers below `/<name>/`. */
-  readonly rooms: Rooms;
+  readonly rooms: Mounts;
   /** While true, the APIs that access keys respond with 503: the state, including permissions, may be out of date. */
   readonly isStarting: () => boolean;
 }
@@ -59,18 +59,22 @@ export function createClientSite({
   const { clock } = options;
   const calls = new LocalCalls(services, { observer, clock });
   const messageBytesMax = config.requestBytesMax + grpcOverheadBytes;
-  const callers = new HttpCallers(completeLimits(memory.transportLimits), memory.transportPools.room, options.access);
+  const callers = new HttpCallers(
+    completeLimits(memory.transportLimits),
+    memory.transportPools.sendQuota,
+    options.access,
+  );
   const bodyPool = memory.transportPools.receive;
-  const accounts = new BasicAccounts(calls, clock);
-  const rooms: { [name: string]: Rooms[string] } = {};
+  const accounts = new BasicAuth(calls, clock);
+  const rooms: { [name: string]: Mounts[string] } = {};
   if (config.hasGateway) {
     const gateway = createGateway({ calls, callers, messageBytesMax, bodyPool, clock });
     for (const root of gatewayRoots) rooms[root] = gateway;
-    rooms["events"] = createKeyEvents({ calls, callers, accounts, clock });
+    rooms["events"] = createKeyEvents({ calls, callers, basicAuth: accounts, clock });
   }
-  if (config.hasV2) rooms["v2"] = createV2({ ...options, calls, callers, accounts, bodyPool });
+  if (config.hasV2) rooms["v2"] = createV2({ ...options, calls, callers, basicAuth: accounts, bodyPool });
   for (const [name, handler] of Object.entries(rooms)) {
     rooms[name] = (request) => (isStarting() ? unavailable : handler(request));
   }
-  return guardHttp(config.httpAccess, createSite({ ...others, ...rooms }, pages));
+  return guardHttp(config.httpAccess, createRouter({ ...others, ...rooms }, pages));
 }

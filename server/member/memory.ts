@@ -6,7 +6,7 @@ import { MemoryBudget } from "../lib/memory-budget.ts";
 import type { ReplicaMemory } from "../replica/options.ts";
 import { defaultLimits, type TransportLimits } from "../transport/limits.ts";
 import type { TransportPools } from "../transport/pools.ts";
-import { ServerRoom } from "../transport/send-quota.ts";
+import { ServerSendQuota } from "../transport/send-quota.ts";
 import { type WatchLimits, watchLimitsDefault } from "../watch/watch-stream.ts";
 
 const mebibyte = 1024 * 1024;
@@ -31,7 +31,7 @@ export class MemberMemory {
   /** What all pools share: the budget less a reserve for Node.js, its threads and uncollected garbage. */
   readonly total: MemoryBudget;
   readonly transportPools: TransportPools;
-  readonly transportLimits: Pick<TransportLimits, "connectionsMax" | "receiveBufferBytesMax" | "sendBufferBytesMax">;
+  readonly transportLimits: Pick<TransportLimits, "maxConnections" | "maxReceiveBufferBytes" | "maxSendBufferBytes">;
   readonly watchPool: MemoryBudget;
   readonly watchLimits: WatchLimits;
   readonly replica: ReplicaMemory;
@@ -53,22 +53,22 @@ export class MemberMemory {
     this.total = new MemoryBudget(totalBytes);
     const largeResponses = pool("large_responses", share(3 / 4, 2048 * mebibyte));
     this.transportPools = {
-      receive: pool("receive_buffers", share(1 / 8, defaultLimits.serverReceiveBufferBytesMax, 3 * messageBytesMax)),
-      requests: pool("requests", share(1 / 8, defaultLimits.serverRequestBytesMax, 2 * messageBytesMax)),
-      headers: pool("streams", share(1 / 8, defaultLimits.serverHeadersHeldBytesMax)),
-      room: new ServerRoom(
-        pool("small_responses", share(1 / 4, defaultLimits.serverSendBufferBytesMax)),
+      receive: pool("receive_buffers", share(1 / 8, defaultLimits.maxServerReceiveBufferBytes, 3 * messageBytesMax)),
+      requests: pool("requests", share(1 / 8, defaultLimits.maxServerRequestBytes, 2 * messageBytesMax)),
+      headers: pool("streams", share(1 / 8, defaultLimits.maxServerHeadersHeldBytes)),
+      sendQuota: new ServerSendQuota(
+        pool("small_responses", share(1 / 4, defaultLimits.maxServerSendBufferBytes)),
         largeResponses,
       ),
     };
     this.transportLimits = {
-      connectionsMax: Math.floor(totalBytes / connectionBytes),
-      receiveBufferBytesMax: share(
+      maxConnections: Math.floor(totalBytes / connectionBytes),
+      maxReceiveBufferBytes: share(
         1 / 12,
-        Math.max(defaultLimits.receiveBufferBytesMax, 4 * messageBytesMax),
+        Math.max(defaultLimits.maxReceiveBufferBytes, 4 * messageBytesMax),
         2 * messageBytesMax,
       ),
-      sendBufferBytesMax: share(1 / 8, defaultLimits.sendBufferBytesMax),
+      maxSendBufferBytes: share(1 / 8, defaultLimits.maxSendBufferBytes),
     };
     this.watchPool = pool("watch_events", share(1 / 3, 1024 * mebibyte));
     this.watchLimits = {

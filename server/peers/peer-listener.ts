@@ -8,9 +8,9 @@ import type { PeerAddress, PeerHandler } from "../replica/transport.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 import { hostPort, listenOptionsOf, parseListenUrl } from "../transport/listen-url.ts";
 import { verifyAddress } from "../transport/tls/address-verifier.ts";
-import type { Verdict } from "../transport/tls/client-verifier.ts";
-import { isProbe, serverNameOf } from "../transport/tls/handshake-fault.ts";
-import type { Refusal } from "../transport/tls/refusal.ts";
+import type { ClientVerification } from "../transport/tls/client-verifier.ts";
+import { isProbe, serverNameOf } from "../transport/tls/handshake-errors.ts";
+import type { Rejection } from "../transport/tls/rejection.ts";
 import { createTlsAcceptor } from "../transport/tls/tls-acceptor.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import { ByteReader } from "./byte-buffer.ts";
@@ -79,14 +79,14 @@ export class PeerListener {
     if (!isTls) return (socket) => this.#accept(socket, (plain) => this.#greet(plain));
     const { tls } = this.#options;
     if (tls === undefined) throw new Error("an https URL for peers needs a certificate and a key");
-    const close = (socket: Socket, refusal: Refusal): void => {
+    const close = (socket: Socket, refusal: Rejection): void => {
       this.#note(socket, refusal);
       socket.destroy();
     };
     const startTls = createTlsAcceptor({
       tls,
       handshakeTimeoutMs: greetingMs,
-      onVerdict: (socket, verdict) => {
+      onVerified: (socket, verdict) => {
         this.#verify(socket, verdict).then(
           (refusal) => {
             if (refusal === undefined) this.#greet(socket);
@@ -209,8 +209,8 @@ export class PeerListener {
   }
 
   /** Why the caller's certificate does not let it in. */
-  async #verify(socket: TLSSocket, verdict: Verdict): Promise<Refusal | undefined> {
-    if (verdict.kind === "rejected") return verdict.refusal;
+  async #verify(socket: TLSSocket, verdict: ClientVerification): Promise<Rejection | undefined> {
+    if (verdict.kind === "rejected") return verdict.rejection;
     if (verdict.certificate === undefined || this.#options.checksAddresses !== true) return undefined;
     // The name service may take its time, and the caller waits for its greeting.
     const timer = this.#options.clock.setTimer(greetingMs, () => socket.destroy());
@@ -222,7 +222,7 @@ export class PeerListener {
   }
 
   /** Turns somebody away, and tells it why. */
-  #refuse(socket: Socket, refusal: Refusal): void {
+  #refuse(socket: Socket, refusal: Rejection): void {
     this.#note(socket, refusal);
     endWith(socket, encodeRefusal(refusal.reason), this.#options.clock);
   }
@@ -232,7 +232,7 @@ export class PeerListener {
     socket.destroy();
   }
 
-  #note(socket: Socket, { reason, error }: Refusal): void {
+  #note(socket: Socket, { reason, error }: Rejection): void {
     const { remoteAddress, remotePort } = socket;
     const isKnown = remoteAddress !== undefined && remotePort !== undefined;
     this.#options.logger.log(isProbe(socket) ? "debug" : "warn", "rejected connection on peer endpoint", {

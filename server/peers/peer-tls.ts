@@ -3,8 +3,8 @@ import { readFileSync } from "node:fs";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 import type { TlsConfig } from "../config.ts";
 import { certificateNames } from "../transport/tls/certificate.ts";
-import { faultOfNames, presentedCertificates } from "../transport/tls/client-verifier.ts";
-import { certificateRefusal } from "../transport/tls/refusal.ts";
+import { checkAllowedNames, presentedCertificates } from "../transport/tls/client-verifier.ts";
+import { certificateRejection } from "../transport/tls/rejection.ts";
 import { Revocations } from "../transport/tls/revocations.ts";
 
 export interface PeerClientTls extends ConnectionOptions {
@@ -39,8 +39,11 @@ function faultOfMember(socket: TLSSocket, config: TlsConfig): Error | undefined 
     if (leaf === undefined) throw new Error("it sent none");
     const { commonName } = certificateNames(leaf.raw);
     const fault =
-      readRevocations(config)?.check(chain) ?? faultOfNames(leaf, commonName, { allowedCommonNames, allowedHostnames });
-    return fault === undefined ? undefined : new Error(certificateRefusal(fault).reason.replace("client", "member's"));
+      readRevocations(config)?.check(chain) ??
+      checkAllowedNames(leaf, commonName, { allowedCommonNames, allowedHostnames });
+    return fault === undefined
+      ? undefined
+      : new Error(certificateRejection(fault).reason.replace("client", "member's"));
   } catch (cause) {
     // The CRL file may be half written; the connection is retried.
     return new Error(`failed to verify the member's certificate: ${(cause as Error).message}`, { cause });

@@ -5,7 +5,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { HttpTlsOptions } from "../lib/system-http-get.ts";
 import { PrometheusMetrics } from "../services/metrics.ts";
-import { FrontDoor } from "../transport/connection-mux.ts";
+import { ConnectionMux } from "../transport/connection-mux.ts";
 import { createCallMetrics } from "../transport/grpc/call-metrics.ts";
 import { GrpcServer } from "../transport/grpc-server.ts";
 import type { KeepaliveOptions } from "../transport/http2/keepalive.ts";
@@ -56,12 +56,12 @@ const keepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 const fragmentBytes = 2 * 1024 * 1024;
 
 export class GrpcProxy implements AsyncDisposable {
-  readonly #doors: readonly FrontDoor[];
+  readonly #doors: readonly ConnectionMux[];
   readonly #onClose: () => void;
   /** Where it listens, with the port that was taken. */
   readonly url: string;
 
-  private constructor(url: string, doors: readonly FrontDoor[], onClose: () => void) {
+  private constructor(url: string, doors: readonly ConnectionMux[], onClose: () => void) {
     this.url = url;
     this.#doors = doors;
     this.#onClose = onClose;
@@ -87,7 +87,7 @@ export class GrpcProxy implements AsyncDisposable {
     });
 
     const callMetrics = createCallMetrics(metrics);
-    metrics.beforeScrape(callMetrics.showOffered);
+    metrics.beforeScrape(callMetrics.initializeSeries);
     const pages = createPages({ client, metrics, endpoints, tls: options.memberTls });
     const grpc = new GrpcServer({
       limits: options.limits,
@@ -143,8 +143,8 @@ export class GrpcProxy implements AsyncDisposable {
     for (const { definition, implementation } of services) grpc.add(definition, implementation as never);
 
     const tls = options.tls === undefined ? {} : { tls: options.tls };
-    const door = new FrontDoor({ grpc, http: pages, logger, clock, ...tls });
-    const pagesDoor = new FrontDoor({
+    const door = new ConnectionMux({ grpc, http: pages, logger, clock, ...tls });
+    const pagesDoor = new ConnectionMux({
       grpc: new GrpcServer({ http: pages, clock }),
       http: pages,
       logger,

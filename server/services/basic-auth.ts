@@ -6,20 +6,20 @@ import { AuthDefinition, AuthenticateRequest, AuthenticateResponse } from "../..
 import type { Clock } from "../lib/clock.ts";
 import type { LocalCaller, LocalCalls } from "./local-calls.ts";
 
-interface Remembered {
+interface CachedToken {
   readonly token: Promise<string | undefined>;
   readonly untilMs: number;
 }
 
-const rememberedMax = 1000;
+const maxCachedTokens = 1000;
 /** Less than a token lives without being used. */
-const rememberedMs = 60_000;
+const cacheTtlMs = 60_000;
 
-export class BasicAccounts {
+export class BasicAuth {
   readonly #calls: LocalCalls;
   readonly #clock: Clock;
   /** By a digest of the header: no password stays in memory. The oldest first. */
-  readonly #tokens = new Map<string, Remembered>();
+  readonly #tokens = new Map<string, CachedToken>();
 
   constructor(calls: LocalCalls, clock: Clock) {
     this.#calls = calls;
@@ -41,7 +41,7 @@ export class BasicAccounts {
   }
 
   /** After a token was refused: the next request asks for another one. */
-  forget(authorization: string | undefined): void {
+  invalidate(authorization: string | undefined): void {
     const credentials = /^Basic +(.+)$/i.exec(authorization ?? "")?.[1];
     if (credentials !== undefined) this.#tokens.delete(digestOf(credentials));
   }
@@ -52,10 +52,10 @@ export class BasicAccounts {
     if (known !== undefined && known.untilMs > this.#clock.nowMs()) return known.token;
     const token = this.#authenticate(credentials, caller);
     this.#tokens.delete(digest);
-    this.#tokens.set(digest, { token, untilMs: this.#clock.nowMs() + rememberedMs });
+    this.#tokens.set(digest, { token, untilMs: this.#clock.nowMs() + cacheTtlMs });
     token.catch(() => this.#tokens.delete(digest));
     for (const oldest of this.#tokens.keys()) {
-      if (this.#tokens.size <= rememberedMax) break;
+      if (this.#tokens.size <= maxCachedTokens) break;
       this.#tokens.delete(oldest);
     }
     return token;
@@ -69,14 +69,15 @@ export class BasicAccounts {
       password: text.slice(colon + 1),
     }).finish();
     // Others may wait for the same token: it does not end with this caller.
-    const lasting = { ...caller, metadata: Metadata(), signal: new AbortController().signal };
+    const detached = { ...caller, metadata: Metadata(), signal: new AbortController().signal };
     try {
-      const answer = await this.#calls.unary(`/${AuthDefinition.fullName}/Authenticate`, request, lasting);
-      return AuthenticateResponse.decode(answer).token;
+      const response = await this.#calls.unary(`/${AuthDefinition.fullName}/Authenticate`, request, detached);
+      return AuthenticateResponse.decode(response).token;
     } catch (error) {
       // Names do not matter where there are no accounts.
-      const isOff = error instanceof ServerError && error.details === "etcdserver: authentication is not enabled";
-      if (isOff) return undefined;
+      const isAuthDisabled =
+        error instanceof ServerError && error.details === "etcdserver: authentication is not enabled";
+      if (isAuthDisabled) return undefined;
       throw error;
     }
   }

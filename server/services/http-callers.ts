@@ -3,28 +3,31 @@ import { Metadata, ServerError } from "nice-grpc-common";
 import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { HttpRequest } from "../transport/http/http-handler.ts";
 import type { TransportLimits } from "../transport/limits.ts";
-import { ResponseRoom, type ServerRoom } from "../transport/send-quota.ts";
+import { SendQuota, type ServerSendQuota } from "../transport/send-quota.ts";
 import type { Access } from "./auth/access.ts";
 import { wireStatusOf } from "./grpc/errors.ts";
 import type { LocalCaller } from "./local-calls.ts";
 
 /** A caller whose large answers count, so that it is not given more than it takes. */
 export interface HttpCaller extends LocalCaller {
-  readonly room: ResponseRoom;
+  readonly sendQuota: SendQuota;
 }
 
 /** What services look at beside the token, and the headers that etcd's gateway takes it from. */
-const passedOn = { hasleader: "grpc-metadata-hasleader", "client-api-version": "grpc-metadata-client-api-version" };
+const forwardedHeaders = {
+  hasleader: "grpc-metadata-hasleader",
+  "client-api-version": "grpc-metadata-client-api-version",
+};
 
 const maxAnonymousBodyBytes = 64 * 1024;
 
 export class HttpCallers {
   readonly #limits: TransportLimits;
-  readonly #server: ServerRoom;
+  readonly #server: ServerSendQuota;
   readonly #access: Access;
-  readonly #rooms = new WeakMap<ConnectionInfo, ResponseRoom>();
+  readonly #sendQuotas = new WeakMap<ConnectionInfo, SendQuota>();
 
-  constructor(limits: TransportLimits, server: ServerRoom, access: Access) {
+  constructor(limits: TransportLimits, server: ServerSendQuota, access: Access) {
     this.#access = access;
     this.#limits = limits;
     this.#server = server;
@@ -65,14 +68,14 @@ export class HttpCallers {
       // Metadata is ASCII. What is not can be no token, and must not count as having none.
       if (value !== undefined) metadata.set(name, value.replace(/[^ -~]/g, "?"));
     };
-    for (const [name, header] of Object.entries(passedOn)) set(name, headers.get(header));
+    for (const [name, header] of Object.entries(forwardedHeaders)) set(name, headers.get(header));
     set("token", headers.get("authorization")?.replace(/^Bearer /, ""));
-    let room = this.#rooms.get(connection);
-    if (room === undefined) {
-      room = new ResponseRoom(this.#limits, this.#server);
-      this.#rooms.set(connection, room);
+    let sendQuota = this.#sendQuotas.get(connection);
+    if (sendQuota === undefined) {
+      sendQuota = new SendQuota(this.#limits, this.#server);
+      this.#sendQuotas.set(connection, sendQuota);
     }
     // As in etcd, a certificate's name is nobody's here: a proxy or a browser may hold one for many.
-    return { metadata, connection: { ...connection, clientCertificate: undefined }, room, signal };
+    return { metadata, connection: { ...connection, clientCertificate: undefined }, sendQuota, signal };
   }
 }

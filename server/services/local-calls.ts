@@ -8,9 +8,9 @@ import type { CallObserver } from "../transport/grpc/call-observer.ts";
 import { EncodedMessage } from "../transport/grpc/encoded-message.ts";
 import { type GrpcMethod, methodsOf } from "../transport/grpc/grpc-method.ts";
 import { abortKindOf, type GrpcStatus, statusCode, statusOfError } from "../transport/grpc/grpc-status.ts";
-import { undecodableRequest } from "../transport/grpc/request-faults.ts";
-import type { ClientRoom } from "../transport/send-quota.ts";
-import type { OfferedService } from "./grpc/offered-service.ts";
+import { undecodableRequest } from "../transport/grpc/request-errors.ts";
+import type { ClientSendQuota } from "../transport/send-quota.ts";
+import type { BoundService } from "./grpc/bound-service.ts";
 
 /** On whose behalf a call is made. */
 export interface LocalCaller {
@@ -18,7 +18,7 @@ export interface LocalCaller {
   readonly metadata: Metadata;
   readonly connection: ConnectionInfo;
   /** What waits for the client already. Default: whoever is called need not look. */
-  readonly room?: ClientRoom;
+  readonly sendQuota?: ClientSendQuota;
   /** Ends the call. */
   readonly signal: AbortSignal;
 }
@@ -34,7 +34,7 @@ export class LocalCalls {
   readonly #observer: CallObserver;
   readonly #clock: Clock;
 
-  constructor(services: readonly OfferedService[], { observer, clock }: LocalCallsOptions) {
+  constructor(services: readonly BoundService[], { observer, clock }: LocalCallsOptions) {
     this.#observer = observer ?? {};
     this.#clock = clock;
     const methods = services.flatMap(({ definition, implementation }) => methodsOf(definition, implementation));
@@ -58,8 +58,8 @@ export class LocalCalls {
     const method = this.#methodAt(path);
     const end = this.#begin(method, caller);
     try {
-      const answer = await method.handler(this.#decode(method, request), contextOf(caller, caller.signal));
-      const message = this.#encode(method, answer);
+      const response = await method.handler(this.#decode(method, request), contextOf(caller, caller.signal));
+      const message = this.#encode(method, response);
       end();
       return message;
     } catch (error) {
@@ -141,11 +141,11 @@ export class LocalCalls {
 const succeeded: GrpcStatus = { code: statusCode.ok, details: "" };
 const failed: GrpcStatus = { code: statusCode.unknown, details: "" };
 
-function contextOf({ metadata, connection, room }: LocalCaller, signal: AbortSignal): CallContext {
+function contextOf({ metadata, connection, sendQuota }: LocalCaller, signal: AbortSignal): CallContext {
   const context = {
     metadata,
     connection,
-    room,
+    room: sendQuota,
     peer: connection.peer,
     header: Metadata(),
     trailer: Metadata(),

@@ -60,13 +60,13 @@ export const keyValueIn = (responses: readonly ResponseOp[], index: number): Key
   rangeIn(responses, index).kvs[0];
 
 /** Answers of the KV and Lease services always have a header. */
-type Answered<Response> = Response & { readonly header: ResponseHeader };
+type WithHeader<Response> = Response & { readonly header: ResponseHeader };
 
-function answered<Response extends { readonly header: ResponseHeader | undefined }>(
+function withHeader<Response extends { readonly header: ResponseHeader | undefined }>(
   response: Response,
-): Answered<Response> {
+): WithHeader<Response> {
   if (response.header === undefined) throw new Error("an answer without a header");
-  return response as Answered<Response>;
+  return response as WithHeader<Response>;
 }
 
 export interface LeaseTime {
@@ -82,19 +82,19 @@ export class LocalStore {
     this.#calls = calls;
   }
 
-  async txn(request: Parts<TxnRequest>, caller: LocalCaller): Promise<Answered<TxnResponse>> {
+  async txn(request: Parts<TxnRequest>, caller: LocalCaller): Promise<WithHeader<TxnResponse>> {
     const bytes = TxnRequest.encode(TxnRequest.create(request)).finish();
-    return answered(TxnResponse.decode(await this.#calls.unary(`${kv}/Txn`, bytes, caller)));
+    return withHeader(TxnResponse.decode(await this.#calls.unary(`${kv}/Txn`, bytes, caller)));
   }
 
-  async range(request: Parts<RangeRequest>, caller: LocalCaller): Promise<Answered<RangeResponse>> {
+  async range(request: Parts<RangeRequest>, caller: LocalCaller): Promise<WithHeader<RangeResponse>> {
     const bytes = RangeRequest.encode(RangeRequest.create(request)).finish();
-    return answered(RangeResponse.decode(await this.#calls.unary(`${kv}/Range`, bytes, caller)));
+    return withHeader(RangeResponse.decode(await this.#calls.unary(`${kv}/Range`, bytes, caller)));
   }
 
-  async deleteRange(request: Parts<DeleteRangeRequest>, caller: LocalCaller): Promise<Answered<DeleteRangeResponse>> {
+  async deleteRange(request: Parts<DeleteRangeRequest>, caller: LocalCaller): Promise<WithHeader<DeleteRangeResponse>> {
     const bytes = DeleteRangeRequest.encode(DeleteRangeRequest.create(request)).finish();
-    return answered(DeleteRangeResponse.decode(await this.#calls.unary(`${kv}/DeleteRange`, bytes, caller)));
+    return withHeader(DeleteRangeResponse.decode(await this.#calls.unary(`${kv}/DeleteRange`, bytes, caller)));
   }
 
   /** The answer of a range in parts, so that not all of it is in memory at once. */
@@ -110,9 +110,9 @@ export class LocalStore {
   }
 
   /** Grants a lease. @param id Default: the server draws one. */
-  async grantLease(ttlSeconds: number, caller: LocalCaller, id = 0n): Promise<Answered<LeaseGrantResponse>> {
+  async grantLease(ttlSeconds: number, caller: LocalCaller, id = 0n): Promise<WithHeader<LeaseGrantResponse>> {
     const bytes = LeaseGrantRequest.encode({ TTL: BigInt(ttlSeconds), ID: id }).finish();
-    return answered(LeaseGrantResponse.decode(await this.#calls.unary(`${lease}/LeaseGrant`, bytes, caller)));
+    return withHeader(LeaseGrantResponse.decode(await this.#calls.unary(`${lease}/LeaseGrant`, bytes, caller)));
   }
 
   async revokeLease(id: bigint, caller: LocalCaller): Promise<void> {

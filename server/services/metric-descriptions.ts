@@ -162,7 +162,7 @@ export const discoveryDescriptions: typeof descriptions = {
   },
   quorate_discovery_services: { kind: "gauge", help: "Services that have instances." },
   quorate_discovery_instances: { kind: "gauge", help: "Instances that are shown." },
-  quorate_discovery_kept_instances: {
+  quorate_discovery_preserved_instances: {
     kind: "gauge",
     help: "Instances that are shown although they have vanished, since so many did at once.",
   },
@@ -171,7 +171,7 @@ export const discoveryDescriptions: typeof descriptions = {
     help: "Requests over HTTP, by endpoint and status; 499 where the asker did not wait for the answer.",
     labels: ["endpoint", "code"],
   },
-  quorate_discovery_dns_questions_total: { kind: "counter", help: "Questions by DNS.", labels: ["transport"] },
-  quorate_discovery_http_held_queries: { kind: "gauge", help: "Requests over HTTP that wait for a change." },
+  quorate_discovery_dns_queries_total: { kind: "counter", help: "Questions by DNS.", labels: ["transport"] },
+  quorate_discovery_http_blocking_queries: { kind: "gauge", help: "Requests over HTTP that wait for a change." },
   ...processDescriptions,
 };

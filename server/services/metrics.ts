@@ -12,42 +12,42 @@ const loopDelayResolutionMs = 10;
 
 class PlainCounter implements Counter {
   #value = 0;
-  #shown = 0;
-  readonly #show: (amount: number) => void;
+  #published = 0;
+  readonly #publish: (amount: number) => void;
 
-  constructor(show: (amount: number) => void) {
-    this.#show = show;
+  constructor(publish: (amount: number) => void) {
+    this.#publish = publish;
   }
 
   add(amount: number): void {
     this.#value += amount;
   }
 
-  show(): void {
-    this.#show(this.#value - this.#shown);
-    this.#shown = this.#value;
+  publish(): void {
+    this.#publish(this.#value - this.#published);
+    this.#published = this.#value;
   }
 }
 
 class PlainGauge implements Gauge {
   #value: number | undefined;
-  readonly #show: (value: number) => void;
+  readonly #publish: (value: number) => void;
 
-  constructor(show: (value: number) => void) {
-    this.#show = show;
+  constructor(publish: (value: number) => void) {
+    this.#publish = publish;
   }
 
   set(value: number): void {
     this.#value = value;
   }
 
-  show(): void {
-    if (this.#value !== undefined) this.#show(this.#value);
+  publish(): void {
+    if (this.#value !== undefined) this.#publish(this.#value);
   }
 }
 
 /** Series of one name, of which some have labels that come from outside. Further ones are counted together. */
-const seriesMax = 1000;
+const maxSeries = 1000;
 
 type PlainMetric = PlainCounter | PlainGauge;
 type AnyMetric = prometheus.Counter | prometheus.Gauge;
@@ -124,13 +124,13 @@ export class PrometheusMetrics implements Metrics {
     const known = this.#numbers.get(id) as Plain | undefined;
     if (known !== undefined) return known;
     const series = (this.#series.get(name) ?? 0) + 1;
-    if (series > seriesMax && labels !== undefined && !isOther(labels)) {
+    if (series > maxSeries && labels !== undefined && !isOther(labels)) {
       return this.#plain(name, otherLabels(labels), create);
     }
     this.#series.set(name, series);
     const number = create(this.#find(name) as Metric, labels);
     // Seen as zero from the start, so that a rate over the first event is right.
-    if (number instanceof PlainCounter) number.show();
+    if (number instanceof PlainCounter) number.publish();
     this.#numbers.set(id, number);
     return number;
   }
@@ -166,7 +166,7 @@ export class PrometheusMetrics implements Metrics {
 
   async scrape(): Promise<string> {
     for (const refresh of this.#refreshers) refresh();
-    for (const number of this.#numbers.values()) number.show();
+    for (const number of this.#numbers.values()) number.publish();
     return this.#registry.metrics();
   }
 

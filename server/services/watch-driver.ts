@@ -8,16 +8,16 @@ export class WatchDriver {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #hub: () => WatchHub;
-  readonly #onDamaged: (error: CorruptRecordError) => void;
+  readonly #onCorruption: (error: CorruptRecordError) => void;
   #isScheduled = false;
   #isClosed = false;
 
   /** @param hub Asked for only once there is work, since the hub itself is made with {@link WatchDriver.schedule}. */
-  constructor(hub: () => WatchHub, clock: Clock, logger: Logger, onDamaged: (error: CorruptRecordError) => void) {
+  constructor(hub: () => WatchHub, clock: Clock, logger: Logger, onCorruption: (error: CorruptRecordError) => void) {
     this.#hub = hub;
     this.#clock = clock;
     this.#logger = logger;
-    this.#onDamaged = onDamaged;
+    this.#onCorruption = onCorruption;
   }
 
   schedule(): void {
@@ -38,7 +38,7 @@ export class WatchDriver {
         error: String(error),
       });
       this.#hub().cancelUnsynced("etcdserver: corrupt cluster");
-      if (error instanceof CorruptRecordError) this.#onDamaged(error);
+      if (error instanceof CorruptRecordError) this.#onCorruption(error);
       return;
     }
     if (hasMore) this.schedule();

@@ -45,7 +45,7 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     preVote: true,
     snapshotCatchUpEntries: 5_000,
     keepalive: defaultKeepalive,
-    streamsMax: defaultLimits.streamsMax,
+    streamsMax: defaultLimits.maxStreams,
     // It elects itself at once, and has nobody to send heartbeats to: without them, time that a test lets pass has few
     // steps. The election timeout is one at which leases of a second are granted.
     heartbeatIntervalMs: 10_000,

@@ -1,7 +1,7 @@
 // What a handler sees of its call: nice-grpc's CallContext and a few members more, which services may use where they
 // are there. Also who called, as far as the connection knows.
 import type { CallContext } from "nice-grpc-common";
-import type { ClientRoom } from "./send-quota.ts";
+import type { ClientSendQuota } from "./send-quota.ts";
 
 /** Whose certificate the client showed, if the listener asked for one and it was trusted. */
 export interface ClientCertificate {
@@ -20,13 +20,13 @@ export interface ConnectionInfo {
 
 /**
  * What a unary handler may return instead of an answer, on this transport only: it will call
- * {@link TransportCallContext.answer} or {@link TransportCallContext.fail} later. Spares the promise.
+ * {@link TransportCallContext.respond} or {@link TransportCallContext.fail} later. Spares the promise.
  */
-export const answersLater: unique symbol = Symbol("answersLater");
+export const respondsLater: unique symbol = Symbol("respondsLater");
 
 /** Whether a call is served by this transport and not by another carrier of the same services. */
 export function isTransportContext(context: CallContext): context is TransportCallContext {
-  return "connection" in context && "answer" in context;
+  return "connection" in context && "respond" in context;
 }
 
 /**
@@ -36,11 +36,11 @@ export function isTransportContext(context: CallContext): context is TransportCa
 export interface TransportCallContext extends CallContext {
   readonly connection: ConnectionInfo;
   /** To be looked at before a response is made that may be large. */
-  readonly room: ClientRoom;
+  readonly sendQuota: ClientSendQuota;
   /** When the client's deadline comes, on the transport's clock; undefined without one. */
   readonly deadlineMs: number | undefined;
-  /** Answers a call whose handler returned {@link answersLater}. Later calls, and calls after an abort, do nothing. */
-  answer(response: unknown): void;
+  /** Answers a call whose handler returned {@link respondsLater}. Later calls, and calls after an abort, do nothing. */
+  respond(response: unknown): void;
   /** Ends such a call with an error, as throwing would have. */
   fail(error: unknown): void;
 }

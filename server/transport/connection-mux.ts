@@ -12,15 +12,15 @@ import type { HttpHandler } from "./http/http-handler.ts";
 import { Http1Adapter, type UpgradeHandler } from "./http/http1-adapter.ts";
 import { type Protocol, sniffProtocol } from "./http/protocol-sniffer.ts";
 import { hostPort, listenOptionsOf, parseListenUrl } from "./listen-url.ts";
-import type { Verdict } from "./tls/client-verifier.ts";
-import { isProbe, serverNameOf } from "./tls/handshake-fault.ts";
-import { HandshakeGate } from "./tls/handshake-limiter.ts";
-import type { Refusal } from "./tls/refusal.ts";
-import { refuse } from "./tls/reject-connection.ts";
+import type { ClientVerification } from "./tls/client-verifier.ts";
+import { isProbe, serverNameOf } from "./tls/handshake-errors.ts";
+import { HandshakeLimiter } from "./tls/handshake-limiter.ts";
+import { rejectConnection } from "./tls/reject-connection.ts";
+import type { Rejection } from "./tls/rejection.ts";
 import { createTlsAcceptor } from "./tls/tls-acceptor.ts";
 import type { TlsContext } from "./tls/tls-context.ts";
 
-export interface FrontDoorOptions {
+export interface ConnectionMuxOptions {
   readonly grpc: GrpcServer;
   /** Serves HTTP/1.1. Give the same handler to the gRPC server for HTTP/2. Default: HTTP/1.1 is turned away. */
   readonly http?: HttpHandler;
@@ -30,7 +30,7 @@ export interface FrontDoorOptions {
   /** Listen on ports that other processes listen on too. Default: no. */
   readonly reusesPorts?: boolean;
   /**
-   * Serve only HTTP/1.1 until {@link FrontDoor.onStarted}. HTTP/2 connections are closed before their handshake completes, so
+   * Serve only HTTP/1.1 until {@link ConnectionMux.onStarted}. HTTP/2 connections are closed before their handshake completes, so
    * gRPC clients use another endpoint instead of sending requests that would fail. Default: no.
    */
   readonly isStarting?: boolean;
@@ -38,11 +38,11 @@ export interface FrontDoorOptions {
   readonly clock?: Clock;
   readonly onError?: (error: unknown, path: string) => void;
   /** A connection was turned away; for counting. The log has the details. */
-  readonly onRejected?: (kind: Rejection) => void;
+  readonly onRejected?: (kind: RejectionKind) => void;
 }
 
 /** Why a connection is turned away. */
-export type Rejection =
+export type RejectionKind =
   /** There are too many, of connections or of unfinished handshakes. */
   | "limit"
   /** The TLS handshake failed or was not finished. */
@@ -53,7 +53,7 @@ export type Rejection =
   | "protocol";
 
 /** What may come in through a listener: etcd's --listen-client-http-urls keeps the two apart. */
-export type Serves = "all" | "grpc" | "http";
+export type ServedProtocols = "all" | "grpc" | "http";
 
 export interface Listener {
   /** The URL with the port that was taken. */
@@ -66,7 +66,7 @@ export interface Listener {
 interface Binding {
   readonly server: Server;
   /** What plaintext connections may speak; undefined if there are none. */
-  plain: Serves | undefined;
+  plain: ServedProtocols | undefined;
   startTls: ((socket: Socket) => void) | undefined;
 }
 
@@ -75,21 +75,21 @@ type BindOptions = Awaited<ReturnType<typeof listenOptionsOf>>;
 // etcd's words: tools wait for them.
 const secureText = "serving client traffic securely";
 const plainText = "serving client traffic insecurely; this is strongly discouraged!";
-const trafficNames: { readonly [S in Serves]: string } = { all: "grpc+http", grpc: "grpc", http: "http" };
+const trafficNames: { readonly [S in ServedProtocols]: string } = { all: "grpc+http", grpc: "grpc", http: "http" };
 
 /** Connections that the kernel keeps for us until they are accepted. */
 const listenBacklog = 1024;
 
-export function createFrontDoor(options: FrontDoorOptions): FrontDoor {
-  return new FrontDoor(options);
+export function createConnectionMux(options: ConnectionMuxOptions): ConnectionMux {
+  return new ConnectionMux(options);
 }
 
-export class FrontDoor {
-  readonly #options: FrontDoorOptions;
+export class ConnectionMux {
+  readonly #options: ConnectionMuxOptions;
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #http: Http1Adapter | undefined;
-  readonly #gate: HandshakeGate;
+  readonly #handshakes: HandshakeLimiter;
   readonly #servers: Server[] = [];
   /** By `host:port` or socket path. */
   readonly #bindings = new Map<string, Binding>();
@@ -100,18 +100,18 @@ export class FrontDoor {
   #announcements: (() => void)[] | undefined;
   #isClosed = false;
 
-  constructor(options: FrontDoorOptions) {
+  constructor(options: ConnectionMuxOptions) {
     this.#options = options;
     if (options.isStarting === true) this.#announcements = [];
     this.#clock = options.clock ?? systemClock;
-    this.#logger = (options.logger ?? silentLogger).child("transport/front-door");
+    this.#logger = (options.logger ?? silentLogger).child("transport/connection-mux");
     const { limits } = options.grpc;
-    this.#gate = new HandshakeGate(limits.handshakesMax, limits.handshakesPerAddressMax);
+    this.#handshakes = new HandshakeLimiter(limits.maxHandshakes, limits.maxHandshakesPerAddress);
     if (options.http === undefined) return;
     this.#http = new Http1Adapter({
       handler: options.http,
       limits,
-      isCrowded: () => options.grpc.isCrowded,
+      isCongested: () => options.grpc.isCongested,
       clock: this.#clock,
       onError: options.onError ?? ((error, path) => this.#logger.log("error", "a request failed", { path, error })),
       ...(options.onUpgrade === undefined ? {} : { onUpgrade: options.onUpgrade }),
@@ -125,14 +125,14 @@ export class FrontDoor {
 
   /** TLS handshakes that have begun and not ended. */
   get handshakeCount(): number {
-    return this.#gate.total;
+    return this.#handshakes.total;
   }
 
   /**
    * Starts to listen. Rejects where the URL is none of ours, needs TLS that is not configured, or is taken. As in etcd, a
    * plaintext URL and a TLS URL may have the same address; the first byte of a connection tells them apart.
    */
-  async listen(url: string, serves: Serves = "all"): Promise<Listener> {
+  async listen(url: string, serves: ServedProtocols = "all"): Promise<Listener> {
     const address = parseListenUrl(url);
     const scheme = address.isTls ? { startTls: this.#tlsStarter(serves) } : { plain: serves };
     const target = await listenOptionsOf(address, this.#options.reusesPorts ?? false);
@@ -166,7 +166,7 @@ export class FrontDoor {
     return binding;
   }
 
-  /** Ends {@link FrontDoorOptions.isStarting}. */
+  /** Ends {@link ConnectionMuxOptions.isStarting}. */
   onStarted(): void {
     for (const announce of this.#announcements ?? []) announce();
     this.#announcements = undefined;
@@ -181,7 +181,7 @@ export class FrontDoor {
     const closed = this.#stopListening();
     this.#http?.drain();
     for (const socket of [...this.#undecided]) socket.destroy();
-    this.#gate.closeAll();
+    this.#handshakes.closeAll();
     const timer = this.#clock.setTimer(timeoutMs, () => this.#destroyAll());
     await this.#options.grpc.drain(timeoutMs, idleMs);
     await closed;
@@ -222,7 +222,7 @@ export class FrontDoor {
 
   /** Counts the connection in, if there is room for it. */
   #admit(socket: Socket): boolean {
-    if (this.#isClosed || this.#sockets.size >= this.#options.grpc.limits.connectionsMax) {
+    if (this.#isClosed || this.#sockets.size >= this.#options.grpc.limits.maxConnections) {
       this.#reject(socket, "limit", "too many connections");
       return false;
     }
@@ -233,7 +233,7 @@ export class FrontDoor {
     return true;
   }
 
-  #tlsStarter(serves: Serves): (socket: Socket) => void {
+  #tlsStarter(serves: ServedProtocols): (socket: Socket) => void {
     const { tls, grpc } = this.#options;
     if (tls === undefined) throw new Error("an https or unixs URL needs a certificate and a key");
     const createAcceptor = (protocols: string[]) =>
@@ -241,34 +241,34 @@ export class FrontDoor {
         tls,
         protocols,
         handshakeTimeoutMs: grpc.limits.handshakeTimeoutMs,
-        onVerdict: (socket, verdict) => this.#onSecure(socket, verdict, serves),
-        onHandshakeFailed: (socket, refusal) => this.#turnAway(socket, "handshake", refusal),
-        onRevoked: (socket, refusal) => this.#turnAway(socket, "certificate", refusal),
+        onVerified: (socket, verification) => this.#onSecure(socket, verification, serves),
+        onHandshakeFailed: (socket, rejection) => this.#destroyRejected(socket, "handshake", rejection),
+        onRevoked: (socket, rejection) => this.#destroyRejected(socket, "certificate", rejection),
       });
     const protocols = serves === "http" ? ["http/1.1"] : serves === "grpc" ? ["h2"] : ["h2", "http/1.1"];
     const startTls = createAcceptor(protocols);
     // Probes that offer both protocols, such as curl and the kubelet, must get HTTP/1.1 while HTTP/2 is not served.
     const startEarlyTls = this.#announcements === undefined ? startTls : createAcceptor(protocols.toReversed());
     return (socket) => {
-      if (this.#gate.enter(socket)) (this.#announcements === undefined ? startTls : startEarlyTls)(socket);
+      if (this.#handshakes.enter(socket)) (this.#announcements === undefined ? startTls : startEarlyTls)(socket);
       else this.#reject(socket, "limit", "too many unfinished TLS handshakes");
     };
   }
 
-  #onSecure(socket: TLSSocket, verdict: Verdict, serves: Serves): void {
-    this.#gate.leave(socket.remoteAddress, socket.remotePort);
-    if (verdict.kind === "rejected") {
-      this.#note(socket, "certificate", verdict.refusal);
-      refuse(socket, verdict.refusal.reason, this.#clock);
+  #onSecure(socket: TLSSocket, verification: ClientVerification, serves: ServedProtocols): void {
+    this.#handshakes.leave(socket.remoteAddress, socket.remotePort);
+    if (verification.kind === "rejected") {
+      this.#logRejection(socket, "certificate", verification.rejection);
+      rejectConnection(socket, verification.rejection.reason, this.#clock);
       return;
     }
-    const info = infoOf(socket, true, verdict.certificate);
+    const info = infoOf(socket, true, verification.certificate);
     if (socket.alpnProtocol === "h2") this.#serve("h2", socket, info, serves, undefined);
     else if (socket.alpnProtocol === "http/1.1") this.#serve("http/1.1", socket, info, serves, undefined);
     else this.#sniff(socket, info, serves);
   }
 
-  #sniff(socket: Socket, info: ConnectionInfo, serves: Serves, startTls?: (socket: Socket) => void): void {
+  #sniff(socket: Socket, info: ConnectionInfo, serves: ServedProtocols, startTls?: (socket: Socket) => void): void {
     const options = { clock: this.#clock, timeoutMs: this.#options.grpc.limits.handshakeTimeoutMs };
     const onDecided = (protocol: Protocol, received: Buffer): void => {
       this.#undecided.delete(socket);
@@ -285,7 +285,13 @@ export class FrontDoor {
     sniffProtocol(socket, options, onDecided, onGiveUp);
   }
 
-  #serve(protocol: Protocol, socket: Socket, info: ConnectionInfo, serves: Serves, received: Buffer | undefined): void {
+  #serve(
+    protocol: Protocol,
+    socket: Socket,
+    info: ConnectionInfo,
+    serves: ServedProtocols,
+    received: Buffer | undefined,
+  ): void {
     if (protocol === "h2" && this.#announcements !== undefined) socket.destroy();
     else if (protocol === "h2" && serves !== "http") {
       this.#options.grpc.accept(socket, info, received);
@@ -299,16 +305,16 @@ export class FrontDoor {
     else this.#reject(socket, "protocol", `${protocol} is not served here`);
   }
 
-  #reject(socket: Socket, kind: Rejection, reason: string): void {
-    this.#turnAway(socket, kind, { reason, error: reason });
+  #reject(socket: Socket, kind: RejectionKind, reason: string): void {
+    this.#destroyRejected(socket, kind, { reason, error: reason });
   }
 
-  #turnAway(socket: Socket, kind: Rejection, refusal: Refusal): void {
-    this.#note(socket, kind, refusal);
+  #destroyRejected(socket: Socket, kind: RejectionKind, rejection: Rejection): void {
+    this.#logRejection(socket, kind, rejection);
     socket.destroy();
   }
 
-  #note(socket: Socket, kind: Rejection, { reason, error }: Refusal): void {
+  #logRejection(socket: Socket, kind: RejectionKind, { reason, error }: Rejection): void {
     this.#options.onRejected?.(kind);
     const level = kind !== "limit" && isProbe(socket) ? "debug" : "warn";
     this.#logger.log(level, "rejected connection on client endpoint", {
@@ -337,8 +343,8 @@ async function bind(server: Server, target: BindOptions): Promise<void> {
     await listening(server, options);
   } catch (error) {
     // A file left by a process that is gone does not keep us out; one that somebody listens on does.
-    const isLeft = "path" in options && (error as NodeJS.ErrnoException).code === "EADDRINUSE";
-    if (!isLeft || (await isAnswered(options.path))) throw error;
+    const mayBeStale = "path" in options && (error as NodeJS.ErrnoException).code === "EADDRINUSE";
+    if (!mayBeStale || (await isListening(options.path))) throw error;
     await rm(options.path);
     await listening(server, options);
   }
@@ -358,7 +364,7 @@ function listening(
 }
 
 /** Whether anybody accepts connections on a unix socket. */
-function isAnswered(path: string): Promise<boolean> {
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path, () => {
       socket.destroy();

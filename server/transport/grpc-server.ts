@@ -29,7 +29,7 @@ import { defaultKeepalive, type KeepaliveOptions } from "./http2/keepalive.ts";
 import { completeLimits, guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 import { SlabPool } from "./output-buffer.ts";
 import { createPools, type TransportPools } from "./pools.ts";
-import { ResponseRoom } from "./send-quota.ts";
+import { SendQuota } from "./send-quota.ts";
 
 export interface GrpcServerOptions {
   /** Those that differ from the defaults of limits.ts. */
@@ -54,7 +54,7 @@ export interface GrpcServerOptions {
 const sweepIntervalMs = 1_000;
 
 /** Owner of a stream that was answered at once. */
-const nobody: StreamOwner = {
+const noopOwner: StreamOwner = {
   onData: () => undefined,
   onEnd: () => undefined,
   onAbort: () => undefined,
@@ -99,8 +99,8 @@ export class GrpcServer {
   }
 
   /** Whether waiting responses fill half of one of their pools. */
-  get isCrowded(): boolean {
-    const { small, large } = this.#pools.room;
+  get isCongested(): boolean {
+    const { small, large } = this.#pools.sendQuota;
     return small.isUnderPressure || large.isUnderPressure;
   }
 
@@ -121,7 +121,7 @@ export class GrpcServer {
   } {
     return {
       received: this.#pools.receive.usedBytes,
-      sending: this.#pools.room.usedBytes,
+      sending: this.#pools.sendQuota.usedBytes,
       requests: this.#pools.requests.usedBytes,
       headers: this.#pools.headers.usedBytes,
     };
@@ -160,7 +160,7 @@ export class GrpcServer {
       socket.destroy();
       return;
     }
-    const room = new ResponseRoom(this.#limits, this.#pools.room);
+    const room = new SendQuota(this.#limits, this.#pools.sendQuota);
     const h2: H2Connection = new H2Connection({
       socket,
       limits: this.#limits,
@@ -168,10 +168,10 @@ export class GrpcServer {
       clock: this.#clock,
       slabs: this.#slabs,
       flushQueue: this.#flushQueue,
-      room,
+      sendQuota: room,
       streamBudgets: {
         streams: new MemoryBudget(Number.POSITIVE_INFINITY, this.#pools.headers, guaranteedConnectionBytes),
-        headers: new MemoryBudget(this.#limits.headersHeldBytesMax, this.#pools.headers, guaranteedConnectionBytes),
+        headers: new MemoryBudget(this.#limits.maxHeadersHeldBytes, this.#pools.headers, guaranteedConnectionBytes),
       },
       onRequest: (stream, head) => this.#onRequest(environment, stream, head),
       onClosed: (reason) => this.#onClosed(h2, connection, reason),
@@ -179,13 +179,13 @@ export class GrpcServer {
     });
     const environment: CallEnvironment = {
       connection,
-      room,
+      sendQuota: room,
       limits: this.#limits,
       clock: this.#clock,
       deadlines: this.#deadlines,
       output: h2.session.sender.output,
       receiveBudget: new MemoryBudget(
-        this.#limits.receiveBufferBytesMax,
+        this.#limits.maxReceiveBufferBytes,
         this.#pools.receive,
         guaranteedConnectionBytes,
       ),
@@ -239,10 +239,10 @@ export class GrpcServer {
   #add(definition: CompatServiceDefinition, implementation: object, middleware: readonly ServerMiddleware[]): this {
     for (const method of methodsOf(definition, implementation)) {
       if (this.#methods.has(method.path)) throw new Error(`${method.path} is served already`);
-      const offered = withMiddleware(method, middleware);
-      this.#methods.set(method.path, offered);
+      const wrapped = withMiddleware(method, middleware);
+      this.#methods.set(method.path, wrapped);
       this.#services.add(method.service);
-      this.#options.observer?.onOffered?.(offered);
+      this.#options.observer?.onRegistered?.(wrapped);
     }
     return this;
   }
@@ -253,10 +253,10 @@ export class GrpcServer {
     }
     if (head.method !== "POST") {
       stream.sendHeaders(405, [["allow", "POST"]], true);
-      return nobody;
+      return noopOwner;
     }
     const method = this.#methods.get(head.path);
-    if (method === undefined) return this.#refuseMethod(stream, head.path);
+    if (method === undefined) return this.#rejectUnknownMethod(stream, head.path);
     if (method.requestStream) {
       const call = new StreamRequestCall(environment, stream, method, head);
       if (call.begin()) call.start();
@@ -271,7 +271,7 @@ export class GrpcServer {
     const { http } = this.#options;
     if (http === undefined) {
       stream.sendHeaders(415, [], true);
-      return nobody;
+      return noopOwner;
     }
     const exchange = new H2HttpExchange({ ...environment, handler: http }, stream, head);
     exchange.start();
@@ -279,7 +279,7 @@ export class GrpcServer {
   }
 
   /** The texts are grpc-go's. */
-  #refuseMethod(stream: H2Stream, path: string): StreamOwner {
+  #rejectUnknownMethod(stream: H2Stream, path: string): StreamOwner {
     const slash = path.lastIndexOf("/");
     const service = path.slice(1, slash);
     const name = path.slice(slash + 1);
@@ -292,7 +292,7 @@ export class GrpcServer {
       ["grpc-message", encodeGrpcMessage(details)],
     ] as const;
     stream.sendHeaders(200, fields, true);
-    return nobody;
+    return noopOwner;
   }
 
   #onError(error: unknown, path: string): void {

@@ -6,11 +6,11 @@ import { assert } from "../lib/assert.ts";
 /** Connections that send little get a small slab, so that an event that goes to thousands of them costs little memory. */
 const slabBytes = { small: 4 * 1024, large: 32 * 1024 } as const;
 /** Who sent no more than this in the latest flush is expected to send as little in the next. */
-const smallFlushBytesMax = 2 * 1024;
+const maxSmallFlushBytes = 2 * 1024;
 /** Slabs that are kept for later. */
-const slabsKeptMax = { small: 1024, large: 128 } as const;
+const maxSlabsKept = { small: 1024, large: 128 } as const;
 /** A slab with less room than this is left to the garbage collector instead of being handed on. */
-const slabRoomWorthKeepingBytes = 1024;
+const minReusableSlabBytes = 1024;
 /** Payloads from this size on are cheaper to pass by reference than to copy. */
 export const referenceBytesMin = 4096;
 
@@ -33,17 +33,17 @@ export class SlabPool {
     return slabs.pop() ?? { bytes: Buffer.allocUnsafeSlow(slabBytes[size]), position: 0 };
   }
 
-  giveBack(slab: Slab): void {
+  release(slab: Slab): void {
     const { bytes, position } = slab;
-    if (bytes.length - position < slabRoomWorthKeepingBytes) return;
+    if (bytes.length - position < minReusableSlabBytes) return;
     if (bytes.length === slabBytes.small) {
-      if (this.#small.length < slabsKeptMax.small) this.#small.push(slab);
-    } else if (bytes.length === slabBytes.large && this.#large.length < slabsKeptMax.large) this.#large.push(slab);
+      if (this.#small.length < maxSlabsKept.small) this.#small.push(slab);
+    } else if (bytes.length === slabBytes.large && this.#large.length < maxSlabsKept.large) this.#large.push(slab);
   }
 }
 
-/** Hands pieces to a socket, in order. True where the socket needs none of them any more when it returns. */
-export type WritePieces = (pieces: readonly Uint8Array[]) => boolean;
+/** Hands chunks to a socket, in order. True where the socket needs none of them any more when it returns. */
+export type WriteChunks = (chunks: readonly Uint8Array[]) => boolean;
 
 const noBytes = Buffer.alloc(0);
 
@@ -58,8 +58,8 @@ export class OutputBuffer {
   #position = 0;
   #isSmall = true;
   /** Pieces that come before the current slab's. */
-  #pieces: Uint8Array[] = [];
-  #pieceBytes = 0;
+  #chunks: Uint8Array[] = [];
+  #chunkBytes = 0;
 
   constructor(pool: SlabPool) {
     this.#pool = pool;
@@ -67,10 +67,10 @@ export class OutputBuffer {
 
   /** Bytes that wait for the next flush. */
   get waitingBytes(): number {
-    return this.#pieceBytes + this.#position - this.#start;
+    return this.#chunkBytes + this.#position - this.#start;
   }
 
-  /** Makes room for `sizeBytes` bytes in one piece and returns where in {@link bytes} they begin. */
+  /** Makes room for `sizeBytes` bytes in one chunk and returns where in {@link bytes} they begin. */
   reserve(sizeBytes: number): number {
     if (this.#position + sizeBytes > this.bytes.length) this.#nextSlab(sizeBytes);
     const start = this.#position;
@@ -91,41 +91,41 @@ export class OutputBuffer {
       this.bytes.set(bytes, at);
       return;
     }
-    this.#endPiece();
-    this.#pieces.push(bytes);
-    this.#pieceBytes += bytes.length;
+    this.#endChunk();
+    this.#chunks.push(bytes);
+    this.#chunkBytes += bytes.length;
   }
 
-  /** Hands everything to `write`, in order, and keeps nothing. `write` gets one piece unless there were large ones. */
-  flush(write: WritePieces): void {
-    this.#isSmall = this.waitingBytes <= smallFlushBytesMax;
-    this.#endPiece();
-    const pieces = this.#pieces;
+  /** Hands everything to `write`, in order, and keeps nothing. `write` gets one chunk unless there were large ones. */
+  flush(write: WriteChunks): void {
+    this.#isSmall = this.waitingBytes <= maxSmallFlushBytes;
+    this.#endChunk();
+    const chunks = this.#chunks;
     const slabs = this.#slabs;
     const current = this.bytes;
     const position = this.#position;
-    this.#pieces = [];
+    this.#chunks = [];
     this.#slabs = [];
-    this.#pieceBytes = 0;
+    this.#chunkBytes = 0;
     this.bytes = noBytes;
     this.#start = 0;
     this.#position = 0;
-    if (pieces.length === 0 || write(pieces)) for (const slab of slabs) this.#pool.giveBack(slab);
+    if (chunks.length === 0 || write(chunks)) for (const slab of slabs) this.#pool.release(slab);
     // Bytes that a socket still reads are never rewritten: what comes behind them is handed on.
-    else if (current !== noBytes) this.#pool.giveBack({ bytes: current, position });
+    else if (current !== noBytes) this.#pool.release({ bytes: current, position });
   }
 
-  #endPiece(): void {
+  #endChunk(): void {
     if (this.#position === this.#start) return;
-    const piece = this.bytes.subarray(this.#start, this.#position);
-    this.#pieces.push(piece);
-    this.#pieceBytes += piece.length;
+    const chunk = this.bytes.subarray(this.#start, this.#position);
+    this.#chunks.push(chunk);
+    this.#chunkBytes += chunk.length;
     this.#start = this.#position;
   }
 
   #nextSlab(sizeBytes: number): void {
     const small = this.#hasOutgrownSmall() ? this.#slabs.pop() : undefined;
-    if (small === undefined) this.#endPiece();
+    if (small === undefined) this.#endChunk();
     const from = this.#start;
     const to = this.#position;
     const slab = this.#takeSlab(sizeBytes + to - from, small !== undefined);
@@ -134,14 +134,14 @@ export class OutputBuffer {
     this.#start = slab.position;
     this.#position = slab.position;
     if (small === undefined) return;
-    // Copying the little that a small slab holds is cheaper than sending two pieces.
+    // Copying the little that a small slab holds is cheaper than sending two chunks.
     this.#position += small.bytes.copy(slab.bytes, slab.position, from, to);
-    this.#pool.giveBack(small);
+    this.#pool.release(small);
   }
 
-  /** A small slab is all that was used, and nothing in it is a piece yet. */
+  /** A small slab is all that was used, and nothing in it is a chunk yet. */
   #hasOutgrownSmall(): boolean {
-    return this.#pieces.length === 0 && this.#slabs.length === 1 && this.bytes.length === slabBytes.small;
+    return this.#chunks.length === 0 && this.#slabs.length === 1 && this.bytes.length === slabBytes.small;
   }
 
   #takeSlab(sizeBytes: number, isOutgrown: boolean): Slab {
@@ -149,7 +149,7 @@ export class OutputBuffer {
     const isSmall = this.#isSmall && !isOutgrown && this.#slabs.length === 0 && sizeBytes <= slabBytes.small;
     const slab = this.#pool.take(isSmall ? "small" : "large");
     if (slab.position + sizeBytes <= slab.bytes.length) return slab;
-    this.#pool.giveBack(slab);
+    this.#pool.release(slab);
     return { bytes: Buffer.allocUnsafeSlow(slab.bytes.length), position: 0 };
   }
 }

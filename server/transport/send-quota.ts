@@ -6,25 +6,25 @@ import { MemoryBudget } from "../lib/memory-budget.ts";
 import { guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 
 /** Responses above this size are large. */
-const largeBytesMin = 1024 * 1024;
+const minLargeBytes = 1024 * 1024;
 
 /** Streams never hold back messages up to this size. */
-const smallMessageBytesMax = 16 * 1024;
+const maxSmallMessageBytes = 16 * 1024;
 
 /** What handlers see of it. */
-export interface ClientRoom {
+export interface ClientSendQuota {
   /** So much waits for the client that no large response should be begun for it now. */
-  readonly isCrowded: boolean;
+  readonly isCongested: boolean;
   /** The same for any response: many small ones wait. */
-  readonly isFlooded: boolean;
+  readonly isSaturated: boolean;
   /** Calls back once it is time to look again. */
-  whenCalm(callback: () => void): void;
+  onceUncongested(callback: () => void): void;
   /** Whether a stream should hold back a message of this size. If so, `callback` is called once when to ask again. */
-  delays(bytes: number, callback: () => void): boolean;
+  shouldDelay(bytes: number, callback: () => void): boolean;
 }
 
 /** The same for all clients of a server together. */
-export class ServerRoom {
+export class ServerSendQuota {
   readonly small: MemoryBudget;
   readonly large: MemoryBudget;
 
@@ -38,43 +38,43 @@ export class ServerRoom {
   }
 }
 
-export class ResponseRoom implements ClientRoom {
+export class SendQuota implements ClientSendQuota {
   readonly #small: MemoryBudget;
   readonly #large: MemoryBudget;
   readonly #serverSmall: MemoryBudget;
   readonly #serverLarge: MemoryBudget;
 
-  constructor(limits: TransportLimits, server: ServerRoom) {
-    this.#small = new MemoryBudget(limits.sendBufferBytesMax, server.small, guaranteedConnectionBytes);
-    this.#large = new MemoryBudget(limits.sendBufferBytesMax, server.large);
+  constructor(limits: TransportLimits, server: ServerSendQuota) {
+    this.#small = new MemoryBudget(limits.maxSendBufferBytes, server.small, guaranteedConnectionBytes);
+    this.#large = new MemoryBudget(limits.maxSendBufferBytes, server.large);
     this.#serverSmall = server.small;
     this.#serverLarge = server.large;
   }
 
-  get isCrowded(): boolean {
+  get isCongested(): boolean {
     return this.#small.isUnderPressure || this.#large.isUnderPressure || this.#serverLarge.isUnderPressure;
   }
 
-  get isFlooded(): boolean {
+  get isSaturated(): boolean {
     return this.#small.isUnderPressure;
   }
 
-  whenCalm(callback: () => void): void {
-    const crowded = [this.#small, this.#large, this.#serverLarge].find((budget) => budget.isUnderPressure);
-    if (crowded === undefined) callback();
-    else crowded.onPressureRelieved(callback);
+  onceUncongested(callback: () => void): void {
+    const congested = [this.#small, this.#large, this.#serverLarge].find((budget) => budget.isUnderPressure);
+    if (congested === undefined) callback();
+    else congested.onPressureRelieved(callback);
   }
 
-  delays(bytes: number, callback: () => void): boolean {
+  shouldDelay(bytes: number, callback: () => void): boolean {
     const own = this.budgetFor(bytes);
-    if (bytes <= smallMessageBytesMax) return false;
-    const crowded = [own, this.#poolOf(own)].find((budget) => budget.isUnderPressure);
-    crowded?.onPressureRelieved(callback);
-    return crowded !== undefined;
+    if (bytes <= maxSmallMessageBytes) return false;
+    const congested = [own, this.#poolOf(own)].find((budget) => budget.isUnderPressure);
+    congested?.onPressureRelieved(callback);
+    return congested !== undefined;
   }
 
   /** Whether the responses of all clients in the pool of `budget` take so much that no client may stall. */
-  isServerCrowded(budget: MemoryBudget): boolean {
+  isServerCongested(budget: MemoryBudget): boolean {
     return this.#poolOf(budget).isUnderPressure;
   }
 
@@ -88,16 +88,16 @@ export class ResponseRoom implements ClientRoom {
 
   /** Where a response of this size counts. */
   budgetFor(bytes: number): MemoryBudget {
-    return bytes > largeBytesMin ? this.#large : this.#small;
+    return bytes > minLargeBytes ? this.#large : this.#small;
   }
 
   /** Counts a response that waits. False where too much waits already. A single one may be larger than the limit. */
   take(budget: MemoryBudget, bytes: number): boolean {
     // How large a response becomes is known only once it is there. It was begun while there was room.
     if (!this.isLarge(budget) && budget.tryReserve(bytes)) return true;
-    const isOver = this.isLarge(budget) ? budget.isFull : budget.usedBytes > 0;
+    const isExceeded = this.isLarge(budget) ? budget.isFull : budget.usedBytes > 0;
     const pool = this.#poolOf(budget);
-    if (isOver || (pool.usedBytes > 0 && pool.availableBytes <= 0)) return false;
+    if (isExceeded || (pool.usedBytes > 0 && pool.availableBytes <= 0)) return false;
     budget.reserve(bytes);
     return true;
   }

@@ -55,8 +55,8 @@ export async function run(context: CommandContext): Promise<void> {
         namespace: toBytes(flags.text("namespace")),
         isOrdered: flags.boolean("experimental-serializable-ordering"),
         limits: {
-          receiveMessageBytesMax: Number(flags.integer("max-send-bytes")) + overheadBytes,
-          streamsMax: Math.max(1, Math.min(streamsMax, Number(flags.integer("max-concurrent-streams")))),
+          maxReceiveMessageBytes: Number(flags.integer("max-send-bytes")) + overheadBytes,
+          maxStreams: Math.max(1, Math.min(streamsMax, Number(flags.integer("max-concurrent-streams")))),
         },
         keepalive: {
           clientPingIntervalMinMs: flags.durationMs("grpc-keepalive-min-time"),

@@ -1,6 +1,6 @@
 // What --auth-token means: `simple`, nothing, or `jwt,sign-method=RS512,pub-key=FILE,priv-key=FILE,ttl=10m`.
 import { type JwtSignMethod, jwtSignMethods } from "../../services/auth/jwt-sign-methods.ts";
-import type { TokenSettings } from "../../services/auth/open-tokens.ts";
+import type { TokenSettings } from "../../services/auth/token-settings.ts";
 import { parseDurationMs } from "./flag-value.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";

@@ -29,7 +29,7 @@ export function resolveConnections(table: SettingsTable, warnings: string[]): Co
       serverPingAfterMs: hasOwnPings ? intervalMs : serverPingAfterMs,
       serverPingTimeoutMs: hasOwnPings ? timeoutMs : serverPingTimeoutMs,
     },
-    streamsMax: streams > 0 ? Math.min(streams, defaultLimits.streamsMax) : defaultLimits.streamsMax,
+    streamsMax: streams > 0 ? Math.min(streams, defaultLimits.maxStreams) : defaultLimits.maxStreams,
     reusesPorts: wantsPorts && canReusePorts(),
   };
 }

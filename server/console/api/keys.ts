@@ -19,7 +19,7 @@ import type {
   KeyHistory,
   KeyPage,
   KeyRevision,
-  PutAnswer,
+  PutWireResponse,
   SearchNews,
   StoredKey,
 } from "../shared/keys.ts";
@@ -142,7 +142,7 @@ function showHistory(visit: Visit): Promise<KeyHistory> {
   return readHistory(visit.client, key, { signal: visit.signal, bytesMax, onlySinceCreation });
 }
 
-async function put({ client, body, signal }: Visit): Promise<PutAnswer> {
+async function put({ client, body, signal }: Visit): Promise<PutWireResponse> {
   const { key: id, name, value, revision } = fieldsOf(body);
   const key = nonEmpty(id === undefined && typeof name === "string" ? textToKey(name) : keyOf(id));
   return { ...named(key), revision: await putGuarded(client, key, readValue(value), revisionOf(revision), signal) };

@@ -67,7 +67,7 @@ export interface PutOrder {
   readonly revision: number;
 }
 
-export interface PutAnswer extends NamedKey {
+export interface PutWireResponse extends NamedKey {
   readonly revision: number;
 }
 

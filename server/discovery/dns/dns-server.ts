@@ -65,7 +65,7 @@ export class DnsServer {
 
   #serveUdp({ responder, metrics }: DnsServerOptions, onFault: (error: unknown) => void): void {
     const udp = this.#udp;
-    const questions = metrics.counter("quorate_discovery_dns_questions_total", { transport: "udp" });
+    const questions = metrics.counter("quorate_discovery_dns_queries_total", { transport: "udp" });
     // An answer that cannot be sent is one that got lost: its asker asks again.
     const send = (answer: Buffer | undefined, port: number, address: string): void => {
       if (answer !== undefined) udp.send(answer, port, address, ignore);
@@ -83,7 +83,7 @@ export class DnsServer {
   }
 
   #serveTcp(socket: Socket, { responder, metrics }: DnsServerOptions, onFault: (error: unknown) => void): void {
-    const questions = metrics.counter("quorate_discovery_dns_questions_total", { transport: "tcp" });
+    const questions = metrics.counter("quorate_discovery_dns_queries_total", { transport: "tcp" });
     this.#connections.add(socket);
     socket.setTimeout(idleMsMax, () => socket.destroy());
     socket.on("error", () => socket.destroy());

@@ -21,7 +21,7 @@ export class HeldQueries<Subject> {
   constructor({ countMax, clock, metrics }: HeldQueriesOptions) {
     this.#clock = clock;
     this.#countMax = countMax;
-    this.#gauge = metrics.gauge("quorate_discovery_http_held_queries");
+    this.#gauge = metrics.gauge("quorate_discovery_http_blocking_queries");
     this.#gauge.set(0);
   }
 

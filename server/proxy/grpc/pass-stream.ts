@@ -2,7 +2,7 @@
 // was sent, the member is not read.
 import type { CallContext } from "nice-grpc-common";
 import type { CallFailure, StreamCall } from "../../../sdk/index.ts";
-import { Outlet } from "../../services/grpc/response-stream.ts";
+import { ResponseStream } from "../../services/grpc/response-stream.ts";
 import { metadataOf, toServerError, type Upstream } from "./upstream.ts";
 
 /** Messages that wait for the client before the member's stream is paused. */
@@ -19,7 +19,7 @@ export function passStream(
   let call: StreamCall | undefined;
   let isPaused = false;
   let failure: CallFailure | undefined;
-  const outlet: Outlet<Uint8Array> = new Outlet({
+  const outlet: ResponseStream<Uint8Array> = new ResponseStream({
     signal: context.signal,
     next: () => waiting.shift(),
     onSent: () => {

@@ -3,8 +3,8 @@
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
-import { Inlet } from "../../services/grpc/request-stream.ts";
-import { Outlet } from "../../services/grpc/response-stream.ts";
+import { RequestStream } from "../../services/grpc/request-stream.ts";
+import { ResponseStream } from "../../services/grpc/response-stream.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import { metadataOf, rightsOf, type Upstream } from "../grpc/upstream.ts";
 
@@ -50,13 +50,13 @@ interface LeaseQueue {
 
 /** One client's stream. */
 class ClientKeepAlives {
-  readonly outlet: Outlet<EncodedMessage>;
+  readonly outlet: ResponseStream<EncodedMessage>;
   readonly #questions: Question[] = [];
-  readonly #inlet: Inlet<KeepAlive> | undefined;
+  readonly #inlet: RequestStream<KeepAlive> | undefined;
   #hasSaidAll = false;
 
   constructor(requests: AsyncIterable<KeepAlive>, context: CallContext, shared: SharedKeepAlives) {
-    this.outlet = new Outlet({
+    this.outlet = new ResponseStream({
       signal: context.signal,
       next: () => (this.#questions[0]?.answer === undefined ? undefined : this.#questions.shift()!.answer),
       onSent: () => {
@@ -68,7 +68,7 @@ class ClientKeepAlives {
         shared.leave(this);
       },
     });
-    this.#inlet = new Inlet(requests, {
+    this.#inlet = new RequestStream(requests, {
       take: (keepAlive) => {
         const question: Question = { client: this, answer: undefined };
         this.#questions.push(question);

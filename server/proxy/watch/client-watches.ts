@@ -2,8 +2,8 @@
 // them at once. A client that does not take its events is kept waiting at the member, where the history is, not here.
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import { Inlet } from "../../services/grpc/request-stream.ts";
-import { Outlet } from "../../services/grpc/response-stream.ts";
+import { RequestStream } from "../../services/grpc/request-stream.ts";
+import { ResponseStream } from "../../services/grpc/response-stream.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import { ClientWatch } from "./client-watch.ts";
@@ -45,8 +45,8 @@ export class ClientWatches {
   #queueBytes = 0;
   /** Watches that go on when the client has taken what waits. */
   readonly #held = new Set<ClientWatch>();
-  readonly #inlet: Inlet<WatchRequest> | undefined;
-  readonly outlet: Outlet<EncodedMessage>;
+  readonly #inlet: RequestStream<WatchRequest> | undefined;
+  readonly outlet: ResponseStream<EncodedMessage>;
   #nextId = 0n;
   /** Questions for progress, by number. An answer to one is an answer to those before it. */
   #progressAsked = 0;
@@ -54,7 +54,7 @@ export class ClientWatches {
 
   constructor(requests: AsyncIterable<WatchRequest>, options: ClientWatchesOptions) {
     this.#options = options;
-    this.outlet = new Outlet({
+    this.outlet = new ResponseStream({
       signal: options.context.signal,
       next: () => {
         const message = this.#queue.shift();
@@ -64,7 +64,7 @@ export class ClientWatches {
       onSent: () => this.#onSent(),
       onEnd: () => this.#onEnd(),
     });
-    this.#inlet = new Inlet(requests, {
+    this.#inlet = new RequestStream(requests, {
       take: (request) => {
         this.#take(request);
         return this.#isRoomy();

@@ -13,19 +13,19 @@ import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import type { RpcPath } from "./rpc-path.ts";
 
 /**
- * - `anybody`: no login is needed.
+ * - `anyone`: no login is needed.
  * - `user`: every user, whatever it may do.
  * - `root`: who has the role root.
  * - `own-calls`: all that it does are calls to other services in its caller's name, where they are judged.
- * - `each-message`: the stream may be opened by anybody; the service asks for every message on it.
+ * - `each-message`: the stream may be opened by anyone; the service asks for every message on it.
  * - a function: what the request wants to do, to be judged by the caller's rights.
  */
 export type AccessRule =
-  | "anybody"
+  | "anyone"
   | "user"
   | "root"
-  | "own-calls"
-  | "each-message"
+  | "delegated"
+  | "per-message"
   | ((request: never) => AccessRequest | "user" | "root");
 
 /** What a request of the KV service wants to do is what it was decoded to. */
@@ -39,7 +39,7 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/etcdserverpb.KV/Txn": operationOf,
   "/etcdserverpb.KV/Compact": "root",
 
-  "/etcdserverpb.Watch/Watch": "each-message",
+  "/etcdserverpb.Watch/Watch": "per-message",
 
   "/etcdserverpb.Lease/LeaseGrant": "user",
   "/etcdserverpb.Lease/LeaseRevoke": ({ ID }: LeaseRevokeRequest) => ({
@@ -47,7 +47,7 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
     id: ID,
     expiry: undefined,
   }),
-  "/etcdserverpb.Lease/LeaseKeepAlive": "each-message",
+  "/etcdserverpb.Lease/LeaseKeepAlive": "per-message",
   "/etcdserverpb.Lease/LeaseTimeToLive": ({ ID, keys }: LeaseTimeToLiveRequest) =>
     keys ? { kind: "lease-keys", id: ID } : "user",
   // And only who may read the keys of all of them: the service looks.
@@ -69,8 +69,8 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/etcdserverpb.Maintenance/MoveLeader": "root",
   "/etcdserverpb.Maintenance/Downgrade": "root",
 
-  "/etcdserverpb.Auth/Authenticate": "anybody",
-  "/etcdserverpb.Auth/AuthStatus": "anybody",
+  "/etcdserverpb.Auth/Authenticate": "anyone",
+  "/etcdserverpb.Auth/AuthStatus": "anyone",
   "/etcdserverpb.Auth/AuthEnable": "root",
   "/etcdserverpb.Auth/AuthDisable": "root",
   "/etcdserverpb.Auth/UserAdd": "root",
@@ -87,17 +87,17 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/etcdserverpb.Auth/RoleGrantPermission": "root",
   "/etcdserverpb.Auth/RoleRevokePermission": "root",
 
-  "/v3lockpb.Lock/Lock": "own-calls",
-  "/v3lockpb.Lock/Unlock": "own-calls",
+  "/v3lockpb.Lock/Lock": "delegated",
+  "/v3lockpb.Lock/Unlock": "delegated",
 
-  "/v3electionpb.Election/Campaign": "own-calls",
-  "/v3electionpb.Election/Proclaim": "own-calls",
-  "/v3electionpb.Election/Leader": "own-calls",
-  "/v3electionpb.Election/Observe": "own-calls",
-  "/v3electionpb.Election/Resign": "own-calls",
+  "/v3electionpb.Election/Campaign": "delegated",
+  "/v3electionpb.Election/Proclaim": "delegated",
+  "/v3electionpb.Election/Leader": "delegated",
+  "/v3electionpb.Election/Observe": "delegated",
+  "/v3electionpb.Election/Resign": "delegated",
 
-  "/grpc.health.v1.Health/Check": "anybody",
-  "/grpc.health.v1.Health/Watch": "anybody",
+  "/grpc.health.v1.Health/Check": "anyone",
+  "/grpc.health.v1.Health/Watch": "anyone",
 };
 
 /** Every path that has a row. */

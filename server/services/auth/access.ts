@@ -8,37 +8,37 @@ import { StateError } from "../../state/errors.ts";
 import type { ConnectionInfo } from "../../transport/call-context.ts";
 import { AccessError } from "./access-error.ts";
 import type { AccessRule } from "./access-table.ts";
-import { AccountChanges } from "./account-changes.ts";
-import { type Caller, KnownUser, Stranger } from "./caller.ts";
-import type { Tokens } from "./tokens.ts";
+import { AuthChangePoller } from "./auth-change-poller.ts";
+import { AnonymousUser, AuthenticatedUser, type Caller } from "./caller.ts";
+import type { TokenProvider } from "./tokens.ts";
 
 export interface AccessOptions {
   readonly clock: Clock;
   readonly state: AuthState;
-  readonly tokens: Tokens;
+  readonly tokens: TokenProvider;
   /** See {@link Replica.readBarrier}. */
   readonly readBarrier: () => Promise<void> | undefined;
 }
 
 export class Access {
-  readonly changes: AccountChanges;
+  readonly changes: AuthChangePoller;
   readonly #state: AuthState;
-  readonly #tokens: Tokens;
-  readonly #stranger: Stranger;
+  readonly #tokens: TokenProvider;
+  readonly #anonymous: AnonymousUser;
   readonly #readBarrier: AccessOptions["readBarrier"];
   /** Users that are known by their connection's certificate. */
   readonly #byConnection = new WeakMap<ConnectionInfo, Caller>();
 
   constructor({ state, tokens, clock, readBarrier }: AccessOptions) {
-    this.changes = new AccountChanges(state.auth, clock);
+    this.changes = new AuthChangePoller(state.auth, clock);
     this.#state = state;
     this.#tokens = tokens;
-    this.#stranger = new Stranger(state);
+    this.#anonymous = new AnonymousUser(state);
     this.#readBarrier = readBarrier;
   }
 
   /** Accounts are off: whoever asks may do everything. */
-  get isOpen(): boolean {
+  get isAuthDisabled(): boolean {
     return !this.#state.auth.isEnabled;
   }
 
@@ -47,18 +47,19 @@ export class Access {
    * @throws AccessError StateError
    */
   admit(rule: AccessRule, request: unknown, context: CallContext): Caller | Promise<Caller> {
-    if (!this.#state.auth.isEnabled) return this.#stranger;
-    if (rule === "anybody" || rule === "own-calls" || rule === "each-message") return this.#stranger;
+    if (!this.#state.auth.isEnabled) return this.#anonymous;
+    if (rule === "anyone" || rule === "delegated" || rule === "per-message") return this.#anonymous;
     const caller = this.callerOf(context);
-    if (caller instanceof Promise) return caller.then((known) => this.twice(() => judge(known, rule, request)));
-    return this.twice(() => judge(caller, rule, request));
+    if (caller instanceof Promise)
+      return caller.then((known) => this.retryIfDenied(() => authorize(known, rule, request)));
+    return this.retryIfDenied(() => authorize(caller, rule, request));
   }
 
   /**
-   * Asks again before anybody is denied something, with all that any member has acknowledged: this one may not have heard
+   * Asks again before anyone is denied something, with all that any member has acknowledged: this one may not have heard
    * yet of a right that was just given.
    */
-  twice<T>(decide: () => T): T | Promise<T> {
+  retryIfDenied<T>(decide: () => T): T | Promise<T> {
     try {
       return decide();
     } catch (error) {
@@ -74,7 +75,7 @@ export class Access {
    * @throws AccessError `invalid-token`, at once or later.
    */
   callerOf(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
-    if (!this.#state.auth.isEnabled) return this.#stranger;
+    if (!this.#state.auth.isEnabled) return this.#anonymous;
     const { metadata } = context;
     const token = metadata.get("token") ?? metadata.get("authorization");
     if (token !== undefined) return this.#tokens.callerOf(token.startsWith("Bearer ") ? token.slice(7) : token);
@@ -82,9 +83,9 @@ export class Access {
   }
 
   /** Who calls, for what is done in its name when the call is over; undefined where nobody is known. */
-  async authorOf(context: CallContext): Promise<Principal> {
+  async principalOf(context: CallContext): Promise<Principal> {
     try {
-      return (await this.callerOf(context)).author;
+      return (await this.callerOf(context)).principal;
     } catch (error) {
       if (error instanceof AccessError) return undefined;
       throw error;
@@ -93,16 +94,16 @@ export class Access {
 
   #callerByCertificate(connection: ConnectionInfo | undefined): Caller {
     const commonName = connection?.clientCertificate?.commonName ?? "";
-    if (connection === undefined || commonName === "") return this.#stranger;
+    if (connection === undefined || commonName === "") return this.#anonymous;
     const known = this.#byConnection.get(connection);
     if (known !== undefined) return known;
-    const caller = new KnownUser(this.#state, nameOfText(commonName));
+    const caller = new AuthenticatedUser(this.#state, nameOfText(commonName));
     this.#byConnection.set(connection, caller);
     return caller;
   }
 }
 
-function judge(caller: Caller, rule: AccessRule, request: unknown): Caller {
+function authorize(caller: Caller, rule: AccessRule, request: unknown): Caller {
   caller.check(typeof rule === "function" ? rule(request as never) : rule === "root" ? "root" : "user");
   return caller;
 }

@@ -8,19 +8,19 @@ import { AccessError } from "./access-error.ts";
 
 export interface Caller {
   /** Who is named as the author of what it writes. */
-  readonly author: Principal;
+  readonly principal: Principal;
   /**
    * @throws StateError `permission-denied`, `auth-changed`, `user-empty`
    * @throws AccessError `invalid-token` if the user's password has changed since the login.
    */
   check(request: AccessRequest | "user" | "root"): void;
   /** Like `check`, for a stream that was already authorized: the expiry of the caller's token does not end it. */
-  checkStill(request: AccessRequest): void;
+  recheck(request: AccessRequest): void;
 }
 
 /** Somebody that did not say who it is. It may do everything while accounts are off, and nothing while they are on. */
-export class Stranger implements Caller {
-  readonly author = undefined;
+export class AnonymousUser implements Caller {
+  readonly principal = undefined;
   readonly #state: AuthState;
 
   constructor(state: AuthState) {
@@ -31,7 +31,7 @@ export class Stranger implements Caller {
     if (this.#state.auth.isEnabled) throw new StateError("user-empty");
   }
 
-  checkStill(): void {
+  recheck(): void {
     this.check();
   }
 }
@@ -40,8 +40,8 @@ export class Stranger implements Caller {
 export type TokenOrigin = { readonly passwordHash: string } | { readonly authRevision: number };
 
 /** A user that has shown who it is. */
-export class KnownUser implements Caller {
-  readonly author: ByteString;
+export class AuthenticatedUser implements Caller {
+  readonly principal: ByteString;
   readonly #state: AuthState;
   /** Later auth changes invalidate the caller's access to keys. Infinite if they do not. */
   readonly #authRevision: number = Number.POSITIVE_INFINITY;
@@ -51,7 +51,7 @@ export class KnownUser implements Caller {
   /** @param origin Omitted for a user identified by a certificate, who is not affected by password changes. */
   constructor(state: AuthState, name: ByteString, origin?: TokenOrigin) {
     this.#state = state;
-    this.author = name;
+    this.principal = name;
     if (origin === undefined) return;
     if ("passwordHash" in origin) this.#passwordHash = origin.passwordHash;
     else this.#authRevision = origin.authRevision;
@@ -62,23 +62,23 @@ export class KnownUser implements Caller {
     if (!auth.isEnabled) return;
     if (typeof request !== "string") {
       if (this.#authRevision < auth.revision) throw new StateError("auth-changed");
-      this.checkStill(request);
+      this.recheck(request);
       return;
     }
-    const rights = auth.permissionsOf(this.author);
+    const rights = auth.permissionsOf(this.principal);
     if (rights === undefined || (request === "root" && !rights.isRoot)) throw new StateError("permission-denied");
     this.#checkPassword();
   }
 
-  checkStill(request: AccessRequest): void {
+  recheck(request: AccessRequest): void {
     if (!this.#state.auth.isEnabled) return;
-    authorize(this.#state, this.author, request);
+    authorize(this.#state, this.principal, request);
     this.#checkPassword();
   }
 
   #checkPassword(): void {
     const { auth } = this.#state;
-    const current = auth.permissionsOf(this.author)?.user.passwordHash;
+    const current = auth.permissionsOf(this.principal)?.user.passwordHash;
     // While no auth change is newer than a JWT, the stored password is the one it was issued for. Access to keys is
     // only granted in that state, so the hash is known for every watch.
     if (Number.isFinite(this.#authRevision) && this.#authRevision >= auth.revision) this.#passwordHash = current;

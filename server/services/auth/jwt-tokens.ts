@@ -6,9 +6,9 @@ import type { Clock } from "../../lib/clock.ts";
 import type { AuthState } from "../../state/auth/authorize.ts";
 import { nameOfText, textOfName, type User } from "../../state/auth/user-role-codec.ts";
 import { AccessError } from "./access-error.ts";
-import { type Caller, KnownUser } from "./caller.ts";
+import { AuthenticatedUser, type Caller } from "./caller.ts";
 import type { JwtSignMethod } from "./jwt-sign-methods.ts";
-import { KnownTokens, type Tokens } from "./tokens.ts";
+import { TokenCache, type TokenProvider } from "./tokens.ts";
 
 export interface JwtKeys {
   readonly signMethod: JwtSignMethod;
@@ -21,18 +21,18 @@ export interface JwtKeys {
 
 interface KnownToken {
   readonly caller: Caller;
-  readonly endsMs: number;
+  readonly expiresAtMs: number;
 }
 
 type Key = KeyObject | Uint8Array;
 
-export class JwtTokens implements Tokens {
+export class JwtTokens implements TokenProvider {
   readonly #state: AuthState;
   readonly #clock: Clock;
   readonly #keys: JwtKeys;
   readonly #signingKey: Key | undefined;
   readonly #verifyingKey: Key;
-  readonly #known = new KnownTokens<KnownToken>();
+  readonly #known = new TokenCache<KnownToken>();
 
   /** @throws Error when the keys are none, or not for this method. */
   constructor(state: AuthState, clock: Clock, keys: JwtKeys) {
@@ -47,7 +47,7 @@ export class JwtTokens implements Tokens {
   callerOf(token: string): Caller | Promise<Caller> {
     const known = this.#known.get(token);
     if (known === undefined) return this.#verify(token);
-    if (known.endsMs > this.#clock.wallMs()) return known.caller;
+    if (known.expiresAtMs > this.#clock.wallMs()) return known.caller;
     this.#known.delete(token);
     throw new AccessError("invalid-token");
   }
@@ -63,8 +63,8 @@ export class JwtTokens implements Tokens {
     if (typeof username !== "string" || username === "" || typeof revision !== "number" || exp === undefined) {
       throw new AccessError("invalid-token");
     }
-    const caller = new KnownUser(this.#state, nameOfText(username), { authRevision: revision });
-    this.#known.set(token, { caller, endsMs: exp * 1000 });
+    const caller = new AuthenticatedUser(this.#state, nameOfText(username), { authRevision: revision });
+    this.#known.set(token, { caller, expiresAtMs: exp * 1000 });
     return caller;
   }
 

@@ -1,91 +1,91 @@
 // Who waits to have a password looked at, each of which costs a tenth of a second by design. Addresses take turns, and at one
-// address its users do, so that somebody who guesses does not keep the others out. The same question is worked on once: a
+// address its users do, so that somebody who guesses does not keep the others out. The same job is worked on once: a
 // hundred clients that come back with one account wait for one answer.
 import type { Deferred } from "../../lib/deferred.ts";
 import { ReplicaError } from "../../replica/errors.ts";
-import type { PasswordAnswer, PasswordRequest } from "./password-worker.ts";
+import type { PasswordRequest, PasswordResult } from "./password-worker.ts";
 
-/** One that waits for the answer to a question. */
-export interface Asker {
-  readonly answer: Deferred<PasswordAnswer>;
+/** One that waits for the answer to a job. */
+export interface PasswordWaiter {
+  readonly result: Deferred<PasswordResult>;
   readonly signal: AbortSignal;
   /** On the process's clock. After it the client has given up. */
   readonly deadlineMs: number;
 }
 
-export interface Question {
+export interface PasswordJob {
   readonly request: PasswordRequest;
   /** Where the first asker's connection comes from, without a port. */
   readonly address: string;
   /** Whose password it is. */
   readonly user: string;
-  readonly askers: Asker[];
+  readonly waiters: PasswordWaiter[];
 }
 
 interface Address {
   waiting: number;
   /** By user, the next one first. */
-  readonly users: Map<string, Question[]>;
+  readonly users: Map<string, PasswordJob[]>;
 }
 
 export class PasswordQueue {
-  readonly #questionsMax: number;
-  readonly #questions = new Map<string, Question>();
+  readonly #maxJobs: number;
+  readonly #jobs = new Map<string, PasswordJob>();
   /** The next one first. */
   readonly #addresses = new Map<string, Address>();
 
-  /** @param questionsMax With more, the address that asks the most has its latest one refused. */
-  constructor(questionsMax: number) {
-    this.#questionsMax = questionsMax;
+  /** @param maxJobs With more, the address that asks the most has its latest one refused. */
+  constructor(maxJobs: number) {
+    this.#maxJobs = maxJobs;
   }
 
   /** Who asks what somebody waits for already shares the answer. */
-  add(question: Question): void {
-    const key = keyOf(question);
-    const same = this.#questions.get(key);
+  add(job: PasswordJob): void {
+    const key = keyOf(job);
+    const same = this.#jobs.get(key);
     if (same !== undefined) {
-      same.askers.push(...question.askers);
+      same.waiters.push(...job.waiters);
       return;
     }
-    this.#questions.set(key, question);
-    let address = this.#addresses.get(question.address);
+    this.#jobs.set(key, job);
+    let address = this.#addresses.get(job.address);
     if (address === undefined) {
       address = { waiting: 0, users: new Map() };
-      this.#addresses.set(question.address, address);
+      this.#addresses.set(job.address, address);
     }
     address.waiting += 1;
-    const ofUser = address.users.get(question.user);
-    if (ofUser === undefined) address.users.set(question.user, [question]);
-    else ofUser.push(question);
-    if (this.#questions.size > this.#questionsMax) this.#refuseOne();
+    const ofUser = address.users.get(job.user);
+    if (ofUser === undefined) address.users.set(job.user, [job]);
+    else ofUser.push(job);
+    if (this.#jobs.size > this.#maxJobs) this.#rejectOne();
   }
 
-  /** The next question; its address and its user go to the end of their rows. */
-  shift(): Question | undefined {
+  /** The next job; its address and its user go to the end of their rows. */
+  shift(): PasswordJob | undefined {
     for (const [name, address] of this.#addresses) {
       this.#addresses.delete(name);
-      for (const [user, questions] of address.users) {
-        const question = questions.shift() as Question;
+      for (const [user, jobs] of address.users) {
+        const job = jobs.shift() as PasswordJob;
         address.users.delete(user);
-        if (questions.length > 0) address.users.set(user, questions);
+        if (jobs.length > 0) address.users.set(user, jobs);
         address.waiting -= 1;
         if (address.waiting > 0) this.#addresses.set(name, address);
-        this.#questions.delete(keyOf(question));
-        return question;
+        this.#jobs.delete(keyOf(job));
+        return job;
       }
     }
     return undefined;
   }
 
-  #refuseOne(): void {
+  #rejectOne(): void {
     const [name, address] = largest(this.#addresses, ({ waiting }) => waiting);
-    const [user, questions] = largest(address.users, ({ length }) => length);
-    const refused = questions.pop() as Question;
-    if (questions.length === 0) address.users.delete(user);
+    const [user, jobs] = largest(address.users, ({ length }) => length);
+    const rejected = jobs.pop() as PasswordJob;
+    if (jobs.length === 0) address.users.delete(user);
     address.waiting -= 1;
     if (address.waiting === 0) this.#addresses.delete(name);
-    this.#questions.delete(keyOf(refused));
-    for (const { answer } of refused.askers) answer.reject(new ReplicaError("too-many-requests"));
+    this.#jobs.delete(keyOf(rejected));
+    for (const { result } of rejected.waiters) result.reject(new ReplicaError("too-many-requests"));
   }
 }
 
@@ -100,6 +100,6 @@ function largest<Value>(entries: ReadonlyMap<string, Value>, sizeOf: (value: Val
  * Questions are the same for the same user alone: otherwise two names that share an answer would show that neither has an
  * account.
  */
-function keyOf({ request, user }: Question): string {
+function keyOf({ request, user }: PasswordJob): string {
   return JSON.stringify([user, request]);
 }

@@ -8,12 +8,12 @@ export type PasswordRequest =
   | { readonly kind: "compare"; readonly password: string; readonly passwordHash: string };
 
 /** Bcrypt's text, or whether the password is the one. */
-export type PasswordAnswer = string | boolean;
+export type PasswordResult = string | boolean;
 
-function answer(request: PasswordRequest): PasswordAnswer {
+function run(request: PasswordRequest): PasswordResult {
   if (request.kind === "compare") return compareSync(request.password, request.passwordHash);
   // The same algorithm under the name that etcd's snapshots have for it.
   return hashSync(request.password, genSaltSync(request.cost).replace("$2b$", "$2a$"));
 }
 
-parentPort?.on("message", (request: PasswordRequest) => parentPort?.postMessage(answer(request)));
+parentPort?.on("message", (request: PasswordRequest) => parentPort?.postMessage(run(request)));

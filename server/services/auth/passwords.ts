@@ -6,8 +6,8 @@ import { createDeferred } from "../../lib/deferred.ts";
 import { startThread } from "../../lib/system-thread.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import { AccessError } from "./access-error.ts";
-import { PasswordQueue, type Question } from "./password-queue.ts";
-import type { PasswordAnswer, PasswordRequest } from "./password-worker.ts";
+import { type PasswordJob, PasswordQueue } from "./password-queue.ts";
+import type { PasswordRequest, PasswordResult } from "./password-worker.ts";
 
 export interface PasswordsOptions {
   readonly clock: Clock;
@@ -24,22 +24,22 @@ export interface PasswordCaller {
   readonly signal: AbortSignal;
 }
 
-const questionsMax = 1000;
+const maxJobs = 1000;
 /** Bcrypt looks at no more. */
-const passwordBytesMax = 72;
+const maxPasswordBytes = 72;
 
 export class Passwords {
   readonly #options: PasswordsOptions;
-  readonly #queue = new PasswordQueue(questionsMax);
-  #underWay: Question | undefined;
+  readonly #queue = new PasswordQueue(maxJobs);
+  #current: PasswordJob | undefined;
   #worker: Worker | undefined;
   #isClosed = false;
   /** A text of the usual cost that no password fits. */
-  readonly #nobodys: string;
+  readonly #dummyHash: string;
 
   constructor(options: PasswordsOptions) {
     this.#options = options;
-    this.#nobodys = `$2a$${String(options.cost).padStart(2, "0")}$${".".repeat(53)}`;
+    this.#dummyHash = `$2a$${String(options.cost).padStart(2, "0")}$${".".repeat(53)}`;
   }
 
   /**
@@ -48,46 +48,46 @@ export class Passwords {
    * @throws ReplicaError `too-many-requests`, `timed-out`, `stopped`
    */
   async hash(user: string, password: string, caller: PasswordCaller): Promise<string> {
-    if (Buffer.byteLength(password) > passwordBytesMax) throw new AccessError("password-too-long");
-    return (await this.#ask({ kind: "hash", password, cost: this.#options.cost }, user, caller)) as string;
+    if (Buffer.byteLength(password) > maxPasswordBytes) throw new AccessError("password-too-long");
+    return (await this.#submit({ kind: "hash", password, cost: this.#options.cost }, user, caller)) as string;
   }
 
   /**
    * Whether the text was made of this password. Takes as long where there is no text: nobody learns whether there is one.
    * @throws ReplicaError as {@link Passwords.hash}
    */
-  async isRight(
+  async verify(
     user: string,
     password: string,
     passwordHash: string | undefined,
     caller: PasswordCaller,
   ): Promise<boolean> {
     // One extra code unit keeps a surrogate pair at the boundary intact.
-    const compared = password.slice(0, passwordBytesMax + 1);
-    const request = { kind: "compare", password: compared, passwordHash: passwordHash || this.#nobodys } as const;
-    return (await this.#ask(request, user, caller)) === true && Boolean(passwordHash);
+    const compared = password.slice(0, maxPasswordBytes + 1);
+    const request = { kind: "compare", password: compared, passwordHash: passwordHash || this.#dummyHash } as const;
+    return (await this.#submit(request, user, caller)) === true && Boolean(passwordHash);
   }
 
-  #ask(request: PasswordRequest, user: string, { peer, signal }: PasswordCaller): Promise<PasswordAnswer> {
+  #submit(request: PasswordRequest, user: string, { peer, signal }: PasswordCaller): Promise<PasswordResult> {
     if (this.#isClosed) throw new ReplicaError("stopped");
     const deadlineMs = this.#options.clock.nowMs() + this.#options.timeoutMs;
-    const answer = createDeferred<PasswordAnswer>();
-    this.#queue.add({ request, address: addressOf(peer), user, askers: [{ answer, signal, deadlineMs }] });
+    const result = createDeferred<PasswordResult>();
+    this.#queue.add({ request, address: addressOf(peer), user, waiters: [{ result, signal, deadlineMs }] });
     this.#next();
-    return answer.promise;
+    return result.promise;
   }
 
   #next(): void {
-    while (this.#underWay === undefined) {
-      const question = this.#queue.shift();
-      if (question === undefined) return;
+    while (this.#current === undefined) {
+      const job = this.#queue.shift();
+      if (job === undefined) return;
       const nowMs = this.#options.clock.nowMs();
-      if (question.askers.every(({ signal, deadlineMs }) => signal.aborted || deadlineMs <= nowMs)) {
-        reject(question, "timed-out");
+      if (job.waiters.every(({ signal, deadlineMs }) => signal.aborted || deadlineMs <= nowMs)) {
+        reject(job, "timed-out");
         continue;
       }
-      this.#underWay = question;
-      this.#startedWorker().postMessage(question.request);
+      this.#current = job;
+      this.#startedWorker().postMessage(job.request);
     }
   }
 
@@ -97,20 +97,20 @@ export class Passwords {
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     worker.unref();
-    worker.on("message", (answer: PasswordAnswer) => {
-      for (const asker of this.#underWay?.askers ?? []) asker.answer.resolve(answer);
-      this.#underWay = undefined;
+    worker.on("message", (result: PasswordResult) => {
+      for (const waiter of this.#current?.waiters ?? []) waiter.result.resolve(result);
+      this.#current = undefined;
       this.#next();
     });
-    const onGone = (): void => {
+    const onExit = (): void => {
       if (this.#worker !== worker) return;
       this.#worker = undefined;
-      if (this.#underWay !== undefined) reject(this.#underWay, "stopped");
-      this.#underWay = undefined;
+      if (this.#current !== undefined) reject(this.#current, "stopped");
+      this.#current = undefined;
       this.#next();
     };
-    worker.on("error", onGone);
-    worker.on("exit", onGone);
+    worker.on("error", onExit);
+    worker.on("exit", onExit);
     this.#worker = worker;
     return worker;
   }
@@ -123,8 +123,8 @@ export class Passwords {
   }
 }
 
-function reject({ askers }: Question, reason: "timed-out" | "stopped"): void {
-  for (const { answer } of askers) answer.reject(new ReplicaError(reason));
+function reject({ waiters }: PasswordJob, reason: "timed-out" | "stopped"): void {
+  for (const { result } of waiters) result.reject(new ReplicaError(reason));
 }
 
 const addressOf = (peer: string): string => peer.replace(/:\d+$/, "");

@@ -7,20 +7,20 @@ import type { Login } from "../../replica/simple-token-table.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import type { User } from "../../state/auth/user-role-codec.ts";
 import { AccessError } from "./access-error.ts";
-import { type Caller, KnownUser } from "./caller.ts";
-import { KnownTokens, type Tokens } from "./tokens.ts";
+import { AuthenticatedUser, type Caller } from "./caller.ts";
+import { TokenCache, type TokenProvider } from "./tokens.ts";
 
 const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-const form = /^([A-Za-z]{16})\.([0-9]{1,16})$/;
+const tokenPattern = /^([A-Za-z]{16})\.([0-9]{1,16})$/;
 
 interface KnownToken {
   readonly login: Login;
   readonly caller: Caller;
 }
 
-export class SimpleTokens implements Tokens {
+export class SimpleTokens implements TokenProvider {
   readonly #replica: Replica;
-  readonly #known = new KnownTokens<KnownToken>();
+  readonly #known = new TokenCache<KnownToken>();
 
   constructor(replica: Replica) {
     this.#replica = replica;
@@ -28,27 +28,27 @@ export class SimpleTokens implements Tokens {
 
   callerOf(token: string): Caller | Promise<Caller> {
     const known = this.#known.get(token);
-    if (known === undefined) return this.#recognise(token);
-    if (this.#isGood(known.login)) return known.caller;
+    if (known === undefined) return this.#verify(token);
+    if (this.#isValid(known.login)) return known.caller;
     this.#known.delete(token);
     throw new AccessError("invalid-token");
   }
 
-  #isGood(login: Login): boolean {
+  #isValid(login: Login): boolean {
     const { machine, logins } = this.#replica;
     return machine.auth.user(login.name)?.passwordHash === login.passwordHash && logins.use(login);
   }
 
-  #recognise(token: string): Caller | Promise<Caller> {
-    const [, secret, place] = form.exec(token) ?? [];
+  #verify(token: string): Caller | Promise<Caller> {
+    const [, secret, indexText] = tokenPattern.exec(token) ?? [];
     if (secret === undefined) throw new AccessError("invalid-token");
-    const index = Number(place);
+    const index = Number(indexText);
     const digest = digestOf(secret);
     const { machine, logins } = this.#replica;
     const find = (): Caller => {
       const login = logins.find(digest);
-      if (login?.index !== index || !this.#isGood(login)) throw new AccessError("invalid-token");
-      const caller = new KnownUser(machine, login.name, { passwordHash: login.passwordHash });
+      if (login?.index !== index || !this.#isValid(login)) throw new AccessError("invalid-token");
+      const caller = new AuthenticatedUser(machine, login.name, { passwordHash: login.passwordHash });
       this.#known.set(token, { login, caller });
       return caller;
     };

@@ -2,7 +2,7 @@
 import type { User } from "../../state/auth/user-role-codec.ts";
 import type { Caller } from "./caller.ts";
 
-export interface Tokens {
+export interface TokenProvider {
   /**
    * Who shows this token. At once where it was shown before.
    * @throws AccessError `invalid-token`, at once or later.
@@ -17,7 +17,7 @@ export interface Tokens {
 }
 
 /** Tokens that were found to be good, by their text; the oldest go when there are too many. */
-export class KnownTokens<Known> {
+export class TokenCache<Known> {
   readonly #byToken = new Map<string, Known>();
 
   get(token: string): Known | undefined {
@@ -25,7 +25,7 @@ export class KnownTokens<Known> {
   }
 
   set(token: string, known: Known): void {
-    if (this.#byToken.size >= knownMax) {
+    if (this.#byToken.size >= maxCachedTokens) {
       for (const oldest of this.#byToken.keys()) {
         this.#byToken.delete(oldest);
         break;
@@ -39,4 +39,4 @@ export class KnownTokens<Known> {
   }
 }
 
-const knownMax = 10_000;
+const maxCachedTokens = 10_000;

@@ -6,15 +6,15 @@ import { ServerError, Status } from "nice-grpc-common";
 const keptCodes: ReadonlySet<Status> = new Set([Status.UNAVAILABLE, Status.UNAUTHENTICATED]);
 
 /** Passes a call's result on, and its errors as a client knows them from these services. */
-export async function asRecipe<T>(result: Promise<T>): Promise<T> {
+export async function withConcurrencyErrors<T>(result: Promise<T>): Promise<T> {
   try {
     return await result;
   } catch (error) {
-    throw toRecipeError(error);
+    throw toConcurrencyError(error);
   }
 }
 
-export function toRecipeError(error: unknown): unknown {
+export function toConcurrencyError(error: unknown): unknown {
   if (!(error instanceof ServerError) || keptCodes.has(error.code)) return error;
   return new ServerError(Status.UNKNOWN, error.details);
 }

@@ -12,7 +12,7 @@ import type { Replica } from "../../replica/replica.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
 import { decodeTxn } from "../../state/request-codec.ts";
 
-export interface DeparturesOptions {
+export interface WaiterCleanupOptions {
   readonly replica: Pick<Replica, "propose" | "proposeInternal">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -20,24 +20,24 @@ export interface DeparturesOptions {
 
 const pauseMs = { first: 50, most: 2000 } as const;
 
-export class Departures {
-  readonly #options: DeparturesOptions;
-  readonly #underWay = new Set<Promise<void>>();
+export class WaiterCleanup {
+  readonly #options: WaiterCleanupOptions;
+  readonly #pending = new Set<Promise<void>>();
   readonly #stop = new AbortController();
 
-  constructor(options: DeparturesOptions) {
+  constructor(options: WaiterCleanupOptions) {
     this.#options = options;
   }
 
   /** Carries out `request` in the name of its author. It must be safe to repeat. */
-  commit(request: Partial<TxnRequest>, author: Principal): void {
+  commit(request: Partial<TxnRequest>, principal: Principal): void {
     const bytes = TxnRequest.encode(TxnRequest.create(request)).finish();
-    this.#add(() => this.#options.replica.propose(decodeTxn(new WireReader(bytes)), bytes, author));
+    this.#add(() => this.#options.replica.propose(decodeTxn(new WireReader(bytes)), bytes, principal));
   }
 
   /** Ends a lease, and what is attached to it. */
-  revokeLease(id: bigint, author: Principal): void {
-    this.#add(() => this.#options.replica.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, author));
+  revokeLease(id: bigint, principal: Principal): void {
+    this.#add(() => this.#options.replica.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, principal));
   }
 
   /**
@@ -45,24 +45,24 @@ export class Departures {
    * @param isLast Resolves when there will be no further departure.
    */
   async settle(timeoutMs: number, isLast: Promise<void>): Promise<void> {
-    const isOver = createDeferred<void>();
-    const timer = this.#options.clock.setTimer(timeoutMs, isOver.resolve);
-    await Promise.race([isOver.promise, isLast.then(() => this.#settled())]);
+    const timeout = createDeferred<void>();
+    const timer = this.#options.clock.setTimer(timeoutMs, timeout.resolve);
+    await Promise.race([timeout.promise, isLast.then(() => this.#settled())]);
     timer.cancel();
     this.#stop.abort();
   }
 
   async #settled(): Promise<void> {
-    while (this.#underWay.size > 0) await Promise.all(this.#underWay);
+    while (this.#pending.size > 0) await Promise.all(this.#pending);
   }
 
   #add(work: () => Promise<unknown>): void {
-    const done = this.#persist(work).finally(() => this.#underWay.delete(done));
-    this.#underWay.add(done);
+    const done = this.#retry(work).finally(() => this.#pending.delete(done));
+    this.#pending.add(done);
   }
 
   /** An outcome is an outcome: what is refused by the state is not there to be taken away. */
-  async #persist(work: () => Promise<unknown>): Promise<void> {
+  async #retry(work: () => Promise<unknown>): Promise<void> {
     const { clock, logger } = this.#options;
     const { signal } = this.#stop;
     for (let delayMs: number = pauseMs.first; !signal.aborted; delayMs = Math.min(delayMs * 2, pauseMs.most)) {

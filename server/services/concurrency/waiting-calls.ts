@@ -6,17 +6,17 @@ import { AbortError } from "../../lib/abort.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import type { ConnectionInfo } from "../../transport/call-context.ts";
 import type { LocalCaller } from "../local-calls.ts";
-import type { Departures } from "./waiter-cleanup.ts";
+import type { WaiterCleanup } from "./waiter-cleanup.ts";
 
 export class WaitingCalls {
   /** For what a call leaves behind. */
-  readonly departures: Departures;
-  readonly #ends = new Set<() => void>();
+  readonly cleanup: WaiterCleanup;
+  readonly #cancels = new Set<() => void>();
   #isStopped = false;
   #onEmpty: (() => void) | undefined;
 
-  constructor(departures: Departures) {
-    this.departures = departures;
+  constructor(cleanup: WaiterCleanup) {
+    this.cleanup = cleanup;
   }
 
   /**
@@ -27,19 +27,19 @@ export class WaitingCalls {
     if (this.#isStopped) throw new ReplicaError("stopped");
     // Not AbortSignal.any with a signal that lives as long as the member: it would remember every call.
     const controller = new AbortController();
-    const end = (): void => controller.abort(new AbortError());
+    const cancel = (): void => controller.abort(new AbortError());
     const { signal } = context;
-    if (signal.aborted) end();
-    else signal.addEventListener("abort", end);
-    this.#ends.add(end);
+    if (signal.aborted) cancel();
+    else signal.addEventListener("abort", cancel);
+    this.#cancels.add(cancel);
     try {
       return await work({ ...callerOf(context), signal: controller.signal });
     } catch (error) {
       throw this.#isStopped && !signal.aborted ? new ReplicaError("stopped") : error;
     } finally {
-      this.#ends.delete(end);
-      if (this.#ends.size === 0) this.#onEmpty?.();
-      signal.removeEventListener("abort", end);
+      this.#cancels.delete(cancel);
+      if (this.#cancels.size === 0) this.#onEmpty?.();
+      signal.removeEventListener("abort", cancel);
     }
   }
 
@@ -50,11 +50,11 @@ export class WaitingCalls {
   async stop(timeoutMs: number): Promise<void> {
     this.#isStopped = true;
     const isEmpty = new Promise<void>((resolve) => {
-      if (this.#ends.size === 0) resolve();
+      if (this.#cancels.size === 0) resolve();
       else this.#onEmpty = resolve;
     });
-    for (const end of this.#ends) end();
-    await this.departures.settle(timeoutMs, isEmpty);
+    for (const cancel of this.#cancels) cancel();
+    await this.cleanup.settle(timeoutMs, isEmpty);
   }
 }
 

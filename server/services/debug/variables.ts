@@ -2,7 +2,7 @@
 import { getHeapStatistics } from "node:v8";
 import { descriptorsMax } from "../../lib/system-descriptors.ts";
 import type { Replica } from "../../replica/replica.ts";
-import { shownArguments } from "./debug-pages.ts";
+import { redactedArguments } from "./debug-handler.ts";
 
 const hex = (id: bigint | undefined): string => (id ?? 0n).toString(16);
 const roles = {
@@ -17,7 +17,7 @@ export function debugVariables(replica: Pick<Replica, "raftStatus">): { readonly
   const limit = descriptorsMax();
   const { id, term, vote, commit, leader, role, applied, progress, transferee } = replica.raftStatus();
   return {
-    cmdline: shownArguments(),
+    cmdline: redactedArguments(),
     file_descriptor_limit: Number.isFinite(limit) ? limit : 0,
     memstats: memoryStatistics(),
     "raft.status": {

@@ -9,7 +9,7 @@ export const httpStatusOf = ({ code }: GrpcStatus): number => httpStatuses[code]
 export const errorJson = ({ code, details }: GrpcStatus): string => JSON.stringify({ code, message: details });
 
 /** What the client gets to see of an error. One that is a fault of ours is thrown on: it has no status. */
-export function statusToTell(error: unknown, signal: AbortSignal): GrpcStatus {
+export function clientStatusOf(error: unknown, signal: AbortSignal): GrpcStatus {
   const status = statusOfError(error, abortKindOf(signal));
   if (status === undefined) throw error;
   return status;

@@ -14,9 +14,9 @@ import { guaranteedConnectionBytes } from "../../transport/limits.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { methodAt } from "./gateway-paths.ts";
-import { errorJson, httpStatusOf, notFound, statusToTell, wrongMethod } from "./gateway-status.ts";
-import { type JsonAnswerOptions, toBody, toLine } from "./json-answer.ts";
-import { JsonRequest, RefusedRequest } from "./json-request.ts";
+import { clientStatusOf, errorJson, httpStatusOf, notFound, wrongMethod } from "./gateway-status.ts";
+import { JsonRequest, RequestTooLargeError } from "./json-request.ts";
+import { type JsonResponseOptions, toBody, toLine } from "./json-response.ts";
 import { JsonError } from "./json-values.ts";
 
 export interface GatewayOptions {
@@ -35,7 +35,7 @@ interface Call {
   readonly isRequestStream: boolean;
   readonly body: JsonRequest;
   readonly caller: LocalCaller;
-  readonly answers: JsonAnswerOptions;
+  readonly encoding: JsonResponseOptions;
 }
 
 const headers = { "content-type": "application/json" };
@@ -57,31 +57,31 @@ export function createGateway({ calls, callers, messageBytesMax, bodyPool, clock
       budget,
       clock,
     });
-    const answers = { type: shape.response, room: caller.room, clock };
-    const call = { method, isRequestStream: shape.requestStream, body, caller, answers };
+    const encoding = { type: shape.response, sendQuota: caller.sendQuota, clock };
+    const call = { method, isRequestStream: shape.requestStream, body, caller, encoding };
     try {
-      return shape.responseStream ? await answerStream(calls, call) : await answerOnce(calls, call);
+      return shape.responseStream ? await handleStream(calls, call) : await handleUnary(calls, call);
     } catch (error) {
       body.release();
       // One that goes on and on is cut off instead.
       if (!shape.requestStream) await body.finish().catch(() => undefined);
       if (error instanceof JsonError) return failure({ code: statusCode.invalidArgument, details: error.message });
-      if (error instanceof RefusedRequest) return failure(error.status);
-      return failure(statusToTell(error, request.signal));
+      if (error instanceof RequestTooLargeError) return failure(error.status);
+      return failure(clientStatusOf(error, request.signal));
     }
   };
 }
 
-async function answerOnce(calls: LocalCalls, { method, body, caller, answers }: Call): Promise<HttpResponse> {
+async function handleUnary(calls: LocalCalls, { method, body, caller, encoding }: Call): Promise<HttpResponse> {
   const message = await body.next();
   // What follows the message is nobody's.
   await body.finish();
-  const answer = await calls.unary(method, message ?? new Uint8Array(), caller);
+  const response = await calls.unary(method, message ?? new Uint8Array(), caller);
   body.release();
-  return { status: 200, headers, body: toBody(answer, answers) };
+  return { status: 200, headers, body: toBody(response, encoding) };
 }
 
-async function answerStream(calls: LocalCalls, call: Call): Promise<HttpResponse> {
+async function handleStream(calls: LocalCalls, call: Call): Promise<HttpResponse> {
   const { method, isRequestStream, body, caller } = call;
   // The response's body is never iterated if the client has already left, so its `finally` block is not enough.
   caller.signal.addEventListener("abort", () => body.release(), { once: true });
@@ -94,12 +94,12 @@ async function answerStream(calls: LocalCalls, call: Call): Promise<HttpResponse
     return { status: 200, headers, body: toLines(response, responses, call) };
   } catch (error) {
     body.release();
-    const status = statusToTell(error, caller.signal);
+    const status = clientStatusOf(error, caller.signal);
     return { status: httpStatusOf(status), headers, body: errorLine(status) };
   }
 }
 
-/** All messages of the request. One that cannot be read ends them and not the answers, as in etcd. */
+/** All messages of the request. One that cannot be read ends them and not the encoding, as in etcd. */
 async function* remaining(first: Uint8Array | undefined, body: JsonRequest): AsyncGenerator<Uint8Array> {
   try {
     for (let message = first; message !== undefined; message = await body.next()) yield message;
@@ -113,14 +113,14 @@ async function* remaining(first: Uint8Array | undefined, body: JsonRequest): Asy
 async function* toLines(
   first: IteratorResult<Uint8Array, void>,
   responses: AsyncGenerator<Uint8Array, void>,
-  { body, caller, answers }: Call,
+  { body, caller, encoding }: Call,
 ): AsyncGenerator<string> {
   try {
     for (let response = first; response.done !== true; response = await responses.next()) {
-      yield* toLine(response.value, answers);
+      yield* toLine(response.value, encoding);
     }
   } catch (error) {
-    yield errorLine(statusToTell(error, caller.signal));
+    yield errorLine(clientStatusOf(error, caller.signal));
   } finally {
     body.release();
     await responses.return();

@@ -18,8 +18,8 @@ export interface JsonRequestOptions {
 }
 
 /** The request is refused for its size. */
-export class RefusedRequest extends Error {
-  override readonly name = "RefusedRequest";
+export class RequestTooLargeError extends Error {
+  override readonly name = "RequestTooLargeError";
   readonly status: GrpcStatus;
 
   constructor(details: string) {
@@ -31,7 +31,7 @@ export class RefusedRequest extends Error {
 export class JsonRequest {
   readonly #options: JsonRequestOptions;
   /** Never told to return: that would close the connection before it had its answer. */
-  readonly #pieces: AsyncIterator<Uint8Array>;
+  readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #values = new JsonValues();
   readonly #textBytesMax: number;
   #complete: string[] = [];
@@ -39,14 +39,14 @@ export class JsonRequest {
 
   constructor(request: HttpRequest, options: JsonRequestOptions) {
     this.#options = options;
-    this.#pieces = request.body[Symbol.asyncIterator]();
+    this.#chunks = request.body[Symbol.asyncIterator]();
     // Base64 takes four characters for three bytes; names and spaces take some more.
     this.#textBytesMax = Math.ceil((options.messageBytesMax * 4) / 3) + 64 * 1024;
   }
 
   /**
    * The next message in wire form; undefined when there are no more. Only one at a time may be asked for.
-   * @throws JsonError RefusedRequest
+   * @throws JsonError RequestTooLargeError
    */
   async next(): Promise<Uint8Array | undefined> {
     const json = await this.#nextValue();
@@ -60,7 +60,9 @@ export class JsonRequest {
     }
     const message = step.value;
     if (message.length > messageBytesMax) {
-      throw new RefusedRequest(`grpc: received message larger than max (${message.length} vs. ${messageBytesMax})`);
+      throw new RequestTooLargeError(
+        `grpc: received message larger than max (${message.length} vs. ${messageBytesMax})`,
+      );
     }
     return message;
   }
@@ -68,8 +70,8 @@ export class JsonRequest {
   /** Reads on to the end of the body, whatever it is: the connection can be used again only then. */
   async finish(): Promise<void> {
     let passedBytes = 0;
-    for (let piece = await this.#pieces.next(); piece.done !== true; piece = await this.#pieces.next()) {
-      passedBytes += piece.value.length;
+    for (let chunk = await this.#chunks.next(); chunk.done !== true; chunk = await this.#chunks.next()) {
+      passedBytes += chunk.value.length;
       if (passedBytes > this.#textBytesMax) throw this.#tooLarge();
     }
   }
@@ -83,21 +85,22 @@ export class JsonRequest {
   async #nextValue(): Promise<string | undefined> {
     while (this.#complete.length === 0) {
       if (!this.#values.hasBegun) this.release();
-      const piece = await this.#pieces.next();
-      if (piece.done === true) return this.#values.end();
-      this.#hold(piece.value.length);
-      this.#complete = this.#values.push(byteStringFrom(piece.value));
+      const chunk = await this.#chunks.next();
+      if (chunk.done === true) return this.#values.end();
+      this.#hold(chunk.value.length);
+      this.#complete = this.#values.push(byteStringFrom(chunk.value));
     }
     return this.#complete.shift();
   }
 
   #hold(bytes: number): void {
     if (this.#heldBytes + bytes > this.#textBytesMax) throw this.#tooLarge();
-    if (!this.#options.budget.tryReserve(bytes)) throw new RefusedRequest("too many request bytes wait to be served");
+    if (!this.#options.budget.tryReserve(bytes))
+      throw new RequestTooLargeError("too many request bytes wait to be served");
     this.#heldBytes += bytes;
   }
 
-  #tooLarge(): RefusedRequest {
-    return new RefusedRequest(`request body larger than ${this.#textBytesMax} bytes`);
+  #tooLarge(): RequestTooLargeError {
+    return new RequestTooLargeError(`request body larger than ${this.#textBytesMax} bytes`);
   }
 }

@@ -1,4 +1,4 @@
-// Finds the JSON values in a body that comes in pieces, one after the other, and checks their syntax on the way: what is
+// Finds the JSON values in a body that comes in chunks, one after the other, and checks their syntax on the way: what is
 // handed on is well-formed. Faults are told in the words of Go's encoding/json, which etcd's clients see. Text is one
 // character per byte.
 
@@ -8,7 +8,7 @@ export class JsonError extends Error {
 }
 
 /** Arrays and objects inside one another. */
-const depthMax = 10_000;
+const maxDepth = 10_000;
 
 /** What the next character has to be part of. */
 type Expected =
@@ -49,24 +49,24 @@ export class JsonValues {
   #literal = "";
   /** Characters of the literal that were there, or hexadecimal digits that are to come. */
   #count = 0;
-  /** The value that has begun, without its last piece; undefined between two values. */
+  /** The value that has begun, without its last chunk; undefined between two values. */
   #begun: string[] | undefined;
   #fault: JsonError | undefined;
 
-  /** Whether the pieces so far end inside a value. */
+  /** Whether the chunks so far end inside a value. */
   get hasBegun(): boolean {
     return this.#begun !== undefined;
   }
 
   /**
-   * Takes the next piece of the body. Returns the values that end in it, without spaces around them.
+   * Takes the next chunk of the body. Returns the values that end in it, without spaces around them.
    * @throws JsonError What is wrong behind a value is thrown when more is asked for.
    */
-  push(piece: string): string[] {
+  push(chunk: string): string[] {
     if (this.#fault !== undefined) throw this.#fault;
     const values: string[] = [];
     try {
-      this.#split(piece, values);
+      this.#split(chunk, values);
     } catch (error) {
       if (values.length === 0 || !(error instanceof JsonError)) throw error;
       this.#fault = error;
@@ -74,24 +74,24 @@ export class JsonValues {
     return values;
   }
 
-  #split(piece: string, values: string[]): void {
+  #split(chunk: string, values: string[]): void {
     let start = 0;
-    for (let at = 0; at < piece.length; ) {
+    for (let at = 0; at < chunk.length; ) {
       if (this.#begun === undefined) {
-        at = skip(spaces, piece, at);
-        if (at === piece.length) return;
+        at = skip(spaces, chunk, at);
+        if (at === chunk.length) return;
         start = at;
         this.#begun = [];
       }
-      const next = this.#read(piece, at);
+      const next = this.#read(chunk, at);
       if (next > at) at = next;
       // Nothing of a number's follower belongs to the number, and the state has moved on.
       if (this.#isComplete) {
-        values.push(this.#take(piece.slice(start, at)));
+        values.push(this.#take(chunk.slice(start, at)));
         start = at;
       }
     }
-    this.#begun?.push(piece.slice(start));
+    this.#begun?.push(chunk.slice(start));
   }
 
   /** The body has ended. Returns the value that ends with it: a number has no end of its own. @throws JsonError */
@@ -115,11 +115,11 @@ export class JsonValues {
   }
 
   /** Reads what can be read at once. Returns where it ends, which may be where it began. */
-  #read(piece: string, at: number): number {
-    const character = piece[at] as string;
+  #read(chunk: string, at: number): number {
+    const character = chunk[at] as string;
     switch (this.#expected) {
       case "string":
-        return this.#readString(piece, at);
+        return this.#readString(chunk, at);
       case "escape":
         if (character === "u") {
           this.#expected = "hexadecimal";
@@ -149,9 +149,9 @@ export class JsonValues {
       case "exponent-digits":
         return this.#readNumber(character, at);
       default: {
-        const next = skip(spaces, piece, at);
-        if (next < piece.length) this.#begin(piece[next] as string);
-        return Math.min(next + 1, piece.length);
+        const next = skip(spaces, chunk, at);
+        if (next < chunk.length) this.#begin(chunk[next] as string);
+        return Math.min(next + 1, chunk.length);
       }
     }
   }
@@ -203,7 +203,7 @@ export class JsonValues {
       this.#expected = "string";
       this.#isKey = false;
     } else if (character === "{" || character === "[") {
-      if (this.#open.length === depthMax) throw invalid(character, "exceeded max depth");
+      if (this.#open.length === maxDepth) throw invalid(character, "exceeded max depth");
       this.#open.push(character === "{");
       this.#expected = character === "{" ? "first-key" : "first-element";
     } else if (character === "-") this.#expected = "minus";
@@ -227,10 +227,10 @@ export class JsonValues {
     this.#expected = this.#open.at(-1) === true ? "after-member" : "after-element";
   }
 
-  #readString(piece: string, at: number): number {
-    const end = skip(ordinaryText, piece, at);
-    if (end === piece.length) return end;
-    const character = piece[end] as string;
+  #readString(chunk: string, at: number): number {
+    const end = skip(ordinaryText, chunk, at);
+    if (end === chunk.length) return end;
+    const character = chunk[end] as string;
     if (character === "\\") this.#expected = "escape";
     else if (character !== '"') throw invalid(character, "in string literal");
     else if (this.#isKey) this.#expected = "colon";

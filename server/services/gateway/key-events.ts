@@ -7,16 +7,16 @@ import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { discardBody, type HttpHandler, type HttpRequest, textResponse } from "../../transport/http/http-handler.ts";
-import { type BasicAccounts, challenge, isUnknownCaller } from "../basic-auth.ts";
+import { type BasicAuth, challenge, isUnknownCaller } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { changesText, idText, keysText, noticeText } from "./event-text.ts";
-import { errorJson, httpStatusOf, statusToTell } from "./gateway-status.ts";
+import { clientStatusOf, errorJson, httpStatusOf } from "./gateway-status.ts";
 
 export interface KeyEventsOptions {
   readonly calls: LocalCalls;
   readonly callers: HttpCallers;
-  readonly accounts: BasicAccounts;
+  readonly basicAuth: BasicAuth;
   readonly clock: Clock;
   /** Time between two signs of life on a quiet stream. */
   readonly keepAliveMs?: number;
@@ -35,7 +35,7 @@ const headers = {
 };
 
 /** What is followed. */
-interface Wanted {
+interface Subscription {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
   /** Tell changes from here on; undefined: begin with the keys that are there. */
@@ -46,20 +46,20 @@ export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
   return async (request) => {
     await discardBody(request);
     if (request.method !== "GET") return { ...textResponse(405, "Method Not Allowed"), headers: { allow: "GET" } };
-    const wanted = wantedBy(request);
-    if (wanted === undefined) return textResponse(400, usage);
+    const subscription = parseSubscription(request);
+    if (subscription === undefined) return textResponse(400, usage);
     const { signal } = request;
     const authorization = request.headers.get("authorization");
     try {
-      const caller = await options.accounts.resolve(options.callers.callerOf(request), authorization);
-      const events = follow(options, wanted, caller);
+      const caller = await options.basicAuth.resolve(options.callers.callerOf(request), authorization);
+      const events = streamEvents(options, subscription, caller);
       // Until there is an event, a refusal can still have its status.
       const first = await events.next();
       return { status: 200, headers, body: rest(first, events, signal) };
     } catch (error) {
-      const status = statusToTell(error, signal);
+      const status = clientStatusOf(error, signal);
       // The next request asks for another token.
-      if (status.code === Status.UNAUTHENTICATED) options.accounts.forget(authorization);
+      if (status.code === Status.UNAUTHENTICATED) options.basicAuth.invalidate(authorization);
       const json = { "content-type": "application/json" };
       // A browser asks for a name and a password when it is told so.
       if (isUnknownCaller(status)) return { status: 401, headers: { ...json, ...challenge }, body: errorJson(status) };
@@ -68,16 +68,16 @@ export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
   };
 }
 
-function wantedBy({ target, headers: fields }: HttpRequest): Wanted | undefined {
+function parseSubscription({ target, headers: fields }: HttpRequest): Subscription | undefined {
   const { pathname, searchParams } = new URL(target, "http://member");
   const prefix = searchParams.get("prefix");
   const key = searchParams.get("key");
-  const told = fields.get("last-event-id");
-  const revision = told === undefined || told === "" ? searchParams.get("revision") : told;
+  const lastEventId = fields.get("last-event-id");
+  const revision = lastEventId === undefined || lastEventId === "" ? searchParams.get("revision") : lastEventId;
   const isKnown = [...searchParams.keys()].every((name) => ["prefix", "key", "revision"].includes(name));
   const isNumber = revision === null || /^\d{1,15}$/.test(revision);
   if (pathname !== "/events" || !isKnown || !isNumber || (prefix === null) === (key === null)) return undefined;
-  const fromRevision = revision === null ? undefined : BigInt(revision) + (revision === told ? 1n : 0n);
+  const fromRevision = revision === null ? undefined : BigInt(revision) + (revision === lastEventId ? 1n : 0n);
   if (key !== null) return { key: Buffer.from(key), rangeEnd: new Uint8Array(), fromRevision };
   const start = byteStringFrom(Buffer.from(prefix ?? ""));
   return { key: bytesOf(start === "" ? "\0" : start), rangeEnd: bytesOf(endOfPrefix(start) ?? "\0"), fromRevision };
@@ -92,22 +92,22 @@ async function* rest(
     for (let event = first; event.done !== true; event = await events.next()) yield event.value;
   } catch (error) {
     // The client comes back by itself, and is then told with a status.
-    const { details } = statusToTell(error, signal);
+    const { details } = clientStatusOf(error, signal);
     yield noticeText("ended", { reason: details });
   } finally {
     await events.return();
   }
 }
 
-async function* follow(
+async function* streamEvents(
   options: KeyEventsOptions,
-  wanted: Wanted,
+  subscription: Subscription,
   caller: LocalCaller,
 ): AsyncGenerator<string, void, undefined> {
-  let { fromRevision } = wanted;
+  let { fromRevision } = subscription;
   for (;;) {
-    fromRevision ??= (yield* tellKeys(options, wanted, caller)) + 1n;
-    const compactRevision = yield* tellChanges(options, { ...wanted, fromRevision }, caller);
+    fromRevision ??= (yield* streamKeys(options, subscription, caller)) + 1n;
+    const compactRevision = yield* streamChanges(options, { ...subscription, fromRevision }, caller);
     if (compactRevision === undefined) return;
     // What was deleted since then nobody can tell: the client forgets what it has and is told everything anew.
     yield noticeText("compacted", { compact_revision: Number(compactRevision) });
@@ -116,9 +116,9 @@ async function* follow(
 }
 
 /** The keys that are there. Returns the revision that they were read at. */
-async function* tellKeys(
+async function* streamKeys(
   { calls }: KeyEventsOptions,
-  { key, rangeEnd }: Wanted,
+  { key, rangeEnd }: Subscription,
   caller: LocalCaller,
 ): AsyncGenerator<string, bigint, undefined> {
   const request = RangeRequest.encode(RangeRequest.fromPartial({ key, rangeEnd })).finish();
@@ -137,15 +137,15 @@ async function* tellKeys(
 }
 
 /** What changes from a revision on. Returns the compact revision where that is too long ago, undefined at the end. */
-async function* tellChanges(
+async function* streamChanges(
   options: KeyEventsOptions,
-  wanted: Wanted,
+  subscription: Subscription,
   caller: LocalCaller,
 ): AsyncGenerator<string, bigint | undefined, undefined> {
-  const over = new AbortController();
-  const signal = AbortSignal.any([over.signal, caller.signal]);
+  const done = new AbortController();
+  const signal = AbortSignal.any([done.signal, caller.signal]);
   try {
-    const requests = watchRequests(options, wanted, signal);
+    const requests = watchRequests(options, subscription, signal);
     for await (const bytes of options.calls.stream("/etcdserverpb.Watch/Watch", requests, caller)) {
       const { created, canceled, compactRevision, cancelReason, events, header } = WatchResponse.decode(bytes);
       if (canceled && compactRevision > 0n) return compactRevision;
@@ -157,14 +157,14 @@ async function* tellChanges(
     }
     return undefined;
   } finally {
-    over.abort();
+    done.abort();
   }
 }
 
 /** One watch, and from time to time the question how far it is: the answer keeps the connection and the client's id alive. */
 async function* watchRequests(
   { clock, keepAliveMs = keepAliveMsDefault }: KeyEventsOptions,
-  { key, rangeEnd, fromRevision = 0n }: Wanted,
+  { key, rangeEnd, fromRevision = 0n }: Subscription,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const create = { key, rangeEnd, startRevision: fromRevision };

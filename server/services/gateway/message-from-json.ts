@@ -7,7 +7,7 @@ import { type Field, type Message, messageOf } from "./message-shapes.ts";
 import { parseInteger } from "./parse-integer.ts";
 
 /** Messages inside one another: a txn in a txn is two. */
-const depthMax = 1_000;
+const maxDepth = 1_000;
 /** Values read between two breaks. */
 const valuesPerStep = 4_096;
 
@@ -39,7 +39,7 @@ class JsonReader {
   }
 
   *readMessage({ byName }: Message): Generator<undefined, void, undefined> {
-    if (++this.#depth > depthMax) throw new JsonError("proto: exceeded max recursion depth");
+    if (++this.#depth > maxDepth) throw new JsonError("proto: exceeded max recursion depth");
     if (this.#json[this.#at] !== "{") throw this.#unexpected();
     this.#at++;
     let seen = 0;
@@ -205,11 +205,11 @@ class JsonReader {
   }
 
   #syntaxError(at: number, problem: string): JsonError {
-    return new JsonError(`proto: syntax error ${placeOf(this.#json, at)}: ${problem}`);
+    return new JsonError(`proto: syntax error ${positionOf(this.#json, at)}: ${problem}`);
   }
 
   #error(at: number, problem: string): JsonError {
-    return new JsonError(`proto: ${placeOf(this.#json, at)}: ${problem}`);
+    return new JsonError(`proto: ${positionOf(this.#json, at)}: ${problem}`);
   }
 }
 
@@ -218,7 +218,7 @@ const isAscii = /^[\0-\x7f]*$/;
 const loneSurrogate = /[\ud800-\udbff](?![\udc00-\udfff])|(?<![\ud800-\udbff])[\udc00-\udfff]/;
 
 /** Line and column, in characters of UTF-8. */
-function placeOf(json: string, at: number): string {
+function positionOf(json: string, at: number): string {
   const lines = json.slice(0, at).split("\n");
   const column = (lines.at(-1) as string).replace(/[\x80-\xbf]/g, "").length + 1;
   return `(line ${lines.length}:${column})`;

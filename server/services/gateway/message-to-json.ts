@@ -1,11 +1,11 @@
 // A message's wire form, turned into its JSON form as etcd's gateway writes it: the .proto files' names, 64-bit numbers as
-// text, bytes in base64, zero values left out. Long ones come in pieces, so that a list of a million keys neither holds up
-// anybody nor lies in memory as text.
+// text, bytes in base64, zero values left out. Long ones come in chunks, so that a list of a million keys neither holds up
+// anyone nor lies in memory as text.
 import { WireReader } from "../../lib/wire-reader.ts";
 import { type Field, type Message, messageOf } from "./message-shapes.ts";
 
-/** A piece ends when it is at least so long. */
-const pieceCharactersMin = 64 * 1024;
+/** A chunk ends when it is at least so long. */
+const minChunkLength = 64 * 1024;
 
 interface Frame {
   readonly message: Message;
@@ -30,11 +30,11 @@ export class JsonWriter {
     return this.#frames.length === 0;
   }
 
-  /** The next piece, from a moment's work. The whole message, if it is not long. */
+  /** The next chunk, from a moment's work. The whole message, if it is not long. */
   next(): string {
     const reader = this.#reader;
     let json = this.#frames.length === 1 && reader.position === 0 ? "{" : "";
-    while (json.length < pieceCharactersMin) {
+    while (json.length < minChunkLength) {
       const frame = this.#frames.at(-1);
       if (frame === undefined) return json;
       if (!reader.hasMore) {

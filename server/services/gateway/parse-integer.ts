@@ -9,7 +9,7 @@ const ranges = {
 
 const number = /^(-?)(0|[1-9][0-9]*)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]+))?$/;
 /** More digits than any of the types has. */
-const digitsMax = 20;
+const maxDigits = 20;
 
 /** `12`, `1e1` and `10.0` are whole numbers; `1.5`, `0x10` and what the type cannot hold are undefined. */
 export function parseInteger(text: string, type: keyof typeof ranges): bigint | undefined {
@@ -21,7 +21,7 @@ export function parseInteger(text: string, type: keyof typeof ranges): bigint | 
   const significant = digits.replace(/0+$/, "");
   const zeros = digits.length - significant.length + power;
   if (significant === "") return 0n;
-  if (zeros < 0 || significant.length + zeros > digitsMax) return undefined;
+  if (zeros < 0 || significant.length + zeros > maxDigits) return undefined;
   const value = BigInt(`${sign}${significant}${"0".repeat(zeros)}`);
   const [min, max] = ranges[type];
   return value >= min && value <= max ? value : undefined;

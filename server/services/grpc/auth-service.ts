@@ -18,16 +18,16 @@ import { isEmptyRange, type KeyRange, keyRangeOf } from "../../state/key-range.t
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
 import type { Passwords } from "../auth/passwords.ts";
-import type { Tokens } from "../auth/tokens.ts";
+import type { TokenProvider } from "../auth/tokens.ts";
 import type { Header } from "./header.ts";
-import type { RpcGuard } from "./interceptor.ts";
+import type { Interceptor } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
 
 export interface AuthServiceOptions {
   readonly replica: Replica;
   readonly header: Header;
-  readonly guard: RpcGuard;
-  readonly tokens: Tokens;
+  readonly interceptor: Interceptor;
+  readonly tokens: TokenProvider;
   readonly passwords: Passwords;
 }
 
@@ -43,25 +43,25 @@ interface HeaderOnly {
 }
 
 export function createAuthService(options: AuthServiceOptions): ServiceImplementation<typeof AuthDefinition> {
-  const { replica, header, guard, tokens, passwords } = options;
+  const { replica, header, interceptor, tokens, passwords } = options;
   const { auth } = replica.machine;
 
-  async function change(command: AuthCommand, { author }: Caller): Promise<HeaderOnly> {
+  async function change(command: AuthCommand, { principal: author }: Caller): Promise<HeaderOnly> {
     const { result } = await replica.proposeInternal(command, author);
     return { header: header.fields(expectResult(result, "auth").revision) };
   }
 
   /** A method that is one change of accounts. */
   const changing = <Request>(method: string, toCommand: (request: Request) => AuthCommand) =>
-    guard.unary(path(method), async (request: Request, _context, caller) => change(toCommand(request), caller));
+    interceptor.unary(path(method), async (request: Request, _context, caller) => change(toCommand(request), caller));
 
   async function authenticate(name: string, password: string, context: CallContext): Promise<string> {
     for (;;) {
       if (!auth.isEnabled) throw new StateError("auth-not-enabled");
       const user = auth.user(nameOfText(name));
-      const isRight = await passwords.isRight(name, password, user?.passwordHash, context);
+      const isMatch = await passwords.verify(name, password, user?.passwordHash, context);
       if (user?.hasNoPassword) throw new AccessError("no-password");
-      if (user === undefined || !isRight) throw new AccessError("authentication-failed");
+      if (user === undefined || !isMatch) throw new AccessError("authentication-failed");
       const token = await tokens.issue(user);
       if (token !== undefined) return token;
     }
@@ -70,11 +70,11 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
   return {
     authEnable: changing("AuthEnable", () => ({ kind: "auth-enable" })),
     authDisable: changing("AuthDisable", () => ({ kind: "auth-disable" })),
-    authStatus: guard.unary(path("AuthStatus"), async () => {
+    authStatus: interceptor.unary(path("AuthStatus"), async () => {
       await replica.readBarrier();
       return { header: header.fields(), enabled: auth.isEnabled, authRevision: BigInt(auth.revision) };
     }),
-    authenticate: guard.unary(
+    authenticate: interceptor.unary(
       path("Authenticate"),
       async ({ name, password }, context) => {
         await replica.readBarrier();
@@ -88,27 +88,27 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       },
     ),
 
-    userAdd: guard.unary(path("UserAdd"), async ({ name, password, options: wanted }, context, caller) => {
+    userAdd: interceptor.unary(path("UserAdd"), async ({ name, password, options: wanted }, context, caller) => {
       const user = checkedName(name);
       if (user === "") throw new StateError("user-empty");
       const hasNoPassword = wanted?.noPassword ?? false;
       const passwordHash = hasNoPassword ? "" : await passwords.hash(name, password, context);
       return change({ kind: "user-add", name: user, passwordHash, hasNoPassword }, caller);
     }),
-    userGet: guard.unary(path("UserGet"), async ({ name }, _context, caller) => {
+    userGet: interceptor.unary(path("UserGet"), async ({ name }, _context, caller) => {
       await replica.readBarrier();
       caller.check({ kind: "user-get", name: nameOfText(name) });
       const user = auth.user(nameOfText(name));
       if (user === undefined) throw new StateError("user-not-found");
       return { header: header.fields(), roles: user.roles.map(textOfName) };
     }),
-    userList: guard.unary(path("UserList"), async (_request, _context, caller) => {
+    userList: interceptor.unary(path("UserList"), async (_request, _context, caller) => {
       await replica.readBarrier();
       caller.check("root");
       return { header: header.fields(), users: auth.userNames().map(textOfName) };
     }),
     userDelete: changing("UserDelete", ({ name }) => ({ kind: "user-delete", name: nameOfText(name) })),
-    userChangePassword: guard.unary(path("UserChangePassword"), async ({ name, password }, context, caller) => {
+    userChangePassword: interceptor.unary(path("UserChangePassword"), async ({ name, password }, context, caller) => {
       // As in etcd, an empty password is one that nobody logs in with.
       const passwordHash = password === "" ? "" : await passwords.hash(name, password, context);
       return change({ kind: "user-change-password", name: nameOfText(name), passwordHash }, caller);
@@ -129,7 +129,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       if (role === "") throw new AccessError("role-empty");
       return { kind: "role-add", name: role };
     }),
-    roleGet: guard.unary(path("RoleGet"), async ({ role: name }, _context, caller) => {
+    roleGet: interceptor.unary(path("RoleGet"), async ({ role: name }, _context, caller) => {
       await replica.readBarrier();
       caller.check({ kind: "role-get", name: nameOfText(name) });
       const role = auth.role(nameOfText(name));
@@ -137,7 +137,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
       const permissions = role.name === rootName ? [everything] : role.permissions;
       return { header: header.fields(), perm: permissions.map(toPermissionMessage) };
     }),
-    roleList: guard.unary(path("RoleList"), async (_request, _context, caller) => {
+    roleList: interceptor.unary(path("RoleList"), async (_request, _context, caller) => {
       await replica.readBarrier();
       caller.check("root");
       return { header: header.fields(), roles: auth.roleNames().map(textOfName) };

@@ -10,13 +10,13 @@ import type { MembershipCommand } from "../../state/command.ts";
 import type { Caller } from "../auth/caller.ts";
 import { toErrorAfterWrite } from "./errors.ts";
 import type { Header } from "./header.ts";
-import type { RpcGuard } from "./interceptor.ts";
+import type { Interceptor } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
 
 export interface ClusterServiceOptions {
   readonly replica: Replica;
   readonly header: Header;
-  readonly guard: RpcGuard;
+  readonly interceptor: Interceptor;
   readonly clock: Clock;
   /** Goes into the ids of new members. */
   readonly initialClusterToken: string;
@@ -26,22 +26,22 @@ export interface ClusterServiceOptions {
 const path = (method: string): string => `/${ClusterDefinition.fullName}/${method}`;
 
 export function createClusterService(options: ClusterServiceOptions): ServiceImplementation<typeof ClusterDefinition> {
-  const { replica, header, guard, clock } = options;
+  const { replica, header, interceptor, clock } = options;
   // The services of the cluster answer without a revision.
   const fields = () => header.fields(0);
   const members = (): WireMember[] => replica.machine.members.list().map(toWireMember);
 
-  async function change(command: MembershipCommand, { author }: Caller): Promise<void> {
+  async function change(command: MembershipCommand, { principal: author }: Caller): Promise<void> {
     const { result } = await replica.changeMembership(command, author);
     expectResult(result, "membership");
   }
 
   return {
-    memberList: guard.unary(path("MemberList"), async ({ linearizable }) => {
+    memberList: interceptor.unary(path("MemberList"), async ({ linearizable }) => {
       await (linearizable ? replica.readBarrier() : replica.localBarrier());
       return { header: fields(), members: members() };
     }),
-    memberAdd: guard.unary(path("MemberAdd"), async ({ peerURLs, isLearner }, _context, caller) => {
+    memberAdd: interceptor.unary(path("MemberAdd"), async ({ peerURLs, isLearner }, _context, caller) => {
       const peerUrls = checkedPeerUrls(peerURLs);
       const id = memberIdOf(peerUrls, options.initialClusterToken, Math.floor(clock.wallMs() / 1000));
       const { learnersMax } = options;
@@ -49,15 +49,15 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
       const list = members();
       return { header: fields(), member: list.find(({ ID }) => ID === id), members: list };
     }),
-    memberRemove: guard.unary(path("MemberRemove"), async ({ ID }, _context, caller) => {
+    memberRemove: interceptor.unary(path("MemberRemove"), async ({ ID }, _context, caller) => {
       await change({ kind: "member-remove", id: ID }, caller);
       return { header: fields(), members: members() };
     }),
-    memberUpdate: guard.unary(path("MemberUpdate"), async ({ ID, peerURLs }, _context, caller) => {
+    memberUpdate: interceptor.unary(path("MemberUpdate"), async ({ ID, peerURLs }, _context, caller) => {
       await change({ kind: "member-update", id: ID, peerUrls: checkedPeerUrls(peerURLs) }, caller);
       return { header: fields(), members: members() };
     }),
-    memberPromote: guard.unary(path("MemberPromote"), async ({ ID }) => {
+    memberPromote: interceptor.unary(path("MemberPromote"), async ({ ID }) => {
       await replica.leaderCalls.promoteMember(ID);
       // The leader has applied it; this member may be a moment behind.
       await replica.readBarrier()?.catch((error: unknown) => Promise.reject(toErrorAfterWrite(error)));

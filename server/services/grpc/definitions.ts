@@ -14,7 +14,7 @@ import { WireReader } from "../../lib/wire-reader.ts";
 import type { TxnOperation } from "../../state/command.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeRange, decodeTxn } from "../../state/request-codec.ts";
 import type { FastMethodHooks } from "../../transport/grpc/grpc-method.ts";
-import { type Answer, answerHooks, encodeAnswer } from "./answers.ts";
+import { encodeResponse, responseHooks, type ServiceResponse } from "./wire-responses.ts";
 
 /** A request and the bytes it was decoded from. */
 export interface WireRequest<Operation> {
@@ -43,11 +43,12 @@ function wireMethod<Operation, ResponseStream extends boolean>(
 }
 
 /** The same for methods that answer with what writes itself. */
-function answerMethod<Operation>(
+function wireResponseMethod<Operation>(
   path: string,
   decode: (reader: WireReader) => Operation,
-): MethodDefinition<Uint8Array, WireRequest<Operation>, Answer, Uint8Array, false, false> & typeof answerHooks {
-  return { ...wireMethod(path, false, decode), ...answerHooks, responseSerialize: encodeAnswer };
+): MethodDefinition<Uint8Array, WireRequest<Operation>, ServiceResponse, Uint8Array, false, false> &
+  typeof responseHooks {
+  return { ...wireMethod(path, false, decode), ...responseHooks, responseSerialize: encodeResponse };
 }
 
 /** Approximate memory of a decoded comparison or operation. */
@@ -63,15 +64,15 @@ function countOperations({ compares, success, failure }: TxnOperation): number {
 const kvPath = `/${KVDefinition.fullName}/`;
 
 export const kvWireDefinition = {
-  range: answerMethod(`${kvPath}Range`, decodeRange),
+  range: wireResponseMethod(`${kvPath}Range`, decodeRange),
   rangeStream: wireMethod(`${kvPath}RangeStream`, true, decodeRange),
-  put: answerMethod(`${kvPath}Put`, decodePut),
-  deleteRange: answerMethod(`${kvPath}DeleteRange`, decodeDeleteRange),
+  put: wireResponseMethod(`${kvPath}Put`, decodePut),
+  deleteRange: wireResponseMethod(`${kvPath}DeleteRange`, decodeDeleteRange),
   txn: {
-    ...answerMethod(`${kvPath}Txn`, (reader) => decodeTxn(reader)),
+    ...wireResponseMethod(`${kvPath}Txn`, (reader) => decodeTxn(reader)),
     requestDecodedBytes: ({ operation }: WireRequest<TxnOperation>) => countOperations(operation) * operationBytes,
   },
-  compact: answerMethod(`${kvPath}Compact`, decodeCompaction),
+  compact: wireResponseMethod(`${kvPath}Compact`, decodeCompaction),
 };
 
 export const watchWireDefinition = {
@@ -81,11 +82,12 @@ export const watchWireDefinition = {
     responseStream: true,
     requestSerialize: (request: WatchRequest) => WatchRequest.encode(request).finish(),
     requestDeserialize: (bytes: Uint8Array) => WatchRequest.decode(bytes),
-    responseSerialize: encodeAnswer,
+    responseSerialize: encodeResponse,
     responseDeserialize: passBytes,
     options: {},
-    ...answerHooks,
-  } satisfies MethodDefinition<WatchRequest, WatchRequest, Answer, Uint8Array, true, true> & typeof answerHooks,
+    ...responseHooks,
+  } satisfies MethodDefinition<WatchRequest, WatchRequest, ServiceResponse, Uint8Array, true, true> &
+    typeof responseHooks,
 };
 
 /** The id of the lease that a LeaseKeepAliveRequest names. */
@@ -108,13 +110,13 @@ export const keepAliveWireDefinition = {
     requestSerialize: (ID: bigint) => LeaseKeepAliveRequest.encode({ ID }).finish(),
     requestDeserialize: (bytes: Uint8Array) => decodeKeepAlive(bytes),
     requestDecode: decodeKeepAlive,
-    responseSerialize: encodeAnswer,
+    responseSerialize: encodeResponse,
     responseDeserialize: passBytes,
     options: {},
-    ...answerHooks,
-  } satisfies MethodDefinition<bigint, bigint, Answer, Uint8Array, true, true> &
-    typeof answerHooks &
-    Pick<FastMethodHooks<bigint, Answer>, "requestDecode">,
+    ...responseHooks,
+  } satisfies MethodDefinition<bigint, bigint, ServiceResponse, Uint8Array, true, true> &
+    typeof responseHooks &
+    Pick<FastMethodHooks<bigint, ServiceResponse>, "requestDecode">,
 };
 
 export const leaseTimeToLiveWireDefinition = {
@@ -124,12 +126,19 @@ export const leaseTimeToLiveWireDefinition = {
     responseStream: false,
     requestSerialize: (request: LeaseTimeToLiveRequest) => LeaseTimeToLiveRequest.encode(request).finish(),
     requestDeserialize: (bytes: Uint8Array) => LeaseTimeToLiveRequest.decode(bytes),
-    responseSerialize: encodeAnswer,
+    responseSerialize: encodeResponse,
     responseDeserialize: passBytes,
     options: {},
-    ...answerHooks,
-  } satisfies MethodDefinition<LeaseTimeToLiveRequest, LeaseTimeToLiveRequest, Answer, Uint8Array, false, false> &
-    typeof answerHooks,
+    ...responseHooks,
+  } satisfies MethodDefinition<
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveRequest,
+    ServiceResponse,
+    Uint8Array,
+    false,
+    false
+  > &
+    typeof responseHooks,
 };
 
 const { leaseKeepAlive: _, leaseTimeToLive: __, ...otherLeaseMethods } = LeaseDefinition.methods;

@@ -25,15 +25,15 @@ export async function downgrade(
   replica: Replica,
   apiVersion: string,
   { action, version }: Pick<DowngradeRequest, "action" | "version">,
-  { author }: Caller,
+  { principal: author }: Caller,
 ): Promise<string> {
   const { machine } = replica;
-  const aimAt = async (target: string): Promise<void> => {
+  const setTarget = async (target: string): Promise<void> => {
     expectResult((await replica.proposeInternal({ kind: "downgrade", target }, author)).result, "downgrade");
   };
   if (action === DowngradeRequest_DowngradeAction.CANCEL) {
     const before = clusterVersionOf(machine, apiVersion);
-    await aimAt("");
+    await setTarget("");
     return before;
   }
   const isEnabling = action === DowngradeRequest_DowngradeAction.ENABLE;
@@ -44,7 +44,7 @@ export async function downgrade(
   const before = clusterVersionOf(machine, apiVersion);
   if (target !== oneMinorBelow(apiVersion)) throw new RequestError("downgrade-target-invalid");
   if (machine.downgradeTarget !== "") throw new RequestError("downgrade-in-progress");
-  if (isEnabling) await aimAt(`${target}.0`);
+  if (isEnabling) await setTarget(`${target}.0`);
   return before;
 }
 

@@ -9,12 +9,12 @@ import {
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import { ElectionDefinition, type LeaderKey, type LeaderResponse } from "../../../proto/gen/v3electionpb/v3election.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
-import { asRecipe, toRecipeError } from "../concurrency/errors.ts";
-import { createdAt } from "../concurrency/ownership-queues.ts";
+import { toConcurrencyError, withConcurrencyErrors } from "../concurrency/errors.ts";
+import { createdAt } from "../concurrency/wait-queues.ts";
 import { callerOf } from "../concurrency/waiting-calls.ts";
 import type { LocalCaller } from "../local-calls.ts";
 import { type LocalStore, operation } from "../local-store.ts";
-import type { OwnershipServiceOptions } from "./lock-service.ts";
+import type { ConcurrencyServiceOptions } from "./lock-service.ts";
 
 const path = (method: string): string => `/${ElectionDefinition.fullName}/${method}`;
 
@@ -23,37 +23,39 @@ const notLeader = "election: not leader";
 const noLeader = "election: no leader";
 
 export function createElectionService({
-  guard,
+  interceptor,
   store,
   queues,
-}: OwnershipServiceOptions): ServiceImplementation<typeof ElectionDefinition> {
+}: ConcurrencyServiceOptions): ServiceImplementation<typeof ElectionDefinition> {
   return {
-    campaign: guard.unary(path("Campaign"), async ({ name, lease, value }, context) => {
+    campaign: interceptor.unary(path("Campaign"), async ({ name, lease, value }, context) => {
       const claim = { name, leaseId: lease, value, lostText: notLeader };
-      const { header, key, token, leaseId } = await asRecipe(queues.own(claim, context));
+      const { header, key, token, leaseId } = await withConcurrencyErrors(queues.own(claim, context));
       return { header, leader: { name, key, rev: token, lease: leaseId } };
     }),
-    proclaim: guard.unary(path("Proclaim"), async ({ leader, value }, context) => {
+    proclaim: interceptor.unary(path("Proclaim"), async ({ leader, value }, context) => {
       const { key, rev, lease } = expectLeader(leader);
       // A leader that leaves its lease out means the one that the key has.
       const put = operation.put({ key, value, lease, ignoreLease: lease === 0n });
       const txn = store.txn({ compare: [createdAt(key, rev)], success: [put] }, callerOf(context));
-      const { header, succeeded } = await asRecipe(txn);
+      const { header, succeeded } = await withConcurrencyErrors(txn);
       if (!succeeded) throw new ServerError(Status.UNKNOWN, notLeader);
       return { header };
     }),
-    resign: guard.unary(path("Resign"), async ({ leader }, context) => {
+    resign: interceptor.unary(path("Resign"), async ({ leader }, context) => {
       const { key, rev } = expectLeader(leader);
       const deletion = operation.deleteRange({ key });
       const txn = store.txn({ compare: [createdAt(key, rev)], success: [deletion] }, callerOf(context));
-      return { header: (await asRecipe(txn)).header };
+      return { header: (await withConcurrencyErrors(txn)).header };
     }),
-    leader: guard.unary(path("Leader"), async ({ name }, context) => {
-      const { header, kv } = await asRecipe(findLeader(store, queueOf(name), callerOf(context)));
+    leader: interceptor.unary(path("Leader"), async ({ name }, context) => {
+      const { header, kv } = await withConcurrencyErrors(findLeader(store, queueOf(name), callerOf(context)));
       if (kv === undefined) throw new ServerError(Status.UNKNOWN, noLeader);
       return { header, kv };
     }),
-    observe: guard.stream(path("Observe"), ({ name }, context) => observe(store, queueOf(name), callerOf(context))),
+    observe: interceptor.stream(path("Observe"), ({ name }, context) =>
+      observe(store, queueOf(name), callerOf(context)),
+    ),
   };
 }
 
@@ -95,7 +97,7 @@ async function* observe(store: LocalStore, queue: Queue, caller: LocalCaller): A
       yield* follow(store, { ...watched, startRevision: header.revision + 1n }, caller);
     }
   } catch (error) {
-    throw toRecipeError(error);
+    throw toConcurrencyError(error);
   }
 }
 

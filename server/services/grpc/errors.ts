@@ -135,16 +135,16 @@ export function toErrorAfterWrite(error: unknown): unknown {
 }
 
 /** The names that Go has for the codes of refusals. */
-const refusalNames: { readonly [S in Status]?: string } = {
+const denialCodeNames: { readonly [S in Status]?: string } = {
   [Status.INVALID_ARGUMENT]: "InvalidArgument",
   [Status.PERMISSION_DENIED]: "PermissionDenied",
   [Status.UNAUTHENTICATED]: "Unauthenticated",
 };
 
 /** Why somebody was not let in, as etcd says it inside a message; undefined for any other error. */
-export function refusalTextOf(error: unknown): string | undefined {
+export function denialTextOf(error: unknown): string | undefined {
   const [code = Status.OK, details = ""] = wireStatusOf(error) ?? [];
-  return refusalNames[code] && `rpc error: code = ${refusalNames[code]} desc = ${details}`;
+  return denialCodeNames[code] && `rpc error: code = ${denialCodeNames[code]} desc = ${details}`;
 }
 
 /** What the client gets to see. Unexpected errors are logged, and told as such without their insides. */

@@ -1,6 +1,6 @@
 // What clients wait for, one of each in turn, and never two of one client at the same time. A client that has much to
 // take first is passed over until it has taken it.
-import type { ClientRoom } from "../../transport/send-quota.ts";
+import type { ClientSendQuota } from "../../transport/send-quota.ts";
 
 /** Who waits. Calls of one connection share its turns. */
 export interface Caller {
@@ -8,24 +8,24 @@ export interface Caller {
   readonly peer: string;
   readonly signal: AbortSignal;
   /** Missing where another carrier than our transport serves the call. */
-  readonly room?: ClientRoom;
+  readonly sendQuota?: ClientSendQuota;
 }
 
 interface Client<Job> {
   readonly key: unknown;
-  readonly room: ClientRoom | undefined;
+  readonly sendQuota: ClientSendQuota | undefined;
   /** What takes one short step goes first. */
   readonly short: Job[];
   readonly long: Job[];
   isServed: boolean;
   /** What it was given in this turn. */
-  givenRows: number;
+  rowsThisTurn: number;
   /** It will tell when it has taken enough. */
   isAwaited: boolean;
 }
 
 /** Some mebibytes, or as many thousand keys. */
-const givenRowsMax = 4000;
+const maxGivenRows = 4000;
 
 /** Of one client and of all. */
 export interface QueueLimits {
@@ -41,7 +41,7 @@ export class FairQueue<Job> {
   /** Those whose turn may come, the next one first. */
   readonly #ready = new Set<Client<Job>>();
   /** Those that were given something in this turn. */
-  #given: Client<Job>[] = [];
+  #servedThisTurn: Client<Job>[] = [];
   #size = 0;
 
   /** @param onReady Called when a client that was passed over may be served again. */
@@ -52,7 +52,7 @@ export class FairQueue<Job> {
 
   /** Whether there is something to be done when the next turn begins. */
   get needsTurn(): boolean {
-    return this.#given.length > 0;
+    return this.#servedThisTurn.length > 0;
   }
 
   /** Whether somebody could be served now. */
@@ -75,7 +75,15 @@ export class FairQueue<Job> {
     const key = keyOf(caller);
     let client = this.#clients.get(key);
     if (client === undefined) {
-      client = { key, room: caller.room, short: [], long: [], isServed: false, givenRows: 0, isAwaited: false };
+      client = {
+        key,
+        sendQuota: caller.sendQuota,
+        short: [],
+        long: [],
+        isServed: false,
+        rowsThisTurn: 0,
+        isAwaited: false,
+      };
       this.#clients.set(key, client);
     }
     (isShort ? client.short : client.long).push(job);
@@ -89,7 +97,7 @@ export class FairQueue<Job> {
     for (const client of this.#ready) {
       this.#ready.delete(client);
       const isShort = client.short.length > 0;
-      if (isShort ? client.room?.isFlooded : client.room?.isCrowded) {
+      if (isShort ? client.sendQuota?.isSaturated : client.sendQuota?.isCongested) {
         this.#await(client);
         continue;
       }
@@ -107,19 +115,19 @@ export class FairQueue<Job> {
   done(caller: Caller, rows: number): void {
     const client = this.#clients.get(keyOf(caller));
     if (client === undefined) return;
-    if (client.givenRows === 0) this.#given.push(client);
-    client.givenRows += Math.max(1, rows);
-    client.isServed = client.givenRows >= givenRowsMax;
+    if (client.rowsThisTurn === 0) this.#servedThisTurn.push(client);
+    client.rowsThisTurn += Math.max(1, rows);
+    client.isServed = client.rowsThisTurn >= maxGivenRows;
     if (!client.isServed && client.short.length + client.long.length > 0) this.#ready.add(client);
   }
 
   /** What was given in the last turn has been sent, or waits in its client's room. */
   beginTurn(): void {
-    const given = this.#given;
-    this.#given = [];
-    for (const client of given) {
-      if (client.givenRows >= givenRowsMax) client.isServed = false;
-      client.givenRows = 0;
+    const served = this.#servedThisTurn;
+    this.#servedThisTurn = [];
+    for (const client of served) {
+      if (client.rowsThisTurn >= maxGivenRows) client.isServed = false;
+      client.rowsThisTurn = 0;
       if (client.isServed) continue;
       if (client.short.length + client.long.length > 0) this.#ready.add(client);
       else this.#clients.delete(client.key);
@@ -129,7 +137,7 @@ export class FairQueue<Job> {
   #await(client: Client<Job>): void {
     if (client.isAwaited) return;
     client.isAwaited = true;
-    client.room?.whenCalm(() => {
+    client.sendQuota?.onceUncongested(() => {
       client.isAwaited = false;
       // Otherwise its turn comes when what it is served with is over.
       if (client.isServed || client.short.length + client.long.length === 0) return;
@@ -139,6 +147,6 @@ export class FairQueue<Job> {
   }
 }
 
-function keyOf({ room, peer }: Caller): unknown {
-  return room ?? peer;
+function keyOf({ sendQuota, peer }: Caller): unknown {
+  return sendQuota ?? peer;
 }

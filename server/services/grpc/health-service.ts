@@ -9,7 +9,7 @@ import {
 } from "../../../proto/gen/health/v1/health.ts";
 import { AbortError } from "../../lib/abort.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
-import type { RpcGuard } from "./interceptor.ts";
+import type { Interceptor } from "./interceptor.ts";
 
 const path = (method: string): string => `/${HealthDefinition.fullName}/${method}`;
 
@@ -37,24 +37,24 @@ export class ServingState {
 
 export function createHealthService(
   serving: ServingState,
-  guard: RpcGuard,
+  interceptor: Interceptor,
 ): ServiceImplementation<typeof HealthDefinition> {
-  const answer = (): HealthCheckResponse => ({
+  const response = (): HealthCheckResponse => ({
     status: serving.isServing
       ? HealthCheckResponse_ServingStatus.SERVING
       : HealthCheckResponse_ServingStatus.NOT_SERVING,
   });
   return {
-    check: guard.unary(path("Check"), async ({ service }) => {
+    check: interceptor.unary(path("Check"), async ({ service }) => {
       if (service !== "") throw new ServerError(Status.NOT_FOUND, "unknown service");
-      return answer();
+      return response();
     }),
-    watch: guard.stream(path("Watch"), async function* ({ service }, { signal }) {
+    watch: interceptor.stream(path("Watch"), async function* ({ service }, { signal }) {
       const aborted = createDeferred<void>();
       signal.addEventListener("abort", () => aborted.resolve());
       if (service !== "") yield { status: HealthCheckResponse_ServingStatus.SERVICE_UNKNOWN };
       while (!signal.aborted) {
-        if (service === "") yield answer();
+        if (service === "") yield response();
         await Promise.race([service === "" ? serving.changed : aborted.promise, aborted.promise]);
       }
       throw new AbortError();

@@ -6,15 +6,15 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import { CorruptRecordError } from "../../state/errors.ts";
-import { answersLater, isTransportContext, type TransportCallContext } from "../../transport/call-context.ts";
+import { isTransportContext, respondsLater, type TransportCallContext } from "../../transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 import type { Access } from "../auth/access.ts";
 import { accessRuleOf } from "../auth/access-table.ts";
-import type { LookAgain } from "../auth/account-changes.ts";
+import type { Recheck } from "../auth/auth-change-poller.ts";
 import type { Caller } from "../auth/caller.ts";
 import { toServerError } from "./errors.ts";
 
-export interface RpcGuardOptions {
+export interface InterceptorOptions {
   readonly access: Access;
   readonly logger: Logger;
   readonly clock: Clock;
@@ -22,7 +22,7 @@ export interface RpcGuardOptions {
   readonly hasLeader: (path: string) => boolean;
   readonly isLearner: () => boolean;
   /** Told of every damaged row that a request met. */
-  readonly onDamaged: (error: CorruptRecordError) => void;
+  readonly onCorruption: (error: CorruptRecordError) => void;
   readonly electionTimeoutMs: number;
 }
 
@@ -38,7 +38,7 @@ const learnerPaths: ReadonlySet<string> = new Set([
 
 /** Where a handler's answer goes. One of its methods is called, once. */
 export interface Reply<Response> {
-  answer(response: Response): void;
+  respond(response: Response): void;
   fail(error: unknown): void;
 }
 
@@ -51,8 +51,8 @@ class CallReply<Response> implements Reply<Response> {
     this.#translate = translate;
   }
 
-  answer(response: Response): void {
-    this.#context.answer(response);
+  respond(response: Response): void {
+    this.#context.respond(response);
   }
 
   fail(error: unknown): void {
@@ -60,18 +60,18 @@ class CallReply<Response> implements Reply<Response> {
   }
 }
 
-export class RpcGuard {
-  readonly #options: RpcGuardOptions;
+export class Interceptor {
+  readonly #options: InterceptorOptions;
   readonly #logger: Logger;
 
-  constructor(options: RpcGuardOptions) {
+  constructor(options: InterceptorOptions) {
     this.#options = options;
     this.#logger = options.logger;
   }
 
-  /** See {@link Access.isOpen}; for streams whose messages are so many that asking who calls would count. */
-  get isOpen(): boolean {
-    return this.#options.access.isOpen;
+  /** See {@link Access.isAuthDisabled}; for streams whose messages are so many that asking who calls would count. */
+  get isAuthDisabled(): boolean {
+    return this.#options.access.isAuthDisabled;
   }
 
   /** Who calls, for streams on which every message is judged. See {@link Access.callerOf}. */
@@ -79,14 +79,14 @@ export class RpcGuard {
     return this.#options.access.callerOf(context);
   }
 
-  /** For the same streams; see {@link Access.twice}. */
-  twice<T>(decide: () => T): T | Promise<T> {
-    return this.#options.access.twice(decide);
+  /** For the same streams; see {@link Access.retryIfDenied}. */
+  retryIfDenied<T>(decide: () => T): T | Promise<T> {
+    return this.#options.access.retryIfDenied(decide);
   }
 
-  /** See {@link AccountChanges.follow}. */
-  onAccountChange(lookAgain: LookAgain): () => void {
-    return this.#options.access.changes.follow(lookAgain);
+  /** See {@link AuthChangePoller.follow}. */
+  onAuthChange(recheck: Recheck): () => void {
+    return this.#options.access.changes.subscribe(recheck);
   }
 
   /** Refuses what this member cannot answer in the role it has. The usual case costs two look-ups. */
@@ -129,7 +129,7 @@ export class RpcGuard {
   /**
    * A unary method whose errors clients understand.
    * @param path `/package.Service/Method`; its row in the table of access says who may call it.
-   * @param checkRequest Refuses what no state could answer. That is told before anybody is asked who it is, as in etcd.
+   * @param checkRequest Refuses what no state could answer. That is told before anyone is asked who it is, as in etcd.
    */
   unary<Request, Response>(
     path: string,
@@ -138,19 +138,19 @@ export class RpcGuard {
   ): (request: Request, context: CallContext) => Promise<Response> {
     const { access } = this.#options;
     const rule = accessRuleOf(path);
-    const refuse = (error: unknown): Promise<never> => Promise.reject(this.#translate(error));
+    const reject = (error: unknown): Promise<never> => Promise.reject(this.#translate(error));
     return (request, context) => {
       try {
         this.#admit(path, context);
         checkRequest?.(request);
         const caller = access.admit(rule, request, context);
-        const answer =
+        const response =
           caller instanceof Promise
             ? caller.then((known) => handler(request, context, known))
             : handler(request, context, caller);
-        return answer.then(undefined, refuse);
+        return response.then(undefined, reject);
       } catch (error) {
-        return refuse(error);
+        return reject(error);
       }
     };
   }
@@ -159,7 +159,7 @@ export class RpcGuard {
    * The same for methods that are called so often that promises count: the handler answers by a call, within it or
    * later. Our transport takes the answer as it comes; other carriers get a promise.
    */
-  called<Request, Response>(
+  unaryCallback<Request, Response>(
     path: string,
     handler: (request: Request, reply: Reply<Response>, context: CallContext, caller: Caller) => void,
     checkRequest?: (request: Request) => void,
@@ -193,10 +193,10 @@ export class RpcGuard {
     return (request, context) => {
       if (isTransportContext(context)) {
         run(request, context, new CallReply(context, translate));
-        return answersLater as never;
+        return respondsLater as never;
       }
       return new Promise((resolve, reject) =>
-        run(request, context, { answer: resolve, fail: (error) => reject(translate(error)) }),
+        run(request, context, { respond: resolve, fail: (error) => reject(translate(error)) }),
       );
     };
   }
@@ -217,11 +217,11 @@ export class RpcGuard {
         this.#admit(path, context);
         checkRequest?.(request);
         const caller = access.admit(rule, request, context);
-        const answers =
+        const responses =
           caller instanceof Promise
             ? streamOnce(caller.then((known) => handler(request, watched.context, known)))
             : handler(request, watched.context, caller);
-        return guardStream(answers, translate, watched.stop);
+        return guardStream(responses, translate, watched.stop);
       } catch (error) {
         watched.stop();
         return failedStream(translate(error));
@@ -230,7 +230,7 @@ export class RpcGuard {
   }
 
   #translate(error: unknown): unknown {
-    if (error instanceof CorruptRecordError) this.#options.onDamaged(error);
+    if (error instanceof CorruptRecordError) this.#options.onCorruption(error);
     // The transport knows whether the client went away or its deadline passed.
     return isAbortError(error) ? error : toServerError(error, this.#logger);
   }

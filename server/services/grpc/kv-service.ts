@@ -20,7 +20,6 @@ import { sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
 import { keyOfKeyValue } from "../../state/mvcc/record.ts";
 import type { ApplyOutcome, CommandResult } from "../../state/outcome.ts";
 import type { Caller } from "../auth/caller.ts";
-import { type Answer, PutAnswer } from "./answers.ts";
 import {
   checkDeleteRangeRequest,
   checkPutRequest,
@@ -30,14 +29,20 @@ import {
 } from "./checks.ts";
 import { kvWireDefinition, type WireRequest } from "./definitions.ts";
 import type { Header } from "./header.ts";
-import type { Reply, RpcGuard } from "./interceptor.ts";
+import type { Interceptor, Reply } from "./interceptor.ts";
 import type { RangeReads } from "./range-reads.ts";
-import { encodeRangeStreamResponse, toDeleteRangeAnswer, toRangeAnswer, toTxnAnswer } from "./response-encoder.ts";
+import {
+  encodeRangeStreamResponse,
+  toDeleteRangeResponse,
+  toRangeResponse,
+  toTxnResponse,
+} from "./response-encoder.ts";
+import { PutWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 export interface KvServiceOptions {
   readonly replica: Replica;
   readonly header: Header;
-  readonly guard: RpcGuard;
+  readonly interceptor: Interceptor;
   readonly reads: RangeReads;
   readonly txnOperationsMax: number;
   /** A chunk of RangeStream is kept near this size. */
@@ -50,7 +55,7 @@ const firstChunkKeys = 10;
 const maxPreAuthTxnBytes = 16 * 1024;
 
 export function createKvService(options: KvServiceOptions): ServiceImplementation<typeof kvWireDefinition> {
-  const { replica, header, guard, reads } = options;
+  const { replica, header, interceptor, reads } = options;
   const { machine } = replica;
 
   /** @throws ReplicaError when this member cannot read now. */
@@ -66,12 +71,12 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     const headerRevision = machine.mvcc.currentRevision;
     const revision = machine.mvcc.resolveRevision(operation.revision);
     const release = machine.mvcc.pin(revision);
-    let isBegun = false;
+    let hasStarted = false;
     try {
       for await (const chunk of streamAt(revision, headerRevision, operation, context)) {
         // It may take long, and what was allowed may have been taken back.
         caller.check(operation);
-        isBegun = true;
+        hasStarted = true;
         yield chunk;
       }
       return;
@@ -79,7 +84,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       // The newest revision is compacted only where a snapshot replaced the state. Unless the client has a part of it, the
       // answer may as well be of the newer one.
       const isReplaced = error instanceof StateError && error.code === "compacted" && operation.revision <= 0;
-      if (!isReplaced || isBegun) throw error;
+      if (!isReplaced || hasStarted) throw error;
     } finally {
       release();
     }
@@ -102,12 +107,12 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       return reads.run(read, context);
     };
     let rest = operation.range;
-    let keysMax = firstChunkKeys;
+    let maxKeys = firstChunkKeys;
     let sent = 0;
     for (;;) {
       const left = limit > 0 ? limit - sent : Number.POSITIVE_INFINITY;
       const { isCountOnly } = operation;
-      const chunk = await readPart(rest, isCountOnly ? {} : { limit: Math.min(keysMax, left) }, isCountOnly);
+      const chunk = await readPart(rest, isCountOnly ? {} : { limit: Math.min(maxKeys, left) }, isCountOnly);
       const { hasMore } = chunk;
       const keyValues = [...chunk.keyValues];
       sent += keyValues.length;
@@ -119,13 +124,13 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
         return;
       }
       yield encodeRangeStreamResponse(header, keyValues, undefined);
-      keysMax = nextChunkKeys(keysMax, keyValues);
+      maxKeys = nextChunkKeys(maxKeys, keyValues);
     }
   }
 
-  const nextChunkKeys = (keysMax: number, sent: readonly Uint8Array[]): number => {
+  const nextChunkKeys = (maxKeys: number, sent: readonly Uint8Array[]): number => {
     const bytes = sizeBytesOf(sent);
-    return bytes * 2 <= options.streamChunkBytes ? keysMax * 2 : Math.max(1, Math.floor(keysMax / 2));
+    return bytes * 2 <= options.streamChunkBytes ? maxKeys * 2 : Math.max(1, Math.floor(maxKeys / 2));
   };
 
   /** The same answer as Range gives, in chunks. In another order than the keys' its first one takes all of the range. */
@@ -139,32 +144,34 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     const result = await reads.run(machine.readRange(operation), context);
     caller.check(operation);
     let left = result.keyValues.length;
-    let keysMax = firstChunkKeys;
+    let maxKeys = firstChunkKeys;
     let chunk: Uint8Array[] = [];
     for (const keyValue of result.keyValues) {
       chunk.push(keyValue);
       left--;
-      if (chunk.length < keysMax || left === 0) continue;
+      if (chunk.length < maxKeys || left === 0) continue;
       yield encodeRangeStreamResponse(header, chunk, undefined);
-      keysMax = nextChunkKeys(keysMax, chunk);
+      maxKeys = nextChunkKeys(maxKeys, chunk);
       chunk = [];
     }
     yield encodeRangeStreamResponse(header, chunk, result);
   }
 
-  const toPutAnswer = (result: CommandResult): PutAnswer => new PutAnswer(header, expectResult(result, "put"));
-  const toDeletionAnswer = (result: CommandResult): Answer =>
-    toDeleteRangeAnswer(header, expectResult(result, "delete-range"));
-  const toWriteTxnAnswer = (result: CommandResult): Answer => toTxnAnswer(header, expectResult(result, "txn"));
+  const toPutResponse = (result: CommandResult): PutWireResponse =>
+    new PutWireResponse(header, expectResult(result, "put"));
+  const toDeletionResponse = (result: CommandResult): ServiceResponse =>
+    toDeleteRangeResponse(header, expectResult(result, "delete-range"));
+  const toWriteTxnResponse = (result: CommandResult): ServiceResponse =>
+    toTxnResponse(header, expectResult(result, "txn"));
 
-  async function readTxn(operation: TxnOperation, context: CallContext, caller: Caller): Promise<Answer> {
+  async function readTxn(operation: TxnOperation, context: CallContext, caller: Caller): Promise<ServiceResponse> {
     await (isSerializable(operation) ? replica.localBarrier() : replica.readBarrier());
     caller.check(operation);
-    return toTxnAnswer(header, await reads.run(machine.readTxn(operation), context));
+    return toTxnResponse(header, await reads.run(machine.readTxn(operation), context));
   }
 
   return {
-    range: guard.unary(
+    range: interceptor.unary(
       kvWireDefinition.range.path,
       async ({ operation }, context, caller) => {
         const barrier = barrierFor(operation);
@@ -173,11 +180,11 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
           // What was allowed before may have been taken back in what came meanwhile.
           caller.check(operation);
         }
-        return toRangeAnswer(header, await reads.run(machine.readRange(operation), context));
+        return toRangeResponse(header, await reads.run(machine.readRange(operation), context));
       },
       ({ operation }) => checkRangeRequest(operation),
     ),
-    rangeStream: guard.stream(
+    rangeStream: interceptor.stream(
       kvWireDefinition.rangeStream.path,
       // A target without an order sorts ascending, as in Range.
       ({ operation }, context, caller) =>
@@ -187,33 +194,33 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
         checkStreamable(operation);
       },
     ),
-    put: guard.called<WireRequest<PutOperation>, PutAnswer>(
+    put: interceptor.unaryCallback<WireRequest<PutOperation>, PutWireResponse>(
       kvWireDefinition.put.path,
-      ({ operation, bytes }, reply, _context, { author }) => {
-        replica.submit(operation, bytes, new ReplyWaiter(reply, toPutAnswer), author);
+      ({ operation, bytes }, reply, _context, { principal: author }) => {
+        replica.submit(operation, bytes, new ReplyWaiter(reply, toPutResponse), author);
       },
       ({ operation }) => {
         replica.checkQuota(operation);
         checkPutRequest(operation);
       },
     ),
-    deleteRange: guard.called<WireRequest<DeleteRangeOperation>, Answer>(
+    deleteRange: interceptor.unaryCallback<WireRequest<DeleteRangeOperation>, ServiceResponse>(
       kvWireDefinition.deleteRange.path,
-      ({ operation, bytes }, reply, _context, { author }) => {
-        replica.submit(operation, bytes, new ReplyWaiter(reply, toDeletionAnswer), author);
+      ({ operation, bytes }, reply, _context, { principal: author }) => {
+        replica.submit(operation, bytes, new ReplyWaiter(reply, toDeletionResponse), author);
       },
       ({ operation }) => checkDeleteRangeRequest(operation),
     ),
-    txn: guard.called<WireRequest<TxnOperation>, Answer>(
+    txn: interceptor.unaryCallback<WireRequest<TxnOperation>, ServiceResponse>(
       kvWireDefinition.txn.path,
       ({ operation, bytes }, reply, context, caller) => {
         if (!isReadOnly(operation)) {
           if (bytes.length > maxPreAuthTxnBytes) checkTxnWrites(operation);
-          replica.submit(operation, bytes, new ReplyWaiter(reply, toWriteTxnAnswer), caller.author);
+          replica.submit(operation, bytes, new ReplyWaiter(reply, toWriteTxnResponse), caller.principal);
           return;
         }
         readTxn(operation, context, caller).then(
-          (answer) => reply.answer(answer),
+          (response) => reply.respond(response),
           (error: unknown) => reply.fail(error),
         );
       },
@@ -223,35 +230,38 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
         if (bytes.length <= maxPreAuthTxnBytes) checkTxnWrites(operation);
       },
     ),
-    compact: guard.unary(kvWireDefinition.compact.path, async ({ operation, bytes }, _context, { author }) => {
-      const outcome = await replica.propose(operation, bytes, author);
-      const { revision } = expectResult(outcome.result, "compact");
-      if (operation.isPhysical) await replica.upkeep.waitForSweep(operation.revision);
-      return new PutAnswer(header, { kind: "put", revision, previous: undefined });
-    }),
+    compact: interceptor.unary(
+      kvWireDefinition.compact.path,
+      async ({ operation, bytes }, _context, { principal: author }) => {
+        const outcome = await replica.propose(operation, bytes, author);
+        const { revision } = expectResult(outcome.result, "compact");
+        if (operation.isPhysical) await replica.upkeep.waitForSweep(operation.revision);
+        return new PutWireResponse(header, { kind: "put", revision, previous: undefined });
+      },
+    ),
   };
 }
 
 /** Answers a call with what became of its command. */
-class ReplyWaiter<Answer> implements OutcomeWaiter {
-  readonly #reply: Reply<Answer>;
-  readonly #toAnswer: (result: CommandResult) => Answer;
+class ReplyWaiter<Response> implements OutcomeWaiter {
+  readonly #reply: Reply<Response>;
+  readonly #toResponse: (result: CommandResult) => Response;
 
-  constructor(reply: Reply<Answer>, toAnswer: (result: CommandResult) => Answer) {
+  constructor(reply: Reply<Response>, toResponse: (result: CommandResult) => Response) {
     this.#reply = reply;
-    this.#toAnswer = toAnswer;
+    this.#toResponse = toResponse;
   }
 
   onOutcome({ result, isResponseDropped }: ApplyOutcome): void {
-    let answer: Answer;
+    let response: Response;
     try {
       if (isResponseDropped) throw new ReplicaError("response-dropped");
-      answer = this.#toAnswer(result);
+      response = this.#toResponse(result);
     } catch (error) {
       this.#reply.fail(error);
       return;
     }
-    this.#reply.answer(answer);
+    this.#reply.respond(response);
   }
 
   onFailure(error: ReplicaError): void {

@@ -10,7 +10,7 @@ import type { Replica } from "../../replica/replica.ts";
 import type { Alarm } from "../../state/command.ts";
 import { downgrade, minorVersionOf } from "./downgrade.ts";
 import type { Header } from "./header.ts";
-import type { RpcGuard } from "./interceptor.ts";
+import type { Interceptor } from "./interceptor.ts";
 import { expectResult } from "./kv-service.ts";
 import { createSnapshotCall, type SnapshotCallOptions } from "./snapshot-call.ts";
 
@@ -19,9 +19,9 @@ export interface MaintenanceServiceOptions extends SnapshotCallOptions {
   /** Size of the store on disk, and the part of it that holds data. */
   readonly storeSizeBytes: () => { readonly total: number; readonly inUse: number };
   /** Whether a member runs that has another history of this cluster. */
-  readonly meetsOtherHistory: () => boolean;
+  readonly hasDivergedPeer: () => boolean;
   readonly header: Header;
-  readonly guard: RpcGuard;
+  readonly interceptor: Interceptor;
   readonly quotaBytes: number;
 }
 
@@ -30,9 +30,9 @@ const path = (method: string): string => `/${MaintenanceDefinition.fullName}/${m
 export function createMaintenanceService(
   options: MaintenanceServiceOptions,
 ): ServiceImplementation<typeof MaintenanceDefinition> {
-  const { replica, header, guard } = options;
+  const { replica, header, interceptor } = options;
   return {
-    status: guard.unary(path("Status"), async () => {
+    status: interceptor.unary(path("Status"), async () => {
       const size = options.storeSizeBytes();
       const raft = replica.raftStatus();
       return {
@@ -45,7 +45,7 @@ export function createMaintenanceService(
         raftAppliedIndex: BigInt(replica.machine.appliedIndex),
         errors: [
           ...(raft.leader === undefined ? ["etcdserver: no leader"] : []),
-          ...(options.meetsOtherHistory() ? ["another member has another history of this cluster"] : []),
+          ...(options.hasDivergedPeer() ? ["another member has another history of this cluster"] : []),
           ...replica.health.alarms().map(alarmText),
           ...[replica.health.diskProblem, replica.health.stall].filter((problem) => problem !== undefined),
         ],
@@ -59,7 +59,7 @@ export function createMaintenanceService(
         },
       };
     }),
-    alarm: guard.unary(path("Alarm"), async ({ action, alarm, memberID }, _context, { author }) => {
+    alarm: interceptor.unary(path("Alarm"), async ({ action, alarm, memberID }, _context, { principal: author }) => {
       const types = typesOf(alarm);
       if (action === AlarmRequest_AlarmAction.GET) {
         await replica.readBarrier();
@@ -76,16 +76,16 @@ export function createMaintenanceService(
       }
       return { header: header.fields(), alarms: changed.map(toAlarmMember) };
     }),
-    defragment: guard.unary(path("Defragment"), async () => {
+    defragment: interceptor.unary(path("Defragment"), async () => {
       await replica.upkeep.defragment();
       // etcd answers this one without a header.
       return { header: undefined };
     }),
-    hash: guard.unary(path("Hash"), async (_request, { signal }) => {
+    hash: interceptor.unary(path("Hash"), async (_request, { signal }) => {
       const hash = await options.snapshots.hash(signal);
       return { header: header.fields(), hash };
     }),
-    hashKV: guard.unary(path("HashKV"), async ({ revision }, { signal }) => {
+    hashKV: interceptor.unary(path("HashKV"), async ({ revision }, { signal }) => {
       const found = await replica.upkeep.keyHashes.at(Number(revision), signal);
       return {
         header: header.fields(),
@@ -94,13 +94,13 @@ export function createMaintenanceService(
         hashRevision: BigInt(found.revision),
       };
     }),
-    snapshot: guard.stream(path("Snapshot"), createSnapshotCall(options)),
-    moveLeader: guard.unary(path("MoveLeader"), async ({ targetID }) => {
+    snapshot: interceptor.stream(path("Snapshot"), createSnapshotCall(options)),
+    moveLeader: interceptor.unary(path("MoveLeader"), async ({ targetID }) => {
       await replica.leaderTransfer.moveTo(targetID);
       // etcd answers this one without a header.
       return { header: undefined };
     }),
-    downgrade: guard.unary(path("Downgrade"), async (request, _context, caller) => {
+    downgrade: interceptor.unary(path("Downgrade"), async (request, _context, caller) => {
       const version = await downgrade(replica, options.apiVersion, request, caller);
       return { header: header.fields(), version };
     }),

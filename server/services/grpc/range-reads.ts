@@ -1,4 +1,4 @@
-// Lets much be read without holding anybody up. What one step does is done at once; longer reads take turns of the event
+// Lets much be read without holding anyone up. What one step does is done at once; longer reads take turns of the event
 // loop, a few of them at a time, one step each, and all others wait: neither time nor memory grows with the number of
 // large reads that are asked for together. Clients take turns, so that one that asks for much holds up itself, and the
 // next large answer for a client is begun when it has taken most of the ones before.
@@ -22,20 +22,20 @@ const firstStepRows = 1000;
 const stepRowsRange = { min: 32, max: 512 } as const;
 const stepMs = 1;
 /** Rows that are read at once in one turn; further reads wait for the next. */
-const turnRowsMax = 4000;
+const maxTurnRows = 4000;
 /** Values weigh as rows of this size: large ones are copied, and all that is read in a turn is in memory at once. */
 const rowBytes = 1024;
 /** Time for waiting reads in one turn, and when one of them was not over by its step: then more turns like it follow. */
 const turnMs = 2;
 const longTurnMs = 1;
 /** Rows of their answers, which have to be sent, too: that takes time even where reading them takes none. */
-const waitingRowsMax = 32_000;
+const maxWaitingRows = 32_000;
 /** Reads whose rows are held in memory while they take turns. */
-const activeMax = 4;
+const maxActive = 4;
 /** Reads that may wait, of one client and of all; more are refused. */
 const waitingMax = { client: 5_000, all: 100_000 } as const;
 /** Long reads of a client that may wait with what their first step has found. Further ones wait untouched. */
-const begunMax = 4;
+const maxBegun = 4;
 /** An active read may always hold this much. */
 const freeBytes = 1024 * 1024;
 /** Part of the pool for reads other than the largest, and again for reads that wait after their first step. */
@@ -59,14 +59,14 @@ export interface Read<Result> {
   restart(): Read<Result>;
 }
 
-type Answer = RangeResult | TxnResult | KeyValueBlocks;
+type ReadResult = RangeResult | TxnResult | KeyValueBlocks;
 
 interface Job {
-  read: Read<Answer>;
+  read: Read<ReadResult>;
   /** Taken from the pool. */
   heldBytes: number;
   readonly caller: Caller;
-  readonly resolve: (answer: Answer) => void;
+  readonly resolve: (result: ReadResult) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -97,9 +97,9 @@ export class RangeReads {
    * @param caller Whoever waits; looked at only if it has to wait.
    * @throws ReplicaError `too-many-requests`, `no-memory`, StateError, AbortError
    */
-  run<Result extends Answer>(read: Read<Result>, caller: Caller): Result | Promise<Result> {
+  run<Result extends ReadResult>(read: Read<Result>, caller: Caller): Result | Promise<Result> {
     const isShort = read.isShort === true;
-    if (this.#turnRows < turnRowsMax && this.#mayBegin(caller, isShort)) {
+    if (this.#turnRows < maxTurnRows && this.#mayBegin(caller, isShort)) {
       const result = read.step(firstStepRows);
       this.#turnRows += result === undefined ? firstStepRows : rowsOf(result);
       if (result !== undefined) {
@@ -124,17 +124,17 @@ export class RangeReads {
 
   /** Whether a read may take its first step ahead of those that wait. */
   #mayBegin(caller: Caller, isShort: boolean): boolean {
-    if (caller.room?.isFlooded === true) return false;
+    if (caller.sendQuota?.isSaturated === true) return false;
     // Reads that wait for a slot or for memory can wait long, and must not hold up those that need neither.
-    const mayOvertake = this.#isPaused || (isShort && this.#active.length === activeMax);
+    const mayOvertake = this.#isPaused || (isShort && this.#active.length === maxActive);
     if (this.#waiting.hasReady && !mayOvertake) return false;
-    return isShort || (this.#waiting.longOf(caller) < begunMax && this.#waitingBytes < this.#pool.bytesMax * sideShare);
+    return isShort || (this.#waiting.longOf(caller) < maxBegun && this.#waitingBytes < this.#pool.bytesMax * sideShare);
   }
 
   /** Sets what a job holds of the pool. */
   #charge(job: Job, responseBytes: number): void {
     // Calls that do not come from the gRPC transport copy the response into one buffer.
-    const bytes = "answer" in job.caller ? responseBytes : 2 * responseBytes;
+    const bytes = "respond" in job.caller ? responseBytes : 2 * responseBytes;
     const addedBytes = bytes - job.heldBytes;
     job.heldBytes = bytes;
     if (addedBytes >= 0) this.#pool.reserve(addedBytes);
@@ -142,7 +142,7 @@ export class RangeReads {
   }
 
   /** Whether the memory allows an active job to take another step. */
-  #verdictOn(job: Job): "step" | "wait" | "fail" {
+  #nextAction(job: Job): "step" | "wait" | "fail" {
     if (job.heldBytes < freeBytes || job.caller.signal.aborted) return "step";
     const activeBytes = this.#active.reduce((sum, { heldBytes }) => sum + heldBytes, 0);
     const largestBytes = Math.max(...this.#active.map(({ heldBytes }) => heldBytes));
@@ -181,29 +181,29 @@ export class RangeReads {
     this.#isPaused = false;
     do {
       this.#admit();
-      const job = this.#active.find((active) => this.#verdictOn(active) !== "wait");
+      const job = this.#active.find((active) => this.#nextAction(active) !== "wait");
       if (job === undefined) {
         if (this.#active.length > 0) this.#pause();
         else if (this.#waiting.needsTurn) this.#schedule();
         return;
       }
-      const givenRows = this.#verdictOn(job) === "step" ? this.#step(job) : this.#refuse(job);
+      const resultRows = this.#nextAction(job) === "step" ? this.#step(job) : this.#rejectNoMemory(job);
       this.#active.splice(this.#active.indexOf(job), 1);
-      this.#charge(job, givenRows === undefined ? job.read.responseBytes : 0);
-      if (givenRows === undefined) {
+      this.#charge(job, resultRows === undefined ? job.read.responseBytes : 0);
+      if (resultRows === undefined) {
         this.#active.push(job);
         endMs = startMs + longTurnMs;
       } else {
-        this.#waiting.done(job.caller, givenRows);
+        this.#waiting.done(job.caller, resultRows);
         // The transport counts the response once this turn's promises have settled. Until then the pool looks empty.
         if (job.read.responseBytes >= freeBytes) break;
       }
-    } while (this.#turnRows < waitingRowsMax && this.#clock.nowMs() < endMs);
+    } while (this.#turnRows < maxWaitingRows && this.#clock.nowMs() < endMs);
     this.#schedule();
   }
 
   #admit(): void {
-    while (this.#active.length < activeMax) {
+    while (this.#active.length < maxActive) {
       const job = this.#waiting.shift();
       if (job === undefined) return;
       this.#waitingBytes -= job.heldBytes;
@@ -211,7 +211,7 @@ export class RangeReads {
     }
   }
 
-  #refuse({ read, reject }: Job): number {
+  #rejectNoMemory({ read, reject }: Job): number {
     read.close();
     reject(new ReplicaError("no-memory"));
     return 0;
@@ -240,14 +240,14 @@ export class RangeReads {
       return rowsOf(result);
     } catch (error) {
       read.close();
-      if (error instanceof StateReplacedError) return this.#beginAgain(job);
+      if (error instanceof StateReplacedError) return this.#restart(job);
       reject(error);
       return 0;
     }
   }
 
   /** Its client need not know that a snapshot came in between. */
-  #beginAgain(job: Job): number | undefined {
+  #restart(job: Job): number | undefined {
     try {
       job.read = job.read.restart();
       job.read.pin();
@@ -259,10 +259,10 @@ export class RangeReads {
   }
 }
 
-function rowsOf(answer: Answer): number {
-  if ("keyValues" in answer) return rowsOfRange(answer);
-  if (answer instanceof KeyValueBlocks) return 1 + answer.length + answer.sizeBytes / rowBytes;
-  return answer.results.reduce((rows, part) => rows + (part.kind === "range" ? rowsOfRange(part) : 1), 1);
+function rowsOf(result: ReadResult): number {
+  if ("keyValues" in result) return rowsOfRange(result);
+  if (result instanceof KeyValueBlocks) return 1 + result.length + result.sizeBytes / rowBytes;
+  return result.results.reduce((rows, part) => rows + (part.kind === "range" ? rowsOfRange(part) : 1), 1);
 }
 
 function rowsOfRange({ keyValues, isShared }: RangeResult): number {

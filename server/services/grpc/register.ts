@@ -10,12 +10,13 @@ import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { WatchHub } from "../../watch/watch-hub.ts";
-import type { Accounts } from "../auth/open-accounts.ts";
-import { OwnershipQueues } from "../concurrency/ownership-queues.ts";
+import type { AuthComponents } from "../auth/auth-components.ts";
+import { WaitQueues } from "../concurrency/wait-queues.ts";
 import type { WaitingCalls } from "../concurrency/waiting-calls.ts";
 import { LocalCalls } from "../local-calls.ts";
 import { LocalStore } from "../local-store.ts";
 import { createAuthService } from "./auth-service.ts";
+import { type BoundService, bindService } from "./bound-service.ts";
 import { createClusterService } from "./cluster-service.ts";
 import {
   keepAliveWireDefinition,
@@ -28,12 +29,11 @@ import { createElectionService } from "./election-service.ts";
 import { withFieldLimits } from "./field-limits.ts";
 import { Header } from "./header.ts";
 import { createHealthService, type ServingState } from "./health-service.ts";
-import { RpcGuard } from "./interceptor.ts";
+import { Interceptor } from "./interceptor.ts";
 import { createKvService } from "./kv-service.ts";
 import { createKeepAliveService, createLeaseService, createLeaseTimeToLiveService } from "./lease-service.ts";
 import { createLockService } from "./lock-service.ts";
 import { createMaintenanceService } from "./maintenance-service.ts";
-import { type OfferedService, offer } from "./offered-service.ts";
 import { RangeReads } from "./range-reads.ts";
 import { createWatchService } from "./watch-service.ts";
 
@@ -42,9 +42,9 @@ export interface ServicesOptions {
   readonly replica: Replica;
   /** Size of the store on disk, and the part of it that holds data. */
   readonly storeSizeBytes: () => { readonly total: number; readonly inUse: number };
-  readonly meetsOtherHistory: () => boolean;
+  readonly hasDivergedPeer: () => boolean;
   readonly snapshots: Snapshots;
-  readonly accounts: Accounts;
+  readonly authComponents: AuthComponents;
   readonly hub: WatchHub;
   /** Holds large responses. Default: no limit. */
   readonly responsePool?: MemoryBudget;
@@ -68,7 +68,7 @@ export interface ServicesOptions {
 export const grpcOverheadBytes = 512 * 1024;
 
 /** The services, for any server that carries nice-grpc's. */
-export function createServices(options: ServicesOptions): OfferedService[] {
+export function createServices(options: ServicesOptions): BoundService[] {
   const { replica, clock, random, requestBytesMax } = options;
   const header = new Header({
     clusterId: options.clusterId,
@@ -76,8 +76,8 @@ export function createServices(options: ServicesOptions): OfferedService[] {
     raftTerm: () => replica.roleState.term,
     revision: () => replica.machine.mvcc.currentRevision,
   });
-  const { access, tokens, passwords } = options.accounts;
-  const guard = new RpcGuard({
+  const { access, tokens, passwords } = options.authComponents;
+  const interceptor = new Interceptor({
     access,
     logger: options.logger,
     clock,
@@ -86,21 +86,21 @@ export function createServices(options: ServicesOptions): OfferedService[] {
       replica.roleState.leader !== undefined &&
       (!replica.health.isStalledFollower || path === "/etcdserverpb.Lease/LeaseKeepAlive"),
     isLearner: () => replica.isLearner,
-    onDamaged: (error) => replica.upkeep.reportDamage(error),
+    onCorruption: (error) => replica.upkeep.reportDamage(error),
     electionTimeoutMs: options.electionTimeoutMs,
   });
   const { txnOperationsMax } = options;
   const reads = new RangeReads(clock, options.responsePool);
-  const kv = offer(
+  const kv = bindService(
     kvWireDefinition,
-    createKvService({ replica, header, guard, reads, txnOperationsMax, streamChunkBytes: requestBytesMax }),
+    createKvService({ replica, header, interceptor, reads, txnOperationsMax, streamChunkBytes: requestBytesMax }),
   );
-  const watch = offer(
+  const watch = bindService(
     watchWireDefinition,
     createWatchService({
       hub: options.hub,
       header,
-      guard,
+      interceptor,
       clock,
       random: random.fork("watch"),
       progressIntervalMs: options.watchProgressIntervalMs,
@@ -110,40 +110,40 @@ export function createServices(options: ServicesOptions): OfferedService[] {
   const leaseOptions = {
     replica,
     header,
-    guard,
+    interceptor,
     clock,
     random: random.fork("lease"),
     reads,
     // etcd grants no lease shorter than one and a half elections.
-    ttlSecondsMin: Math.ceil((options.electionTimeoutMs * 1.5) / 1000),
+    minTtlSeconds: Math.ceil((options.electionTimeoutMs * 1.5) / 1000),
   };
-  const lease = offer(leaseDefinition, createLeaseService(leaseOptions));
-  const leaseTimeToLive = offer(leaseTimeToLiveWireDefinition, createLeaseTimeToLiveService(leaseOptions));
-  const keepAlive = offer(keepAliveWireDefinition, createKeepAliveService(leaseOptions));
-  const cluster = offer(
+  const lease = bindService(leaseDefinition, createLeaseService(leaseOptions));
+  const leaseTimeToLive = bindService(leaseTimeToLiveWireDefinition, createLeaseTimeToLiveService(leaseOptions));
+  const keepAlive = bindService(keepAliveWireDefinition, createKeepAliveService(leaseOptions));
+  const cluster = bindService(
     ClusterDefinition,
     createClusterService({
       replica,
       header,
-      guard,
+      interceptor,
       clock,
       initialClusterToken: options.initialClusterToken,
       learnersMax: options.learnersMax,
     }),
   );
-  const maintenance = offer(MaintenanceDefinition, createMaintenanceService({ ...options, header, guard }));
-  const auth = offer(AuthDefinition, createAuthService({ replica, header, guard, tokens, passwords }));
-  const health = offer(HealthDefinition, createHealthService(options.serving, guard));
+  const maintenance = bindService(MaintenanceDefinition, createMaintenanceService({ ...options, header, interceptor }));
+  const auth = bindService(AuthDefinition, createAuthService({ replica, header, interceptor, tokens, passwords }));
+  const health = bindService(HealthDefinition, createHealthService(options.serving, interceptor));
   const store = new LocalStore(new LocalCalls([kv, watch, lease], { clock }));
-  const queues = new OwnershipQueues({
+  const queues = new WaitQueues({
     store,
     clock,
     calls: options.waitingCalls,
-    authorOf: (context) => access.authorOf(context),
+    principalOf: (context) => access.principalOf(context),
     currentRevision: () => header.currentRevision,
   });
-  const lock = offer(LockDefinition, createLockService({ guard, store, queues }));
-  const election = offer(ElectionDefinition, createElectionService({ guard, store, queues }));
+  const lock = bindService(LockDefinition, createLockService({ interceptor, store, queues }));
+  const election = bindService(ElectionDefinition, createElectionService({ interceptor, store, queues }));
   const all = [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
   return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, txnOperationsMax) }));
 }

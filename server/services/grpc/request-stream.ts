@@ -3,20 +3,20 @@
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 
-export interface InletOptions<Message> {
-  /** Takes a message. False where the next one should wait for {@link Inlet.resume}. What it throws goes to `onEnd`. */
+export interface RequestStreamOptions<Message> {
+  /** Takes a message. False where the next one should wait for {@link RequestStream.resume}. What it throws goes to `onEnd`. */
   readonly take: (message: Message) => boolean;
   /** No more messages come, because of an error if there is one. Called once. */
   readonly onEnd: (error?: unknown) => void;
 }
 
-export class Inlet<Message> implements MessageSink<Message> {
+export class RequestStream<Message> implements MessageSink<Message> {
   onReady: (() => void) | undefined = undefined;
-  readonly #options: InletOptions<Message>;
+  readonly #options: RequestStreamOptions<Message>;
   #isWaiting = false;
   #isEnded = false;
 
-  constructor(source: AsyncIterable<Message>, options: InletOptions<Message>) {
+  constructor(source: AsyncIterable<Message>, options: RequestStreamOptions<Message>) {
     this.#options = options;
     const push = (source as Partial<PushSource<Message>>)[pushTo];
     if (push !== undefined) push.call(source, this);
@@ -55,12 +55,12 @@ export class Inlet<Message> implements MessageSink<Message> {
   }
 
   async #iterate(source: AsyncIterable<Message>): Promise<void> {
-    let room: Deferred<void> | undefined;
-    this.onReady = () => room?.resolve();
+    let ready: Deferred<void> | undefined;
+    this.onReady = () => ready?.resolve();
     try {
       for await (const message of source) {
-        room = createDeferred();
-        if (!this.write(message) && !this.#isEnded) await room.promise;
+        ready = createDeferred();
+        if (!this.write(message) && !this.#isEnded) await ready.promise;
         if (this.#isEnded) return;
       }
       this.end();

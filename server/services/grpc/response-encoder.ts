@@ -7,12 +7,12 @@ import type { DeleteRangeResult, OperationResult, PutResult, TxnResult } from ".
 import type { RangeResult } from "../../state/range-read.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { EventsMessage, WatchMessage } from "../../watch/watch-stream.ts";
-import { type Answer, EventsAnswer, PutTxnAnswer, RangeAnswer } from "./answers.ts";
 import type { Header } from "./header.ts";
+import { EventsWireResponse, PutTxnWireResponse, RangeWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 const headerHintBytes = 64;
 /** Answers up to this size are copied to where they are sent from; larger ones are sent from where they are. */
-const copiedBytesMax = 8 * 1024;
+const maxCopiedBytes = 8 * 1024;
 
 function writeRangeFields(writer: WireWriter, result: RangeResult): void {
   writeRangeTail(writer, result);
@@ -52,10 +52,10 @@ function encodeShared(keyValues: KeyValueList): Uint8Array {
   return encoded;
 }
 
-export function toRangeAnswer(header: Header, result: RangeResult): Answer {
+export function toRangeResponse(header: Header, result: RangeResult): ServiceResponse {
   const { keyValues, isShared } = result;
-  const isMadeOfPieces = isShared || (keyValues instanceof KeyValueBlocks && keyValues.sizeBytes > copiedBytesMax);
-  if (!isMadeOfPieces) return new RangeAnswer(header, result);
+  const isChunked = isShared || (keyValues instanceof KeyValueBlocks && keyValues.sizeBytes > maxCopiedBytes);
+  if (!isChunked) return new RangeWireResponse(header, result);
   const writer = new WireWriter(headerHintBytes);
   writeRangeFields(writer, result);
   header.write(writer, result.revision);
@@ -88,15 +88,15 @@ function writeDeleteRangeFields(writer: WireWriter, result: DeleteRangeResult): 
   writer.uintField(2, result.deleted);
 }
 
-export function toDeleteRangeAnswer(header: Header, result: DeleteRangeResult): Answer {
+export function toDeleteRangeResponse(header: Header, result: DeleteRangeResult): ServiceResponse {
   const writer = new WireWriter(sizeHintOf(result.previous));
   writeDeleteRangeFields(writer, result);
   header.write(writer, result.revision);
   return new EncodedMessage(writer.finishChunks());
 }
 
-export function toTxnAnswer(header: Header, result: TxnResult): Answer {
-  if (result.results.every(isPlainPut)) return new PutTxnAnswer(header, result);
+export function toTxnResponse(header: Header, result: TxnResult): ServiceResponse {
+  if (result.results.every(isPlainPut)) return new PutTxnWireResponse(header, result);
   const writer = new WireWriter(1024);
   writeTxnFields(writer, result);
   header.write(writer, result.revision);
@@ -132,8 +132,8 @@ function writeOperationResult(writer: WireWriter, result: OperationResult): void
 }
 
 /** A message of a watch stream; with `fragmentBytes` it may come out as several. */
-export function toWatchAnswers(header: Header, message: WatchMessage, fragmentBytes: number): Answer[] {
-  if (message.kind === "events") return toEventsAnswers(header, message, fragmentBytes);
+export function toWatchResponses(header: Header, message: WatchMessage, fragmentBytes: number): ServiceResponse[] {
+  if (message.kind === "events") return toEventsResponses(header, message, fragmentBytes);
   const writer = new WireWriter(headerHintBytes);
   if (message.kind === "canceled") {
     if (message.reason !== "") writer.bytesField(6, Buffer.from(message.reason));
@@ -146,12 +146,12 @@ export function toWatchAnswers(header: Header, message: WatchMessage, fragmentBy
   return [new EncodedMessage([writer.finish()])];
 }
 
-function toEventsAnswers(header: Header, message: EventsMessage, fragmentBytes: number): Answer[] {
+function toEventsResponses(header: Header, message: EventsMessage, fragmentBytes: number): ServiceResponse[] {
   const { events } = message;
   if (!message.allowsFragments || message.bytes < fragmentBytes) {
-    return [new EventsAnswer(header, message, 0, events.length, false)];
+    return [new EventsWireResponse(header, message, 0, events.length, false)];
   }
-  const answers: Answer[] = [];
+  const responses: ServiceResponse[] = [];
   for (let from = 0; from < events.length; ) {
     let to = from + 1;
     let bytes = headerHintBytes + (events[from] as Uint8Array).length;
@@ -159,19 +159,19 @@ function toEventsAnswers(header: Header, message: EventsMessage, fragmentBytes: 
       bytes += (events[to] as Uint8Array).length;
       to++;
     }
-    answers.push(new EventsAnswer(header, message, from, to, to < events.length));
+    responses.push(new EventsWireResponse(header, message, from, to, to < events.length));
     from = to;
   }
-  return answers;
+  return responses;
 }
 
 /** LeaseTimeToLiveResponse. Without a `time` there is no such lease. */
-export function toLeaseTimeAnswer(
+export function toLeaseTimeResponse(
   header: Header,
   id: bigint,
   time: LeaseTime | undefined,
   keys: KeyValueBlocks | undefined,
-): Answer {
+): ServiceResponse {
   const writer = new WireWriter(headerHintBytes);
   if (keys !== undefined) writeKeyValues(writer, 5, keys);
   writer.uintField(4, time?.grantedTtlSeconds ?? 0);

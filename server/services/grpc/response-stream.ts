@@ -6,7 +6,7 @@ import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 
-export interface OutletOptions<Message> {
+export interface ResponseStreamOptions<Message> {
   /** Ends the stream. */
   readonly signal: AbortSignal;
   /** The next message, if there is one. */
@@ -21,13 +21,13 @@ export interface OutletOptions<Message> {
 let woken: { onWoken(): void }[] = [];
 
 function pumpWoken(): void {
-  const outlets = woken;
+  const streams = woken;
   woken = [];
-  for (const outlet of outlets) outlet.onWoken();
+  for (const responseStream of streams) responseStream.onWoken();
 }
 
-export class Outlet<Message> implements PushSource<Message> {
-  readonly #options: OutletOptions<Message>;
+export class ResponseStream<Message> implements PushSource<Message> {
+  readonly #options: ResponseStreamOptions<Message>;
   readonly #onAbort = (): void => this.end(new AbortError("the stream was cancelled"));
   #sink: MessageSink<Message> | undefined;
   /** The iterating side waits for a message or the end. */
@@ -38,7 +38,7 @@ export class Outlet<Message> implements PushSource<Message> {
   #isEnded = false;
   #failure: unknown;
 
-  constructor(options: OutletOptions<Message>) {
+  constructor(options: ResponseStreamOptions<Message>) {
     this.#options = options;
     if (options.signal.aborted) this.#onAbort();
     else options.signal.addEventListener("abort", this.#onAbort);
@@ -52,7 +52,7 @@ export class Outlet<Message> implements PushSource<Message> {
     if (woken.push(this) === 1) queueMicrotask(pumpWoken);
   }
 
-  /** @internal Called once after {@link Outlet.wake}, when this turn's messages are there. */
+  /** @internal Called once after {@link ResponseStream.wake}, when this turn's messages are there. */
   onWoken(): void {
     this.#isScheduled = false;
     if (!this.#isBlocked) this.#pump();

@@ -14,19 +14,19 @@ import { keyRangeOf } from "../../state/key-range.ts";
 import type { TransportCallContext } from "../../transport/call-context.ts";
 import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { WatchStream } from "../../watch/watch-stream.ts";
-import { type Answer, EventsAnswer } from "./answers.ts";
 import { watchWireDefinition } from "./definitions.ts";
 import type { Header } from "./header.ts";
-import type { RpcGuard } from "./interceptor.ts";
-import { Inlet } from "./request-stream.ts";
-import { toWatchAnswers } from "./response-encoder.ts";
-import { Outlet } from "./response-stream.ts";
-import { WatchRights } from "./watch-rights.ts";
+import type { Interceptor } from "./interceptor.ts";
+import { RequestStream } from "./request-stream.ts";
+import { toWatchResponses } from "./response-encoder.ts";
+import { ResponseStream } from "./response-stream.ts";
+import { WatchAuthorizer } from "./watch-authorizer.ts";
+import { EventsWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 export interface WatchServiceOptions {
   readonly hub: WatchHub;
   readonly header: Header;
-  readonly guard: RpcGuard;
+  readonly interceptor: Interceptor;
   readonly clock: Clock;
   readonly random: Random;
   /** Time between regular progress notices. A tenth of it is added by chance, so that streams do not speak in chorus. */
@@ -37,7 +37,7 @@ export interface WatchServiceOptions {
 
 export function createWatchService(options: WatchServiceOptions): ServiceImplementation<typeof watchWireDefinition> {
   return {
-    watch: options.guard.stream(watchWireDefinition.watch.path, (requests, context) =>
+    watch: options.interceptor.stream(watchWireDefinition.watch.path, (requests, context) =>
       serveStream(options, requests, context),
     ),
   };
@@ -47,87 +47,87 @@ function serveStream(
   options: WatchServiceOptions,
   requests: AsyncIterable<WatchRequest>,
   context: CallContext,
-): AsyncIterable<Answer> {
+): AsyncIterable<ServiceResponse> {
   const { hub, header } = options;
   const { signal } = context;
-  const stream = hub.openStream(() => outlet.wake());
+  const stream = hub.openStream(() => responseStream.wake());
   const progress = startProgress(options, stream);
-  const rights = new WatchRights(options, stream, context);
+  const authorizer = new WatchAuthorizer(options, stream, context);
   /** A message in several pieces is sent piece by piece. */
-  let pieces: Answer[] = [];
-  let inlet: Inlet<WatchRequest> | undefined;
+  let fragments: ServiceResponse[] = [];
+  let requestStream: RequestStream<WatchRequest> | undefined;
   /** Further requests wait until it is known who asks. */
-  let isJudging = false;
-  const makeWatcher = (create: WatchCreate, refusal: string | undefined): void => {
+  let isAuthorizing = false;
+  const createWatcher = (create: WatchCreate, denial: string | undefined): void => {
     if (stream.isClosed) return;
-    if (refusal !== undefined) {
-      hub.reject(stream, refusal);
+    if (denial !== undefined) {
+      hub.reject(stream, denial);
       return;
     }
     hub.create(stream, create);
     if (create.wantsProgress) progress.start();
   };
-  const { room } = context as Partial<TransportCallContext>;
+  const { sendQuota } = context as Partial<TransportCallContext>;
   let isDelayed = false;
   const endDelay = (): void => {
     isDelayed = false;
-    outlet.wake();
+    responseStream.wake();
   };
-  const outlet = new Outlet<Answer>({
+  const responseStream = new ResponseStream<ServiceResponse>({
     signal,
     next: () => {
-      if (pieces.length > 0) return pieces.shift();
+      if (fragments.length > 0) return fragments.shift();
       // Sending copies the events for each stream, whereas the queues share them.
-      isDelayed ||= room?.delays(stream.nextBytes, endDelay) === true;
+      isDelayed ||= sendQuota?.shouldDelay(stream.nextBytes, endDelay) === true;
       if (isDelayed) return undefined;
-      const message = rights.take();
+      const message = authorizer.take();
       if (message === undefined) return undefined;
       if (message.kind === "events" && (!message.allowsFragments || message.bytes < options.fragmentBytes)) {
-        return new EventsAnswer(header, message, 0, message.events.length, false);
+        return new EventsWireResponse(header, message, 0, message.events.length, false);
       }
-      pieces = toWatchAnswers(header, message, options.fragmentBytes);
-      return pieces.shift();
+      fragments = toWatchResponses(header, message, options.fragmentBytes);
+      return fragments.shift();
     },
     onSent: () => {
-      if (!stream.isOverrun && !isJudging) inlet?.resume();
+      if (!stream.isOverrun && !isAuthorizing) requestStream?.resume();
     },
     onEnd: () => {
       progress.stop();
-      rights.close();
+      authorizer.close();
       hub.closeStream(stream);
-      inlet?.stop();
+      requestStream?.stop();
     },
   });
-  inlet = new Inlet(requests, {
+  requestStream = new RequestStream(requests, {
     take: (request) => {
       const { requestUnion } = request;
       if (requestUnion?.$case !== "createRequest") serveRequest(hub, stream, request);
       else {
         const create = toWatchCreate(requestUnion.value);
-        const refusal = rights.refusalOf(create);
-        if (refusal instanceof Promise) {
-          isJudging = true;
-          refusal.then(
+        const denial = authorizer.denialOf(create);
+        if (denial instanceof Promise) {
+          isAuthorizing = true;
+          denial.then(
             (reason) => {
-              isJudging = false;
-              makeWatcher(create, reason);
-              if (!stream.isOverrun) inlet?.resume();
+              isAuthorizing = false;
+              createWatcher(create, reason);
+              if (!stream.isOverrun) requestStream?.resume();
             },
-            (error: unknown) => outlet.end(error),
+            (error: unknown) => responseStream.end(error),
           );
           return false;
         }
-        makeWatcher(create, refusal);
+        createWatcher(create, denial);
       }
       // A client that does not read its answers finds its requests unread as well.
       return !stream.isOverrun;
     },
     // A client that is done asking stays to listen, so the end of its requests ends nothing.
     onEnd: (error) => {
-      if (error !== undefined) outlet.end(error);
+      if (error !== undefined) responseStream.end(error);
     },
   });
-  return outlet;
+  return responseStream;
 }
 
 function serveRequest(hub: WatchHub, stream: WatchStream, { requestUnion }: WatchRequest): void {

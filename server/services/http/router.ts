@@ -2,14 +2,14 @@
 import type { HttpHandler } from "../../transport/http/http-handler.ts";
 
 /** What answers below `/<name>/`. */
-export interface Rooms {
+export interface Mounts {
   readonly [name: string]: HttpHandler;
 }
 
-export function createSite(rooms: Rooms, pages: HttpHandler): HttpHandler {
-  const byName = new Map(Object.entries(rooms));
+export function createRouter(mounts: Mounts, fallback: HttpHandler): HttpHandler {
+  const byName = new Map(Object.entries(mounts));
   return (request) => {
     const [, name = ""] = request.target.split(/[/?#]/, 2);
-    return (byName.get(name) ?? pages)(request);
+    return (byName.get(name) ?? fallback)(request);
   };
 }

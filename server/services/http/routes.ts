@@ -19,7 +19,7 @@ export interface HttpRoutesOptions {
 }
 
 /** Bytes that a request may carry. */
-const bodyBytesMax = 64 * 1024;
+const maxBodyBytes = 64 * 1024;
 
 /** Not one of etcd's checks. It is listed only when it fails or is asked for, so that a healthy member responds like etcd. */
 const diskSpaceCheck = "disk_space";
@@ -46,7 +46,7 @@ export function createHttpRoutes(options: HttpRoutesOptions): HttpHandler {
 
   return async (request) => {
     // No page wants a body, but a request is answered when all of it is here and found well-formed.
-    await discardBody(request, bodyBytesMax);
+    await discardBody(request, maxBodyBytes);
     const { method, target } = request;
     const { pathname, searchParams } = new URL(target, "http://member");
     const [, root = "", check] = pathname.split("/");

@@ -29,7 +29,7 @@ export interface Previous {
 }
 
 /** A body above this is larger than a key-value may be. */
-const bodyBytesMax = 4 * 1024 * 1024;
+const maxBodyBytes = 4 * 1024 * 1024;
 const maxFields = 1000;
 
 /** @throws V2Error HttpError */
@@ -102,7 +102,7 @@ function decode(pathname: string): string {
 /** The first value of each field; the form's count before the query's. */
 async function readFields(request: HttpRequest, pool: MemoryBudget): Promise<ReadonlyMap<string, string>> {
   const { method, headers, target } = request;
-  const body = await readBody(request, bodyBytesMax, pool);
+  const body = await readBody(request, maxBodyBytes, pool);
   const fields = new Map<string, string>();
   const add = (text: string): void => {
     if (text.split("&", maxFields + 1).length > maxFields) throw new V2Error(210, `more than ${maxFields} fields`);

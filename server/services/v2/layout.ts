@@ -7,7 +7,7 @@ import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.
 export const keyPrefix = "/v2/keys";
 
 /** More would not fit in one txn: it looks at each directory above. */
-const partsMax = 30;
+const maxParts = 30;
 
 /** A cleaned path: starts with a slash, has none at its end and no empty parts. The root is empty. */
 export type NodePath = string;
@@ -19,7 +19,7 @@ export function cleanPath(text: string): NodePath | undefined {
     if (part === "..") parts.pop();
     else if (part !== "" && part !== ".") parts.push(part);
   }
-  return parts.length > partsMax ? undefined : parts.map((part) => `/${part}`).join("");
+  return parts.length > maxParts ? undefined : parts.map((part) => `/${part}`).join("");
 }
 
 /** How a path is shown; the root has a name of its own. */

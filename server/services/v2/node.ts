@@ -43,7 +43,7 @@ export class NodeTimes {
   readonly #store: LocalStore;
   readonly #caller: LocalCaller;
   readonly #clock: Clock;
-  readonly #asked = new Map<bigint, Promise<LeaseTime | undefined>>();
+  readonly #cache = new Map<bigint, Promise<LeaseTime | undefined>>();
 
   constructor(store: LocalStore, caller: LocalCaller, clock: Clock) {
     this.#store = store;
@@ -52,10 +52,10 @@ export class NodeTimes {
   }
 
   leaseTime(lease: bigint): Promise<LeaseTime | undefined> {
-    let time = this.#asked.get(lease);
+    let time = this.#cache.get(lease);
     if (time === undefined) {
       time = this.#store.leaseTime(lease, this.#caller);
-      this.#asked.set(lease, time);
+      this.#cache.set(lease, time);
     }
     return time;
   }

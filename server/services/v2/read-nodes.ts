@@ -6,7 +6,7 @@ import type { LocalStore } from "../local-store.ts";
 import { V2Error } from "./errors.ts";
 import { contentOf, isHiddenName, keyAfterDirectory, type NodePath, pathOfKey } from "./layout.ts";
 import { directoryNode, fileNode, type Node, type NodeTimes } from "./node.ts";
-import { Surroundings } from "./read-set.ts";
+import { ReadSet } from "./read-set.ts";
 
 export interface Found {
   readonly revision: bigint;
@@ -15,7 +15,7 @@ export interface Found {
 }
 
 /** What one answer may have. */
-const answerMax = { nodes: 100_000, valueBytes: 64 * 1024 * 1024 } as const;
+const responseLimits = { nodes: 100_000, valueBytes: 64 * 1024 * 1024 } as const;
 
 const leasesAtOnce = 100;
 
@@ -28,7 +28,7 @@ export async function readNode(
   times: NodeTimes,
 ): Promise<Found> {
   for (;;) {
-    const found = await Surroundings.read(store, path, caller);
+    const found = await ReadSet.read(store, path, caller);
     const { file, directory, inheritedLease } = found;
     const { revision, raftTerm } = found.header;
     if (file !== undefined) {
@@ -119,7 +119,7 @@ class Directories {
   }
 
   #put(above: NodePath, node: Node, lease: bigint, directory: NodePath | undefined): void {
-    if (++this.#count > answerMax.nodes || this.#valueBytes > answerMax.valueBytes) {
+    if (++this.#count > responseLimits.nodes || this.#valueBytes > responseLimits.valueBytes) {
       throw new V2Error(300, "more than fits in one answer: ask for directories one by one");
     }
     const parent = this.#byPath.get(above);

@@ -19,7 +19,7 @@ interface DirectoryAbove {
   readonly own: KeyValue | undefined;
 }
 
-export class Surroundings {
+export class ReadSet {
   readonly header: ResponseHeader;
   readonly path: NodePath;
   readonly file: KeyValue | undefined;
@@ -47,14 +47,14 @@ export class Surroundings {
    * Whoever may not see the directories above has them taken for granted: rights to a part of the tree suffice for it.
    * @throws V2Error 104 when something above is a file.
    */
-  static async read(store: LocalStore, path: NodePath, caller: LocalCaller): Promise<Surroundings> {
+  static async read(store: LocalStore, path: NodePath, caller: LocalCaller): Promise<ReadSet> {
     const directories = directoriesAbove(path);
     try {
-      return await Surroundings.#readWith(store, path, directories, caller);
+      return await ReadSet.#readWith(store, path, directories, caller);
     } catch (error) {
       const isDenied = error instanceof ServerError && error.code === Status.PERMISSION_DENIED;
       if (!isDenied || directories.length === 0) throw error;
-      return Surroundings.#readWith(store, path, [], caller);
+      return ReadSet.#readWith(store, path, [], caller);
     }
   }
 
@@ -63,7 +63,7 @@ export class Surroundings {
     path: NodePath,
     directories: readonly NodePath[],
     caller: LocalCaller,
-  ): Promise<Surroundings> {
+  ): Promise<ReadSet> {
     const { header, responses } = await store.txn(
       {
         success: [
@@ -83,7 +83,7 @@ export class Surroundings {
     });
     // The root is a directory, whatever a v3 client has put there.
     const file = path === "" ? undefined : keyValueIn(responses, 0);
-    return new Surroundings(header, path, above, file, rangeIn(responses, 1).kvs);
+    return new ReadSet(header, path, above, file, rangeIn(responses, 1).kvs);
   }
 
   /** Where a path that leads to nothing ends. */

@@ -4,11 +4,11 @@ import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "../../transport/http/http-handler.ts";
-import { type BasicAccounts, challenge } from "../basic-auth.ts";
+import { type BasicAuth, challenge } from "../basic-auth.ts";
 import type { HttpCallers } from "../http-callers.ts";
 import type { LocalCaller, LocalCalls } from "../local-calls.ts";
 import { LocalStore, operation } from "../local-store.ts";
-import { clusterPage } from "./cluster-pages.ts";
+import { clusterEndpoint } from "./cluster-endpoints.ts";
 import { isDenied, toV2Error, V2Error } from "./errors.ts";
 import { type KeysRequest, readKeysRequest } from "./keys-request.ts";
 import { fileKey } from "./layout.ts";
@@ -22,7 +22,7 @@ export interface V2Options {
   /** Holds request bodies while they arrive. */
   readonly bodyPool: MemoryBudget;
   readonly callers: HttpCallers;
-  readonly accounts: BasicAccounts;
+  readonly basicAuth: BasicAuth;
   readonly clusterId: bigint;
   /** Index of the last command that this member has carried out. */
   readonly appliedIndex: () => number;
@@ -31,26 +31,32 @@ export interface V2Options {
 }
 
 /** Long polls at once. */
-const waitsMax = 10_000;
+const maxWaits = 10_000;
 
 const methods = ["HEAD", "GET", "PUT", "POST", "DELETE"];
 
 export function createV2(options: V2Options): HttpHandler {
-  const { calls, callers, accounts, clock } = options;
+  const { calls, callers, basicAuth, clock } = options;
   const keys = new KeysHandler(options);
   const startTime = new Date(clock.wallMs()).toISOString();
   return async (request) => {
-    const [, , room = "", ...rest] = (request.target.split("?", 1)[0] as string).split("/");
+    const [, , resource = "", ...rest] = (request.target.split("?", 1)[0] as string).split("/");
     const { authorization } = { authorization: request.headers.get("authorization") };
     try {
-      const caller = await accounts.resolve(callers.callerOf(request), authorization);
-      if (room === "keys") return await keys.answer(callers.withGuardedBody(request, caller), rest.join("/"), caller);
-      const page = await clusterPage(calls, [room, ...rest].join("/").replace(/\/$/, ""), caller, startTime);
-      if (page === undefined) return text(404, "404 page not found\n");
-      return request.method === "GET" || request.method === "HEAD" ? page : notAllowed(["GET"]);
+      const caller = await basicAuth.resolve(callers.callerOf(request), authorization);
+      if (resource === "keys")
+        return await keys.handle(callers.withGuardedBody(request, caller), rest.join("/"), caller);
+      const response = await clusterEndpoint(
+        calls,
+        [resource, ...rest].join("/").replace(/\/$/, ""),
+        caller,
+        startTime,
+      );
+      if (response === undefined) return text(404, "404 page not found\n");
+      return request.method === "GET" || request.method === "HEAD" ? response : notAllowed(["GET"]);
     } catch (error) {
       if (!isDenied(error)) return toFailure(error, {});
-      accounts.forget(authorization);
+      basicAuth.invalidate(authorization);
       return { status: 401, headers: { "content-type": "application/json", ...challenge }, body: deniedText };
     }
   };
@@ -68,33 +74,39 @@ class KeysHandler {
     this.#headers = { "x-etcd-cluster-id": BigInt.asUintN(64, options.clusterId).toString(16) };
   }
 
-  async answer(request: HttpRequest, pathname: string, caller: LocalCaller): Promise<HttpResponse> {
+  async handle(request: HttpRequest, pathname: string, caller: LocalCaller): Promise<HttpResponse> {
     if (!methods.includes(request.method)) return notAllowed(methods);
     try {
-      const asked = await readKeysRequest(request, pathname, this.#options.bodyPool);
-      if (asked.waits) return await this.#wait(asked, caller);
-      return await this.#answerOnce(asked, caller);
+      const keysRequest = await readKeysRequest(request, pathname, this.#options.bodyPool);
+      if (keysRequest.waits) return await this.#wait(keysRequest, caller);
+      return await this.#handleOnce(keysRequest, caller);
     } catch (error) {
       if (isDenied(error)) throw error;
       return toFailure(error, this.#headers);
     }
   }
 
-  async #answerOnce(asked: KeysRequest, caller: LocalCaller): Promise<HttpResponse> {
+  async #handleOnce(keysRequest: KeysRequest, caller: LocalCaller): Promise<HttpResponse> {
     const { clock, random } = this.#options;
     const store = this.#store;
     const times = new NodeTimes(store, caller, clock);
-    if (asked.method === "GET") {
-      const { node, revision, raftTerm } = await readNode(store, asked.path, asked.isRecursive, caller, times);
+    if (keysRequest.method === "GET") {
+      const { node, revision, raftTerm } = await readNode(
+        store,
+        keysRequest.path,
+        keysRequest.isRecursive,
+        caller,
+        times,
+      );
       return { status: 200, headers: this.#headersAt(revision, raftTerm), body: toJson({ action: "get", node }) };
     }
-    const { event, revision, raftTerm } = await change(asked, { store, caller, times, random });
+    const { event, revision, raftTerm } = await change(keysRequest, { store, caller, times, random });
     const isNew = event.action === "create" || (event.action === "set" && event.prevNode === undefined);
     return { status: isNew ? 201 : 200, headers: this.#headersAt(revision, raftTerm), body: toJson(event) };
   }
 
   async #wait({ path, isRecursive, isStream, waitIndex }: KeysRequest, caller: LocalCaller): Promise<HttpResponse> {
-    if (this.#waits >= waitsMax) throw new V2Error(300, "too many requests wait already");
+    if (this.#waits >= maxWaits) throw new V2Error(300, "too many requests wait already");
     const store = this.#store;
     // Whoever may not watch is told so, which the answer's beginning would be too late for.
     const reads = watchedKeys({ path, isRecursive }).map((keys) =>
@@ -102,7 +114,7 @@ class KeysHandler {
     );
     const { header } = await store.txn({ success: reads }, caller);
     const fromRevision = waitIndex === 0n ? header.revision + 1n : waitIndex;
-    await this.#assertRemembered(path, fromRevision, header.revision, caller);
+    await this.#assertNotCompacted(path, fromRevision, header.revision, caller);
     const times = new NodeTimes(store, caller, this.#options.clock);
     const events = eventsOf(store, { path, isRecursive, fromRevision }, caller, times);
     return {
@@ -113,7 +125,7 @@ class KeysHandler {
   }
 
   /** @throws V2Error 401 */
-  async #assertRemembered(path: string, from: bigint, current: bigint, caller: LocalCaller): Promise<void> {
+  async #assertNotCompacted(path: string, from: bigint, current: bigint, caller: LocalCaller): Promise<void> {
     if (from > current) return;
     try {
       await this.#store.range({ key: fileKey(path), revision: from, keysOnly: true }, caller);

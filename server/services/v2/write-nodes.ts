@@ -8,7 +8,7 @@ import { V2Error } from "./errors.ts";
 import type { KeysRequest, Previous } from "./keys-request.ts";
 import { contentOf, directoryKey, fileKey, type NodePath } from "./layout.ts";
 import { directoryNode, fileNode, type Node, type NodeEvent, type NodeTimes } from "./node.ts";
-import { absent, Surroundings } from "./read-set.ts";
+import { absent, ReadSet } from "./read-set.ts";
 
 export interface Change {
   readonly revision: bigint;
@@ -35,14 +35,14 @@ interface Plan {
 }
 
 /** Others may be faster this often. */
-const triesMax = 100;
+const maxAttempts = 100;
 
 /** Leases of our own making begin like this, and serve one node, or a directory and what is in it. */
 const leaseMark = 0x7632n << 48n;
 const isOwnLease = (lease: bigint): boolean => lease >> 48n === leaseMark >> 48n;
 
 /** A deleted node's lease runs out by itself, which tells watchers that the node did not; a longer one ends with it. */
-const idleLeaseSecondsMax = 600;
+const maxIdleLeaseSeconds = 600;
 
 /** Names that are given in order are an index with zeros in front: fewer than 5 of them would take a thousand years. */
 const nameDigits = 20;
@@ -50,30 +50,30 @@ const lastOfNames = "00001";
 
 export function change(request: KeysRequest, context: ChangeContext): Promise<Change> {
   const { method, path } = request;
-  if (path === "" && method !== "POST") return refuseRoot(context);
+  if (path === "" && method !== "POST") return rejectRoot(context);
   if (method === "POST") return append(request, context);
-  return persist(
+  return commitWithRetry(
     context,
     () => path,
     (found) => (method === "DELETE" ? remove(request, found, context) : put(request, found, context)),
   );
 }
 
-async function refuseRoot({ store, caller }: ChangeContext): Promise<never> {
+async function rejectRoot({ store, caller }: ChangeContext): Promise<never> {
   const { header } = await store.range({ key: fileKey(""), keysOnly: true }, caller);
   throw new V2Error(107, "/", header.revision);
 }
 
 /** Reads, decides and commits until nobody comes in between. */
-async function persist(
+async function commitWithRetry(
   context: ChangeContext,
   pathNow: () => NodePath | Promise<NodePath>,
-  decide: (found: Surroundings) => Promise<Plan | NodeEvent>,
+  decide: (found: ReadSet) => Promise<Plan | NodeEvent>,
 ): Promise<Change> {
   const { store, caller } = context;
-  for (let tries = 0; tries < triesMax; tries++) {
+  for (let tries = 0; tries < maxAttempts; tries++) {
     caller.signal.throwIfAborted();
-    const found = await Surroundings.read(store, await pathNow(), caller);
+    const found = await ReadSet.read(store, await pathNow(), caller);
     const plan = await decide(found);
     if ("action" in plan) return { revision: found.header.revision, raftTerm: found.header.raftTerm, event: plan };
     const { when = [], operations, toEvent, oldLease } = plan;
@@ -87,23 +87,23 @@ async function persist(
   throw new V2Error(300, "others change the same node all the time");
 }
 
-async function put(request: KeysRequest, found: Surroundings, context: ChangeContext): Promise<Plan | NodeEvent> {
+async function put(request: KeysRequest, found: ReadSet, context: ChangeContext): Promise<Plan | NodeEvent> {
   const { path, previous, isRefresh, ttlSeconds, isDirectory } = request;
   const { file, directory, header, inheritedLease } = found;
-  const refuse = (code: 100 | 102 | 105): V2Error =>
+  const errorOf = (code: 100 | 102 | 105): V2Error =>
     new V2Error(code, code === 100 ? found.missing : path, header.revision);
   const compares = previous.value !== undefined || previous.index !== undefined;
-  const isThere = file !== undefined || directory !== undefined;
-  if (previous.exists === false && isThere) throw refuse(105);
-  if ((previous.exists === true || (previous.exists === undefined && (compares || isRefresh))) && !isThere) {
-    throw refuse(100);
+  const exists = file !== undefined || directory !== undefined;
+  if (previous.exists === false && exists) throw errorOf(105);
+  if ((previous.exists === true || (previous.exists === undefined && (compares || isRefresh))) && !exists) {
+    throw errorOf(100);
   }
   const { times } = context;
   if (directory !== undefined) {
     const isTimeOnly = previous.exists === true && !compares && request.value === "";
     const renewed = isTimeOnly && (await renewDirectory(request, found, context));
     if (renewed) return renewed;
-    throw refuse(102);
+    throw errorOf(102);
   }
   if (file !== undefined && previous.exists !== false && compares) checkPrevious(previous, found);
   const prevNode = file === undefined ? undefined : fileNode(file, await times.fieldsOf(file.lease, inheritedLease));
@@ -140,7 +140,7 @@ const eventOf = (action: string, node: Node, prevNode: Node | undefined): NodeEv
   prevNode === undefined ? { action, node } : { action, node, prevNode };
 
 /** @throws V2Error 101 */
-function checkPrevious({ value, index }: Previous, { file, header }: Surroundings): void {
+function checkPrevious({ value, index }: Previous, { file, header }: ReadSet): void {
   if (file === undefined) return;
   const found = Buffer.from(file.value).toString();
   const differences = [
@@ -153,7 +153,7 @@ function checkPrevious({ value, index }: Previous, { file, header }: Surrounding
 /** A lease for a node that is to live so long, and no longer than the directory that it is in. */
 async function leaseFor(
   ttlSeconds: number | undefined,
-  { inheritedLease }: Surroundings,
+  { inheritedLease }: ReadSet,
   { store, caller, times, random }: ChangeContext,
 ): Promise<{ readonly lease: bigint; readonly time: Partial<Node> }> {
   if (ttlSeconds === undefined) return { lease: inheritedLease, time: {} };
@@ -171,7 +171,7 @@ async function leaseFor(
  */
 async function isRenewed(
   lease: bigint,
-  { inheritedLease }: Surroundings,
+  { inheritedLease }: ReadSet,
   ttlSeconds: number | undefined,
   { store, caller }: ChangeContext,
 ): Promise<boolean> {
@@ -182,7 +182,7 @@ async function isRenewed(
 
 async function renewDirectory(
   { path, ttlSeconds }: KeysRequest,
-  found: Surroundings,
+  found: ReadSet,
   context: ChangeContext,
 ): Promise<NodeEvent | undefined> {
   const { directory } = found;
@@ -192,7 +192,7 @@ async function renewDirectory(
   return { action: "update", node, prevNode: node };
 }
 
-async function remove(request: KeysRequest, found: Surroundings, { times }: ChangeContext): Promise<Plan> {
+async function remove(request: KeysRequest, found: ReadSet, { times }: ChangeContext): Promise<Plan> {
   const { path, previous, isDirectory, isRecursive } = request;
   const { file, directory, header, isEmpty, inheritedLease } = found;
   const compares = previous.value !== undefined || previous.index !== undefined;
@@ -212,7 +212,7 @@ async function remove(request: KeysRequest, found: Surroundings, { times }: Chan
   if (compares) checkPrevious(previous, found);
   const prevNode = fileNode(file, await times.fieldsOf(file.lease, inheritedLease));
   const indicesAt = removed(prevNode.createdIndex);
-  const isLong = prevNode.ttl !== undefined && prevNode.ttl > idleLeaseSecondsMax && isOwnLease(file.lease);
+  const isLong = prevNode.ttl !== undefined && prevNode.ttl > maxIdleLeaseSeconds && isOwnLease(file.lease);
   return {
     operations: [operation.deleteRange({ key: fileKey(path) })],
     toEvent: (index) => ({
@@ -235,7 +235,7 @@ async function append(request: KeysRequest, context: ChangeContext): Promise<Cha
     return `${request.path}/${String(header.revision + 1n).padStart(nameDigits, "0")}`;
   };
   const previous = { exists: false, value: undefined, index: undefined };
-  return persist(context, nextPath, async (found) => {
+  return commitWithRetry(context, nextPath, async (found) => {
     const plan = await put({ ...request, path: found.path, previous, isRefresh: false }, found, context);
     const laterNames = { key: fileKey(found.path), rangeEnd: fileKey(`${request.path}/${lastOfNames}`) };
     return "action" in plan ? plan : { ...plan, when: [absent(laterNames)] };

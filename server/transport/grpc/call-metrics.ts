@@ -19,12 +19,12 @@ export interface CallMetrics extends CallObserver {
    * To be called before somebody looks: what is offered then stands there with zero for every outcome, so that a rate over
    * a first error is seen. Those are a thousand numbers, which a start has no time for.
    */
-  readonly showOffered: () => void;
+  readonly initializeSeries: () => void;
 }
 
 export function createCallMetrics(metrics: Metrics): CallMetrics {
   const known = new Map<GrpcMethod, MethodCounters>();
-  const unshown = new Set<GrpcMethod>();
+  const uninitialized = new Set<GrpcMethod>();
 
   const labelsOf = ({ kind, service, name }: GrpcMethod) => ({
     grpc_type: kind,
@@ -57,12 +57,12 @@ export function createCallMetrics(metrics: Metrics): CallMetrics {
   };
 
   return {
-    showOffered() {
-      for (const method of unshown) for (let code = 0; code < statusNames.length; code++) handledOf(method, code);
-      unshown.clear();
+    initializeSeries() {
+      for (const method of uninitialized) for (let code = 0; code < statusNames.length; code++) handledOf(method, code);
+      uninitialized.clear();
     },
-    onOffered(method) {
-      unshown.add(method);
+    onRegistered(method) {
+      uninitialized.add(method);
     },
     onStart(method) {
       countersOf(method).started.add(1);

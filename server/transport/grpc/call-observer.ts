@@ -6,7 +6,7 @@ import type { GrpcStatus } from "./grpc-status.ts";
 /** All members are called synchronously on the call's way, so they must be quick, and only `beforeCall` may throw. */
 export interface CallObserver {
   /** The method is offered from now on. */
-  readonly onOffered?: (method: GrpcMethod) => void;
+  readonly onRegistered?: (method: GrpcMethod) => void;
   /** A client has called the method; its request may still be on its way. */
   readonly onStart?: (method: GrpcMethod) => void;
   /** Before the handler. What it throws ends the call as if the handler had thrown it. */

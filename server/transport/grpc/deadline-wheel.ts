@@ -17,7 +17,7 @@ export class Deadline {
 
 const slotMs = 16;
 /** All slots are looked at this often at least, so that empty ones go and no timer is longer than timers may be. */
-const slotsPerLook = 64;
+const slotsPerScan = 64;
 
 export class DeadlineWheel {
   readonly #clock: Clock;
@@ -68,7 +68,7 @@ export class DeadlineWheel {
   #arm(slot: number): void {
     const nowMs = this.#clock.nowMs();
     this.#timer?.cancel();
-    this.#timerSlot = Math.min(slot, Math.ceil(nowMs / slotMs) + slotsPerLook);
+    this.#timerSlot = Math.min(slot, Math.ceil(nowMs / slotMs) + slotsPerScan);
     this.#timer = this.#clock.setTimer(Math.max(0, this.#timerSlot * slotMs - nowMs), () => this.#fire());
   }
 

@@ -13,7 +13,7 @@ export class EncodedMessage {
     this.sizeBytes = sizeBytes;
   }
 
-  /** The message as one piece: for carriers that know nothing of this class. */
+  /** The message as one chunk: for carriers that know nothing of this class. */
   toBytes(): Uint8Array {
     return this.chunks.length === 1 ? this.chunks[0]! : Buffer.concat(this.chunks);
   }

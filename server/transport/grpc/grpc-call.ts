@@ -8,14 +8,14 @@ import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
 import { putUint32 } from "../../lib/wire-put.ts";
-import { answersLater, type ConnectionInfo, type TransportCallContext } from "../call-context.ts";
+import { type ConnectionInfo, respondsLater, type TransportCallContext } from "../call-context.ts";
 import type { ResponseFields } from "../hpack/hpack-encoder.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { AbortCause, H2Stream, StreamOwner } from "../http2/h2-stream.ts";
 import { errorCode } from "../http2-constants.ts";
 import type { TransportLimits } from "../limits.ts";
 import type { OutputBuffer } from "../output-buffer.ts";
-import type { ClientRoom } from "../send-quota.ts";
+import type { ClientSendQuota } from "../send-quota.ts";
 import type { CallObserver } from "./call-observer.ts";
 import type { Deadline, DeadlineOwner, DeadlineWheel } from "./deadline-wheel.ts";
 import { EncodedMessage } from "./encoded-message.ts";
@@ -32,13 +32,13 @@ import {
 import { messagePrefixBytes } from "./message-assembler.ts";
 import { acceptedEncodings, type CompressionQueue } from "./message-compression.ts";
 import { CallMetadata, toResponseFields } from "./metadata.ts";
-import { noReceiveMemory } from "./request-faults.ts";
+import { noReceiveMemory } from "./request-errors.ts";
 import { ResponsePump } from "./response-pump.ts";
 
 /** What calls of one connection share. */
 export interface CallEnvironment {
   readonly connection: ConnectionInfo;
-  readonly room: ClientRoom;
+  readonly sendQuota: ClientSendQuota;
   readonly limits: TransportLimits;
   readonly clock: Clock;
   readonly deadlines: DeadlineWheel;
@@ -55,7 +55,7 @@ export interface CallEnvironment {
 }
 
 /** Smaller requests are as good as nothing: the number of streams bounds them. */
-const countedRequestBytesMin = 1024;
+const minCountedRequestBytes = 1024;
 
 const ok: GrpcStatus = { code: statusCode.ok, details: "" };
 const unknownError: GrpcStatus = { code: statusCode.unknown, details: "Unknown server error occurred" };
@@ -66,7 +66,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   readonly stream: H2Stream;
   protected readonly method: GrpcMethod;
   /** The client has got its status, or will hear nothing more. */
-  isOver = false;
+  isFinished = false;
   readonly #head: RequestHead;
   readonly #startedAtMs: number;
   #deadline: Deadline | undefined = undefined;
@@ -101,8 +101,8 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     return this.environment.connection;
   }
 
-  get room(): ClientRoom {
-    return this.environment.room;
+  get sendQuota(): ClientSendQuota {
+    return this.environment.sendQuota;
   }
 
   get header(): Metadata {
@@ -126,7 +126,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   }
 
   sendHeader(): void {
-    if (!this.isOver && this.#header !== undefined && !this.#header.isEmpty) this.#sendHeaders();
+    if (!this.isFinished && this.#header !== undefined && !this.#header.isEmpty) this.#sendHeaders();
   }
 
   // ---- the stream's events
@@ -148,14 +148,14 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   }
 
   onAbort(cause: AbortCause): void {
-    if (this.isOver) return;
-    const kind = cause === "protocol" ? "refused" : cause;
+    if (this.isFinished) return;
+    const kind = cause === "protocol" ? "rejected" : cause;
     this.#finish({ code: statusCode.cancelled, details: "" }, kind);
     this.#abort(kind);
   }
 
   onShutdown(): void {
-    if (!this.isOver && (this.method.requestStream || this.method.responseStream)) this.#abort("shutdown");
+    if (!this.isFinished && (this.method.requestStream || this.method.responseStream)) this.#abort("shutdown");
   }
 
   onDeadline(): void {
@@ -169,7 +169,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.environment.observer?.onStart?.(this.method);
     const { timeoutMs, invalidTimeout } = grpcRequestOf(this.#head);
     if (invalidTimeout !== undefined) {
-      this.refuse({ code: statusCode.internal, details: `malformed grpc-timeout: ${JSON.stringify(invalidTimeout)}` });
+      this.reject({ code: statusCode.internal, details: `malformed grpc-timeout: ${JSON.stringify(invalidTimeout)}` });
       return false;
     }
     if (timeoutMs !== undefined) this.#deadline = this.environment.deadlines.add(timeoutMs, this);
@@ -182,9 +182,9 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
    */
   protected runHandler(request: unknown, requestBytes: number): void {
     const { stream, method, environment } = this;
-    if (requestBytes >= countedRequestBytesMin) {
+    if (requestBytes >= minCountedRequestBytes) {
       if (!environment.requestBudget.tryReserve(requestBytes)) {
-        this.refuse(noReceiveMemory);
+        this.reject(noReceiveMemory);
         return;
       }
       this.#requestBytes = requestBytes;
@@ -208,24 +208,24 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
       this.#pump.start(result);
     } else if (result instanceof Promise || isThenable(result)) {
       (result as Promise<unknown>).then(
-        (response) => this.answer(response),
+        (response) => this.respond(response),
         (error: unknown) => this.fail(error),
       );
-    } else if (result !== answersLater) this.answer(result);
+    } else if (result !== respondsLater) this.respond(result);
   }
 
-  answer(response: unknown): void {
+  respond(response: unknown): void {
     this.handlerDone();
-    if (this.isOver) return;
+    if (this.isFinished) return;
     if (response === undefined || response === null) {
       this.#failWith(new Error(`${this.method.path}: the handler returned no message`));
-    } else if (this.usesGzip) this.#answerCompressed(response);
+    } else if (this.usesGzip) this.#respondCompressed(response);
     else if (this.sendMessage(response)) this.#end(ok);
   }
 
   fail(error: unknown): void {
     this.handlerDone();
-    if (!this.isOver) this.#failWith(error);
+    if (!this.isFinished) this.#failWith(error);
   }
 
   /** The handler has nothing more to do; harmless when said twice. */
@@ -239,12 +239,12 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   /** Ends a stream of responses. */
   endResponses(): void {
     this.handlerDone();
-    if (!this.isOver) this.#end(ok);
+    if (!this.isFinished) this.#end(ok);
   }
 
   /** Ends the call before its handler ran, or against it. */
   protected endEarly(status: GrpcStatus, kind: CallAbortKind): void {
-    if (this.isOver) return;
+    if (this.isFinished) return;
     if (this.stream.waitingBytes === 0) this.#end(status, kind);
     else {
       // The status would have to wait behind data that the client does not take.
@@ -255,8 +255,8 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   }
 
   /** Ends the call because of what the client asked for. */
-  refuse(status: GrpcStatus): void {
-    this.endEarly(status, "refused");
+  reject(status: GrpcStatus): void {
+    this.endEarly(status, "rejected");
   }
 
   #abort(kind: CallAbortKind): void {
@@ -289,10 +289,10 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     if (encoded === undefined) return false;
     const bytes = encoded instanceof EncodedMessage ? encoded.toBytes() : encoded;
     const compressed = await this.environment.compression.compress(bytes);
-    return !this.isOver && this.#sendEncoded(compressed, 1);
+    return !this.isFinished && this.#sendEncoded(compressed, 1);
   }
 
-  #answerCompressed(response: unknown): void {
+  #respondCompressed(response: unknown): void {
     this.sendMessageAsNegotiated(response).then(
       (isSent) => {
         if (isSent) this.#end(ok);
@@ -315,11 +315,11 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   #sendInPlace(response: unknown): boolean {
     const { method, stream, environment } = this;
     const sizeBytesMax = method.sizeBytes!(response);
-    if (sizeBytesMax > environment.limits.sendMessageBytesMax) return this.#refuseSize(sizeBytesMax);
+    if (sizeBytesMax > environment.limits.maxSendMessageBytes) return this.#rejectOversize(sizeBytesMax);
     if (!this.#hasSentHeaders) this.#sendHeaders();
     const start = stream.beginData(messagePrefixBytes + sizeBytesMax);
     if (start === -1) {
-      const encoded = this.#encodeApart(response, sizeBytesMax);
+      const encoded = this.#encodeToBuffer(response, sizeBytesMax);
       return encoded !== undefined && this.#sendEncoded(encoded, 0);
     }
     const { bytes } = environment.output;
@@ -337,7 +337,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     return true;
   }
 
-  #encodeApart(response: unknown, sizeBytesMax: number): Buffer | undefined {
+  #encodeToBuffer(response: unknown, sizeBytesMax: number): Buffer | undefined {
     const target = Buffer.allocUnsafe(sizeBytesMax);
     try {
       return target.subarray(0, this.method.encodeInto!(response, target, 0));
@@ -349,22 +349,22 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
 
   #failToEncode(error: unknown): void {
     this.environment.onError(error, this.method.path);
-    this.refuse({ code: statusCode.internal, details: "grpc: error while marshaling the response" });
+    this.reject({ code: statusCode.internal, details: "grpc: error while marshaling the response" });
   }
 
   /** `flag` is the first byte of a message: whether it is compressed. */
   #sendEncoded(encoded: Uint8Array | EncodedMessage, flag: number): boolean {
     const { stream, environment } = this;
     const sizeBytes = encoded instanceof EncodedMessage ? encoded.sizeBytes : encoded.length;
-    if (sizeBytes > environment.limits.sendMessageBytesMax) return this.#refuseSize(sizeBytes);
+    if (sizeBytes > environment.limits.maxSendMessageBytes) return this.#rejectOversize(sizeBytes);
     if (!this.#hasSentHeaders) this.#sendHeaders();
     const start = stream.beginData(messagePrefixBytes + sizeBytes);
     if (start === -1) {
       const prefix = Buffer.allocUnsafe(messagePrefixBytes);
       putPrefix(prefix, 0, flag, sizeBytes);
-      const pieces = encoded instanceof EncodedMessage ? encoded.chunks : [encoded];
-      if (!stream.send([prefix, ...pieces])) {
-        this.refuse({ code: statusCode.resourceExhausted, details: "too many responses wait for this client" });
+      const chunks = encoded instanceof EncodedMessage ? encoded.chunks : [encoded];
+      if (!stream.send([prefix, ...chunks])) {
+        this.reject({ code: statusCode.resourceExhausted, details: "too many responses wait for this client" });
         return false;
       }
     } else {
@@ -386,10 +386,10 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     return true;
   }
 
-  #refuseSize(sizeBytes: number): false {
-    const { sendMessageBytesMax } = this.environment.limits;
-    const details = `grpc: trying to send message larger than max (${sizeBytes} vs. ${sendMessageBytesMax})`;
-    this.refuse({ code: statusCode.resourceExhausted, details });
+  #rejectOversize(sizeBytes: number): false {
+    const { maxSendMessageBytes } = this.environment.limits;
+    const details = `grpc: trying to send message larger than max (${sizeBytes} vs. ${maxSendMessageBytes})`;
+    this.reject({ code: statusCode.resourceExhausted, details });
     return false;
   }
 
@@ -437,10 +437,10 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   }
 
   #finish(status: GrpcStatus, kind?: CallAbortKind): void {
-    this.isOver = true;
+    this.isFinished = true;
     if (this.#deadline !== undefined) this.environment.deadlines.remove(this.#deadline);
     this.releaseRequest(kind);
-    if (kind !== undefined) this.#pump?.onOver();
+    if (kind !== undefined) this.#pump?.onCallFinished();
     const { observer, clock } = this.environment;
     observer?.afterCall?.(this.method, status, (clock.nowMs() - this.#startedAtMs) / 1000);
   }

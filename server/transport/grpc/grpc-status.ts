@@ -52,7 +52,7 @@ export type CallAbortKind =
   /** The server shuts down; only streaming calls are told, and they may still send what they have to say. */
   | "shutdown"
   /** The call was ended by the transport: a limit, or a broken rule of the protocol. */
-  | "refused";
+  | "rejected";
 
 /** The reason of an aborted call signal. Its name is `AbortError`, so whoever throws it on cancels the call. */
 export class CallAborted extends Error {

@@ -1,5 +1,5 @@
 // Cuts the DATA of a gRPC stream into messages: five bytes of prefix (compressed flag, length), then the message. A
-// message that lies whole within one piece of DATA is handed on where it lies; others are put together in a buffer that
+// message that lies whole within one chunk of DATA is handed on where it lies; others are put together in a buffer that
 // grows with what has come, never with what was merely announced.
 
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
@@ -11,18 +11,18 @@ export interface MessageSink {
 }
 
 /** Why assembling cannot go on. */
-export type AssemblyFault =
+export type AssemblyFailure =
   | { readonly kind: "too-large"; readonly sizeBytes: number }
   | { readonly kind: "bad-flag"; readonly flag: number }
   | { readonly kind: "no-memory" };
 
 export const messagePrefixBytes = 5;
-/** The first buffer for a message in pieces. */
+/** The first buffer for a message in chunks. */
 const firstBufferBytes = 1024;
 
 export class MessageAssembler {
   readonly #budget: MemoryBudget;
-  readonly #messageBytesMax: number;
+  readonly #maxMessageBytes: number;
   readonly #prefix = Buffer.alloc(messagePrefixBytes);
   #prefixBytes = 0;
   /** The message being put together, taken from the budget in full. */
@@ -30,9 +30,9 @@ export class MessageAssembler {
   #bufferedBytes = 0;
   #messageBytes = 0;
 
-  constructor(budget: MemoryBudget, messageBytesMax: number) {
+  constructor(budget: MemoryBudget, maxMessageBytes: number) {
     this.#budget = budget;
-    this.#messageBytesMax = messageBytesMax;
+    this.#maxMessageBytes = maxMessageBytes;
   }
 
   /** A message has begun and is not complete. */
@@ -40,14 +40,14 @@ export class MessageAssembler {
     return this.#prefixBytes > 0;
   }
 
-  push(bytes: Buffer, start: number, end: number, sink: MessageSink): AssemblyFault | undefined {
+  push(bytes: Buffer, start: number, end: number, sink: MessageSink): AssemblyFailure | undefined {
     let at = start;
     for (;;) {
       // What nearly always comes: prefix and message whole.
       while (this.#prefixBytes === 0 && end - at >= messagePrefixBytes) {
         const from = at + messagePrefixBytes;
         const length = readUint32(bytes, at + 1);
-        if (length > this.#messageBytesMax || length > end - from || bytes[at]! > 1) break;
+        if (length > this.#maxMessageBytes || length > end - from || bytes[at]! > 1) break;
         const isCompressed = bytes[at] === 1;
         at = from + length;
         if (!sink.onMessage(isCompressed, bytes, from, at)) return undefined;
@@ -68,7 +68,7 @@ export class MessageAssembler {
         continue;
       }
       if (available === 0) return undefined;
-      if (!this.#keep(bytes, at, available)) return { kind: "no-memory" };
+      if (!this.#append(bytes, at, available)) return { kind: "no-memory" };
       at += available;
       if (available < wanted) return undefined;
       const message = this.#buffer!.subarray(0, this.#messageBytes);
@@ -85,21 +85,21 @@ export class MessageAssembler {
     this.#bufferedBytes = 0;
   }
 
-  #checkPrefix(): AssemblyFault | undefined {
+  #checkPrefix(): AssemblyFailure | undefined {
     const flag = this.#prefix[0]!;
     if (flag > 1) return { kind: "bad-flag", flag };
     this.#messageBytes = readUint32(this.#prefix, 1);
-    if (this.#messageBytes > this.#messageBytesMax) return { kind: "too-large", sizeBytes: this.#messageBytes };
+    if (this.#messageBytes > this.#maxMessageBytes) return { kind: "too-large", sizeBytes: this.#messageBytes };
     return undefined;
   }
 
   /** Copies a part of the message into the buffer, which grows to twice its size at least. */
-  #keep(bytes: Buffer, at: number, length: number): boolean {
+  #append(bytes: Buffer, at: number, length: number): boolean {
     const needed = this.#bufferedBytes + length;
-    const room = this.#buffer?.length ?? 0;
-    if (needed > room) {
-      const wanted = Math.min(this.#messageBytes, Math.max(needed, room * 2, firstBufferBytes));
-      if (!this.#budget.tryReserve(wanted - room)) return false;
+    const capacity = this.#buffer?.length ?? 0;
+    if (needed > capacity) {
+      const wanted = Math.min(this.#messageBytes, Math.max(needed, capacity * 2, firstBufferBytes));
+      if (!this.#budget.tryReserve(wanted - capacity)) return false;
       const larger = Buffer.allocUnsafeSlow(wanted);
       this.#buffer?.copy(larger, 0, 0, this.#bufferedBytes);
       this.#buffer = larger;

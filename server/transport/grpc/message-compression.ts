@@ -7,7 +7,7 @@ import { type GrpcStatus, statusCode } from "./grpc-status.ts";
 export const acceptedEncodings = "identity,gzip";
 
 /** Why a message with the compressed flag cannot be read at all; the texts are grpc-go's. */
-export function encodingFault(encoding: string): GrpcStatus | undefined {
+export function encodingFailure(encoding: string): GrpcStatus | undefined {
   if (encoding === "gzip") return undefined;
   if (encoding === "" || encoding === "identity") {
     return { code: statusCode.internal, details: "grpc: compressed flag set with identity or empty encoding" };
@@ -32,7 +32,7 @@ export class CompressionQueue {
    */
   decompress(
     take: () => Uint8Array | undefined,
-    messageBytesMax: number,
+    maxMessageBytes: number,
     onDone: (result: Buffer | GrpcStatus) => void,
   ): void {
     this.#enqueue((done) => {
@@ -41,8 +41,8 @@ export class CompressionQueue {
         done();
         return;
       }
-      gunzip(message, { maxOutputLength: messageBytesMax }, (error, result) => {
-        onDone(error === null ? result : decompressionFault(error, messageBytesMax));
+      gunzip(message, { maxOutputLength: maxMessageBytes }, (error, result) => {
+        onDone(error === null ? result : decompressionFailure(error, maxMessageBytes));
         done();
       });
     });
@@ -72,9 +72,9 @@ export class CompressionQueue {
   };
 }
 
-function decompressionFault(error: Error, messageBytesMax: number): GrpcStatus {
+function decompressionFailure(error: Error, maxMessageBytes: number): GrpcStatus {
   if ((error as NodeJS.ErrnoException).code === "ERR_BUFFER_TOO_LARGE") {
-    const details = `grpc: received message after decompression larger than max ${messageBytesMax}`;
+    const details = `grpc: received message after decompression larger than max ${maxMessageBytes}`;
     return { code: statusCode.resourceExhausted, details };
   }
   return { code: statusCode.internal, details: `grpc: failed to decompress the received message: ${error.message}` };

@@ -22,7 +22,7 @@ const reserved = new Set([
 
 export class CallMetadata implements Metadata {
   readonly #values = new Map<string, Value[]>();
-  #isFixed = false;
+  #isFrozen = false;
 
   /**
    * What a request's fields say beyond what the transport itself reads. Values that are no printable ASCII are left out.
@@ -36,16 +36,16 @@ export class CallMetadata implements Metadata {
         if (validText.test(value)) metadata.#append(name, value);
       } else for (const part of value.split(",")) metadata.#append(name, Buffer.from(part.trim(), "base64"));
     }
-    metadata.#fix();
+    metadata.#freeze();
     return metadata;
   }
 
-  #fix(): void {
-    this.#isFixed = true;
+  #freeze(): void {
+    this.#isFrozen = true;
   }
 
-  #mustBeOpen(): void {
-    if (this.#isFixed) throw new Error("a request's metadata cannot be changed");
+  #assertMutable(): void {
+    if (this.#isFrozen) throw new Error("a request's metadata cannot be changed");
   }
 
   get isEmpty(): boolean {
@@ -53,7 +53,7 @@ export class CallMetadata implements Metadata {
   }
 
   set<Key extends string>(key: Key, value: MetadataValue<Key> | MetadataValue<Key>[]): Metadata {
-    this.#mustBeOpen();
+    this.#assertMutable();
     const name = key.toLowerCase();
     const values = (Array.isArray(value) ? value : [value]) as Value[];
     for (const item of values) check(name, item);
@@ -63,7 +63,7 @@ export class CallMetadata implements Metadata {
   }
 
   append<Key extends string>(key: Key, value: MetadataValue<Key>): Metadata {
-    this.#mustBeOpen();
+    this.#assertMutable();
     const name = key.toLowerCase();
     check(name, value);
     this.#append(name, value);
@@ -71,7 +71,7 @@ export class CallMetadata implements Metadata {
   }
 
   delete(key: string): void {
-    this.#mustBeOpen();
+    this.#assertMutable();
     this.#values.delete(key.toLowerCase());
   }
 

@@ -4,13 +4,13 @@
 
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
-import { type CompressionQueue, encodingFault } from "./message-compression.ts";
+import { type CompressionQueue, encodingFailure } from "./message-compression.ts";
 import { type MessageSink, type PushSource, pushTo } from "./push-source.ts";
 
 /** What the queue needs of its call. */
 export interface RequestQueueHost {
   readonly receiveBudget: MemoryBudget;
-  readonly messageBytesMax: number;
+  readonly maxMessageBytes: number;
   readonly compression: CompressionQueue;
   /** `grpc-encoding` of the request. */
   readonly encoding: string;
@@ -18,7 +18,7 @@ export interface RequestQueueHost {
   /** The handler has taken a message that was this long when it came in: the client may send as much again. */
   onTaken(messageBytes: number): void;
   /** Requests cannot be read any further; ends the call, which then fails the queue. */
-  onFault(fault: GrpcStatus | { readonly undecodable: unknown }): void;
+  onFailure(fault: GrpcStatus | { readonly undecodable: unknown }): void;
 }
 
 /** Somebody who takes the next message. */
@@ -42,7 +42,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
   #waiters: Waiter[] = [];
   /** Takes messages as they come, as long as it has room. */
   #sink: MessageSink<unknown> | undefined = undefined;
-  #hasSinkRoom = false;
+  #isSinkReady = false;
   /** The message that is, or will be, decompressed for whoever waits. It counts as long as that takes. */
   #compressed: Buffer | undefined = undefined;
   #isEnded = false;
@@ -100,9 +100,9 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
 
   [pushTo](sink: MessageSink<unknown>): void {
     this.#sink = sink;
-    this.#hasSinkRoom = true;
+    this.#isSinkReady = true;
     sink.onReady = () => {
-      this.#hasSinkRoom = true;
+      this.#isSinkReady = true;
       this.#serve();
     };
     this.#serve();
@@ -127,7 +127,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
 
   /** Whether somebody takes a message now. */
   get #isWanted(): boolean {
-    return this.#sink === undefined ? this.#waiters.length > 0 : this.#hasSinkRoom;
+    return this.#sink === undefined ? this.#waiters.length > 0 : this.#isSinkReady;
   }
 
   #serve(): void {
@@ -160,33 +160,33 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     try {
       message = this.#host.decode(bytes, start, end);
     } catch (error) {
-      this.#host.onFault({ undecodable: error });
+      this.#host.onFailure({ undecodable: error });
       return;
     }
     this.#host.onTaken(receivedBytes);
     if (this.#sink === undefined) this.#waiters.shift()!.resolve({ done: false, value: message });
     else {
       // Before the sink is told, which may say that there is room again while it is at it.
-      this.#hasSinkRoom = false;
-      if (this.#sink.write(message)) this.#hasSinkRoom = true;
+      this.#isSinkReady = false;
+      if (this.#sink.write(message)) this.#isSinkReady = true;
     }
   }
 
   #decompress(bytes: Buffer): void {
-    const fault = encodingFault(this.#host.encoding);
+    const fault = encodingFailure(this.#host.encoding);
     if (fault !== undefined) {
-      this.#host.onFault(fault);
+      this.#host.onFailure(fault);
       return;
     }
     this.#compressed = bytes;
     const take = (): Buffer | undefined => this.#compressed;
-    this.#host.compression.decompress(take, this.#host.messageBytesMax, (result) => {
+    this.#host.compression.decompress(take, this.#host.maxMessageBytes, (result) => {
       // The call has ended meanwhile, which answered everybody who waited.
       if (this.#compressed === undefined) return;
       this.#compressed = undefined;
       this.#release(bytes);
       if (!Buffer.isBuffer(result)) {
-        this.#host.onFault(result);
+        this.#host.onFailure(result);
         return;
       }
       this.#deliver(result, 0, result.length, bytes.length);

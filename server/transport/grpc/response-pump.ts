@@ -7,7 +7,7 @@ import { type MessageSink, type PushSource, pushTo } from "./push-source.ts";
 /** The call as the pump sees it. */
 export interface PumpTarget {
   readonly stream: H2Stream;
-  readonly isOver: boolean;
+  readonly isFinished: boolean;
   readonly usesGzip: boolean;
   sendMessage(message: unknown): boolean;
   sendMessageAsNegotiated(message: unknown): Promise<boolean>;
@@ -46,18 +46,18 @@ export class ResponsePump implements MessageSink<unknown> {
   /** The client has taken all that waited. */
   onDrain(): void {
     if (this.#isPush) this.#callOnReady();
-    else this.#goOn();
+    else this.#resume();
   }
 
   /** The call is over before its responses are. A push source hears it through the signal and has nothing more to do. */
-  onOver(): void {
+  onCallFinished(): void {
     if (this.#isPush) this.#call.handlerDone();
-    else this.#goOn();
+    else this.#resume();
   }
 
   write(message: unknown): boolean {
     const call = this.#call;
-    return !call.isOver && call.sendMessage(message) && call.stream.waitingBytes === 0;
+    return !call.isFinished && call.sendMessage(message) && call.stream.waitingBytes === 0;
   }
 
   end(error?: unknown): void {
@@ -78,10 +78,10 @@ export class ResponsePump implements MessageSink<unknown> {
       const result = await iterator.next();
       if (result.done === true) return;
       const isSent = call.usesGzip
-        ? !call.isOver && (await call.sendMessageAsNegotiated(result.value))
-        : !call.isOver && call.sendMessage(result.value);
+        ? !call.isFinished && (await call.sendMessageAsNegotiated(result.value))
+        : !call.isFinished && call.sendMessage(result.value);
       if (isSent && call.stream.waitingBytes > 0) await this.#drained();
-      if (call.isOver) {
+      if (call.isFinished) {
         // Nobody listens any more: let the handler clean up.
         await iterator.return?.();
         return;
@@ -98,7 +98,7 @@ export class ResponsePump implements MessageSink<unknown> {
     }
   }
 
-  #goOn(): void {
+  #resume(): void {
     const wake = this.#wake;
     this.#wake = undefined;
     wake?.();

@@ -4,15 +4,15 @@ import { readUint32 } from "../../lib/wire-get.ts";
 import { GrpcCall } from "./grpc-call.ts";
 import { type GrpcStatus, statusCode } from "./grpc-status.ts";
 import { MessageAssembler, type MessageSink, messagePrefixBytes } from "./message-assembler.ts";
-import { encodingFault } from "./message-compression.ts";
+import { encodingFailure } from "./message-compression.ts";
 import {
-  assemblyFaultStatus,
+  assemblyFailureStatus,
   missingRequest,
   noReceiveMemory,
   secondRequest,
   truncatedRequest,
   undecodableRequest,
-} from "./request-faults.ts";
+} from "./request-errors.ts";
 
 export class SingleRequestCall extends GrpcCall implements MessageSink {
   #assembler: MessageAssembler | undefined = undefined;
@@ -26,32 +26,32 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
     const length = end - start;
     // What piles up is one message, within its limit and the budget: no reason to hold the client back.
     if (!isLast) this.stream.consumed(length);
-    if (this.isOver) return;
+    if (this.isFinished) return;
     const isWhole =
       isLast &&
       this.#assembler === undefined &&
       length >= messagePrefixBytes &&
       bytes[start] === 0 &&
       readUint32(bytes, start + 1) === length - messagePrefixBytes &&
-      length - messagePrefixBytes <= this.environment.limits.receiveMessageBytesMax;
+      length - messagePrefixBytes <= this.environment.limits.maxReceiveMessageBytes;
     if (isWhole) {
       this.#run(bytes, start + messagePrefixBytes, end);
       return;
     }
     const { receiveBudget, limits } = this.environment;
-    this.#assembler ??= new MessageAssembler(receiveBudget, limits.receiveMessageBytesMax);
+    this.#assembler ??= new MessageAssembler(receiveBudget, limits.maxReceiveMessageBytes);
     const fault = this.#assembler.push(bytes, start, end, this);
-    if (fault !== undefined) this.refuse(assemblyFaultStatus(fault, limits.receiveMessageBytesMax));
+    if (fault !== undefined) this.reject(assemblyFailureStatus(fault, limits.maxReceiveMessageBytes));
     else if (isLast) this.onEnd();
   }
 
   onMessage(isCompressed: boolean, bytes: Buffer, start: number, end: number): boolean {
     if (this.#held !== undefined) {
-      this.refuse(secondRequest);
+      this.reject(secondRequest);
       return false;
     }
     if (!this.environment.receiveBudget.tryReserve(end - start)) {
-      this.refuse(noReceiveMemory);
+      this.reject(noReceiveMemory);
       return false;
     }
     // A message that is part of a larger read is copied, so that it does not keep the read alive.
@@ -61,9 +61,9 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
   }
 
   onEnd(): void {
-    if (this.isOver) return;
-    if (this.#assembler?.isMidMessage === true) this.refuse(truncatedRequest);
-    else if (this.#held === undefined) this.refuse(missingRequest);
+    if (this.isFinished) return;
+    if (this.#assembler?.isMidMessage === true) this.reject(truncatedRequest);
+    else if (this.#held === undefined) this.reject(missingRequest);
     else if (this.#isHeldCompressed) this.#runCompressed();
     else {
       const message = this.#held;
@@ -73,7 +73,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
   }
 
   onSweep(nowMs: number): void {
-    if (this.#hasRun || this.isOver) return;
+    if (this.#hasRun || this.isFinished) return;
     this.#waitingSinceMs ??= nowMs;
     const { requestTimeoutMs } = this.environment.limits;
     if (nowMs - this.#waitingSinceMs < requestTimeoutMs) return;
@@ -81,7 +81,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
       code: statusCode.deadlineExceeded,
       details: `the request was not complete within ${requestTimeoutMs} ms`,
     };
-    this.refuse(status);
+    this.reject(status);
   }
 
   protected releaseRequest(): void {
@@ -95,19 +95,19 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
   }
 
   #runCompressed(): void {
-    const fault = encodingFault(this.requestEncoding);
+    const fault = encodingFailure(this.requestEncoding);
     if (fault !== undefined) {
-      this.refuse(fault);
+      this.reject(fault);
       return;
     }
     this.#hasRun = true;
     const { compression, limits } = this.environment;
     const take = (): Buffer | undefined => this.#held;
-    compression.decompress(take, limits.receiveMessageBytesMax, (result) => {
-      if (this.isOver) return;
+    compression.decompress(take, limits.maxReceiveMessageBytes, (result) => {
+      if (this.isFinished) return;
       this.#release();
       if (Buffer.isBuffer(result)) this.#run(result, 0, result.length);
-      else this.refuse(result);
+      else this.reject(result);
     });
   }
 
@@ -118,7 +118,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
     try {
       request = this.method.decode(bytes, start, end);
     } catch (error) {
-      this.refuse(undecodableRequest(error));
+      this.reject(undecodableRequest(error));
       return;
     }
     this.runHandler(request, end - start + (this.method.decodedBytes?.(request) ?? 0));

@@ -7,7 +7,7 @@ import { type CallEnvironment, GrpcCall } from "./grpc-call.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
 import { CallAborted, type CallAbortKind } from "./grpc-status.ts";
 import { MessageAssembler, type MessageSink, messagePrefixBytes } from "./message-assembler.ts";
-import { assemblyFaultStatus, noReceiveMemory, truncatedRequest, undecodableRequest } from "./request-faults.ts";
+import { assemblyFailureStatus, noReceiveMemory, truncatedRequest, undecodableRequest } from "./request-errors.ts";
 import { RequestQueue } from "./request-queue.ts";
 
 export class StreamRequestCall extends GrpcCall implements MessageSink {
@@ -19,18 +19,18 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
   constructor(environment: CallEnvironment, stream: H2Stream, method: GrpcMethod, head: RequestHead) {
     super(environment, stream, method, head);
     const { receiveBudget, limits, observer, compression } = environment;
-    this.#assembler = new MessageAssembler(receiveBudget, limits.receiveMessageBytesMax);
+    this.#assembler = new MessageAssembler(receiveBudget, limits.maxReceiveMessageBytes);
     this.#queue = new RequestQueue({
       receiveBudget,
       compression,
-      messageBytesMax: limits.receiveMessageBytesMax,
+      maxMessageBytes: limits.maxReceiveMessageBytes,
       encoding: this.requestEncoding,
       decode: (bytes, start, end) => {
         observer?.onMessage?.(method, "received", end - start);
         return method.decode(bytes, start, end);
       },
       onTaken: (messageBytes) => this.#onTaken(messageBytes),
-      onFault: (fault) => this.refuse("undecodable" in fault ? undecodableRequest(fault.undecodable) : fault),
+      onFailure: (fault) => this.reject("undecodable" in fault ? undecodableRequest(fault.undecodable) : fault),
     });
   }
 
@@ -41,23 +41,23 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
   }
 
   onData(bytes: Buffer, start: number, end: number, isLast: boolean): void {
-    if (this.isOver) return;
+    if (this.isFinished) return;
     this.#heldBytes += end - start;
     const fault = this.#assembler.push(bytes, start, end, this);
     if (fault !== undefined) {
-      this.refuse(assemblyFaultStatus(fault, this.environment.limits.receiveMessageBytesMax));
+      this.reject(assemblyFailureStatus(fault, this.environment.limits.maxReceiveMessageBytes));
     } else if (isLast) this.onEnd();
-    else this.#giveRoom();
+    else this.#replenishWindow();
   }
 
   onMessage(isCompressed: boolean, bytes: Buffer, start: number, end: number): boolean {
-    if (!this.#queue.push(isCompressed, bytes, start, end)) this.refuse(noReceiveMemory);
-    return !this.isOver;
+    if (!this.#queue.push(isCompressed, bytes, start, end)) this.reject(noReceiveMemory);
+    return !this.isFinished;
   }
 
   onEnd(): void {
-    if (this.isOver) return;
-    if (this.#assembler.isMidMessage) this.refuse(truncatedRequest);
+    if (this.isFinished) return;
+    if (this.#assembler.isMidMessage) this.reject(truncatedRequest);
     else this.#queue.end();
   }
 
@@ -74,14 +74,14 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
     const bytes = messageBytes + messagePrefixBytes;
     this.#heldBytes -= bytes;
     this.stream.consumed(bytes);
-    this.#giveRoom();
+    this.#replenishWindow();
   }
 
   /**
    * Lets the client send again once nothing waits for the handler: whatever is held then is part of one message, which
    * may be larger than the window and has to get in.
    */
-  #giveRoom(): void {
+  #replenishWindow(): void {
     if (!this.#queue.isEmpty) return;
     this.stream.consumed(this.#heldBytes);
     this.#heldBytes = 0;

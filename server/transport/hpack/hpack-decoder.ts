@@ -5,7 +5,7 @@ import { errorCode, headerTableBytesDefault } from "../http2-constants.ts";
 import { ConnectionError } from "../http2-error.ts";
 import { HeaderField } from "./header-field.ts";
 import { HpackDynamicTable } from "./hpack-dynamic-table.ts";
-import { huffmanDecode, huffmanDecodedBytesMax } from "./hpack-huffman.ts";
+import { huffmanDecode, maxHuffmanDecodedBytes } from "./hpack-huffman.ts";
 import { dynamicIndexFirst, staticFields } from "./hpack-static-table.ts";
 
 /** What a header block says. */
@@ -22,20 +22,20 @@ export interface DecodedHeaders {
 const scratch = Buffer.allocUnsafeSlow(4096);
 
 /** Octets after the prefix. Six hold 42 bits, more than any honest length or index; a longer integer is an attack. */
-const integerBytesMax = 6;
+const maxIntegerBytes = 6;
 
 export class HpackDecoder {
-  readonly #listBytesMax: number;
+  readonly #maxListBytes: number;
   readonly #table: HpackDynamicTable;
   // The block being read.
   #block: Buffer = scratch;
   #position = 0;
   #end = 0;
 
-  /** `listBytesMax` is SETTINGS_MAX_HEADER_LIST_SIZE, counted as RFC 9113 section 6.5.2 counts. */
-  constructor(listBytesMax: number, tableBytesMax: number = headerTableBytesDefault) {
-    this.#listBytesMax = listBytesMax;
-    this.#table = new HpackDynamicTable(tableBytesMax);
+  /** `maxListBytes` is SETTINGS_MAX_HEADER_LIST_SIZE, counted as RFC 9113 section 6.5.2 counts. */
+  constructor(maxListBytes: number, maxTableBytes: number = headerTableBytesDefault) {
+    this.#maxListBytes = maxListBytes;
+    this.#table = new HpackDynamicTable(maxTableBytes);
   }
 
   /** Octets that the dynamic table holds now. */
@@ -59,13 +59,13 @@ export class HpackDecoder {
         field = this.#readLiteral(6);
         this.#table.insert(field);
         changedTable = true;
-      } else if ((first & 0x20) !== 0) throw broken("table size update after a header field");
+      } else if ((first & 0x20) !== 0) throw hpackError("table size update after a header field");
       else field = this.#readLiteral(4);
       listBytes += field.sizeBytes;
-      if (listBytes <= this.#listBytesMax) fields.push(field);
+      if (listBytes <= this.#maxListBytes) fields.push(field);
     }
     this.#block = scratch;
-    return { fields, isTooLarge: listBytes > this.#listBytesMax, changedTable };
+    return { fields, isTooLarge: listBytes > this.#maxListBytes, changedTable };
   }
 
   /** At most two size updates may open a block: the smallest size in between, then the final one (section 4.2). */
@@ -73,15 +73,15 @@ export class HpackDecoder {
     let count = 0;
     while (this.#position < this.#end && (this.#block[this.#position]! & 0xe0) === 0x20) {
       count += 1;
-      if (count > 2) throw broken("more than two table size updates in one block");
-      if (!this.#table.resize(this.#readInteger(5))) throw broken("table size update above the announced limit");
+      if (count > 2) throw hpackError("more than two table size updates in one block");
+      if (!this.#table.resize(this.#readInteger(5))) throw hpackError("table size update above the announced limit");
     }
     return count > 0;
   }
 
   #fieldAt(index: number): HeaderField {
     const field = index < dynamicIndexFirst ? staticFields[index - 1] : this.#table.at(index - dynamicIndexFirst);
-    if (field === undefined) throw broken("index of no table entry");
+    if (field === undefined) throw hpackError("index of no table entry");
     return field;
   }
 
@@ -98,34 +98,34 @@ export class HpackDecoder {
     let value = this.#block[this.#position++]! & mask;
     if (value < mask) return value;
     let factor = 1;
-    for (let i = 0; i < integerBytesMax; i++) {
-      if (this.#position >= this.#end) throw broken("header block ends within an integer");
+    for (let i = 0; i < maxIntegerBytes; i++) {
+      if (this.#position >= this.#end) throw hpackError("header block ends within an integer");
       const byte = this.#block[this.#position++]!;
       value += (byte & 0x7f) * factor;
       if ((byte & 0x80) === 0) return value;
       factor *= 128;
     }
-    throw broken("integer too long");
+    throw hpackError("integer too long");
   }
 
   /** Section 5.2. */
   #readString(): string {
-    if (this.#position >= this.#end) throw broken("header block ends before a string");
+    if (this.#position >= this.#end) throw hpackError("header block ends before a string");
     const isHuffman = (this.#block[this.#position]! & 0x80) !== 0;
     const length = this.#readInteger(7);
     const start = this.#position;
     const end = start + length;
-    if (end > this.#end) throw broken("string longer than its header block");
+    if (end > this.#end) throw hpackError("string longer than its header block");
     this.#position = end;
     if (!isHuffman) return this.#block.toString("latin1", start, end);
-    const roomBytes = huffmanDecodedBytesMax(length);
-    const target = roomBytes <= scratch.length ? scratch : Buffer.allocUnsafe(roomBytes);
+    const capacity = maxHuffmanDecodedBytes(length);
+    const target = capacity <= scratch.length ? scratch : Buffer.allocUnsafe(capacity);
     const decoded = huffmanDecode(this.#block, start, end, target);
-    if (decoded < 0) throw broken("wrong Huffman code or padding");
+    if (decoded < 0) throw hpackError("wrong Huffman code or padding");
     return target.toString("latin1", 0, decoded);
   }
 }
 
-function broken(what: string): ConnectionError {
+function hpackError(what: string): ConnectionError {
   return new ConnectionError(errorCode.compressionError, `hpack: ${what}`);
 }

@@ -35,7 +35,7 @@ const statusIndex = new Map([
 ]);
 
 /** Room for a block made of the two fields, `:status` and pending size updates. */
-const smallBlockBytesMax = 64;
+const maxSmallBlockBytes = 64;
 
 export class HpackEncoder {
   readonly #output: OutputBuffer;
@@ -69,37 +69,37 @@ export class HpackEncoder {
 
   /** HEADERS that open a gRPC response. */
   writeGrpcHeaders(streamId: number): void {
-    const start = this.#begin(smallBlockBytesMax);
+    const start = this.#begin(maxSmallBlockBytes);
     this.#put(0x88);
-    this.#contentTypeAt = this.#putKept(grpcContentType, this.#contentTypeAt);
+    this.#contentTypeAt = this.#putIndexed(grpcContentType, this.#contentTypeAt);
     this.#finish(start, streamId, false);
   }
 
   /** HEADERS that end a gRPC response with status OK and nothing else. */
   writeGrpcOk(streamId: number): void {
-    const start = this.#begin(smallBlockBytesMax);
-    this.#statusOkAt = this.#putKept(grpcStatusOk, this.#statusOkAt);
+    const start = this.#begin(maxSmallBlockBytes);
+    this.#statusOkAt = this.#putIndexed(grpcStatusOk, this.#statusOkAt);
     this.#finish(start, streamId, true);
   }
 
   /** HEADERS with any fields; `status` undefined for trailers. Adds CONTINUATION frames where one frame is too small. */
   write(streamId: number, status: number | undefined, fields: ResponseFields, endsStream: boolean): void {
-    let sizeBytes = smallBlockBytesMax;
+    let sizeBytes = maxSmallBlockBytes;
     // A literal costs its two strings and at most 1 + 6 + 6 octets of lengths.
     for (const [name, value] of fields) sizeBytes += name.length + value.length + 13;
     const start = this.#begin(sizeBytes);
     if (status !== undefined) this.#putStatus(status);
     for (const field of fields) {
       if (field[0] === grpcContentType[0] && field[1] === grpcContentType[1]) {
-        this.#contentTypeAt = this.#putKept(grpcContentType, this.#contentTypeAt);
+        this.#contentTypeAt = this.#putIndexed(grpcContentType, this.#contentTypeAt);
       } else this.#putLiteral(field, 0x00, 4);
     }
     if (this.#at - start - frameHeaderBytes <= frameBytesDefault) this.#finish(start, streamId, endsStream);
     else this.#finishLong(start, streamId, endsStream);
   }
 
-  #begin(blockBytesMax: number): number {
-    const start = this.#output.reserve(frameHeaderBytes + blockBytesMax);
+  #begin(maxBlockBytes: number): number {
+    const start = this.#output.reserve(frameHeaderBytes + maxBlockBytes);
     this.#at = start + frameHeaderBytes;
     if (this.#sizeUpdates.length > 0) {
       for (const sizeBytes of this.#sizeUpdates) this.#putInteger(0x20, 5, sizeBytes);
@@ -120,13 +120,13 @@ export class HpackEncoder {
     const block = Buffer.from(this.#output.bytes.subarray(start + frameHeaderBytes, this.#at));
     this.#output.endAt(start);
     for (let from = 0; from < block.length; from += frameBytesDefault) {
-      const piece = block.subarray(from, from + frameBytesDefault);
-      const isLast = from + piece.length === block.length;
+      const chunk = block.subarray(from, from + frameBytesDefault);
+      const isLast = from + chunk.length === block.length;
       const type = from === 0 ? frameType.headers : frameType.continuation;
       const flags = (isLast ? frameFlag.endHeaders : 0) | (from === 0 && endsStream ? frameFlag.endStream : 0);
-      const at = this.#output.reserve(frameHeaderBytes + piece.length);
-      putFrameHeader(this.#output.bytes, at, piece.length, type, flags, streamId);
-      this.#output.bytes.set(piece, at + frameHeaderBytes);
+      const at = this.#output.reserve(frameHeaderBytes + chunk.length);
+      putFrameHeader(this.#output.bytes, at, chunk.length, type, flags, streamId);
+      this.#output.bytes.set(chunk, at + frameHeaderBytes);
     }
   }
 
@@ -141,7 +141,7 @@ export class HpackEncoder {
   }
 
   /** One of the two fields: as an index once it is in the client's table, else as a literal that puts it there. */
-  #putKept(field: readonly [string, string], insertedAt: number | undefined): number | undefined {
+  #putIndexed(field: readonly [string, string], insertedAt: number | undefined): number | undefined {
     if (!this.#isTableUsable) {
       this.#putLiteral(field, 0x00, 4);
       return undefined;

@@ -80,12 +80,12 @@ function buildTables(): void {
 buildTables();
 
 /** An upper bound for what `encodedBytes` bytes decode to: the shortest code has five bits. */
-export const huffmanDecodedBytesMax = (encodedBytes: number): number => Math.floor((encodedBytes * 8) / 5);
+export const maxHuffmanDecodedBytes = (encodedBytes: number): number => Math.floor((encodedBytes * 8) / 5);
 
 /**
  * Decodes `source[start..end)` into `target` from its beginning and returns the number of bytes, or -1 where the code
  * contains the end-of-string symbol or is padded with anything but at most seven one bits. `target` must have room for
- * {@link huffmanDecodedBytesMax}.
+ * {@link maxHuffmanDecodedBytes}.
  */
 export function huffmanDecode(source: Uint8Array, start: number, end: number, target: Uint8Array): number {
   let state = 0;

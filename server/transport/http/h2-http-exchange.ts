@@ -28,7 +28,7 @@ export class H2HttpExchange implements StreamOwner {
   readonly #body: RequestQueue;
   readonly #controller = new AbortController();
   #hasResponded = false;
-  #isOver = false;
+  #isFinished = false;
   #waitingSinceMs: number | undefined = undefined;
   #wake: (() => void) | undefined = undefined;
 
@@ -40,11 +40,11 @@ export class H2HttpExchange implements StreamOwner {
       receiveBudget: options.receiveBudget,
       compression: options.compression,
       // Of no concern here: nothing is decompressed.
-      messageBytesMax: options.limits.receiveMessageBytesMax,
+      maxMessageBytes: options.limits.maxReceiveMessageBytes,
       encoding: "identity",
       decode: (bytes, start, end) => bytes.subarray(start, end),
       onTaken: (bytes) => stream.consumed(bytes),
-      onFault: () => this.#end(textResponse(400, "unreadable body")),
+      onFailure: () => this.#end(textResponse(400, "unreadable body")),
     });
   }
 
@@ -68,7 +68,7 @@ export class H2HttpExchange implements StreamOwner {
   }
 
   onAbort(cause: AbortCause): void {
-    this.#close(new CallAborted(cause === "protocol" ? "refused" : cause));
+    this.#close(new CallAborted(cause === "protocol" ? "rejected" : cause));
   }
 
   onDrain(): void {
@@ -92,7 +92,7 @@ export class H2HttpExchange implements StreamOwner {
   async #run(): Promise<void> {
     const { handler, onError } = this.#options;
     const response = await respond(handler, this.#request(), onError);
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     const { body } = response;
     if (body === undefined || typeof body === "string" || body instanceof Uint8Array) {
       this.#end(response);
@@ -100,7 +100,7 @@ export class H2HttpExchange implements StreamOwner {
     }
     this.#sendHead(response, undefined);
     for await (const chunk of body) {
-      if (this.#isOver) return;
+      if (this.#isFinished) return;
       this.#send(typeof chunk === "string" ? Buffer.from(chunk) : chunk);
       if (this.#stream.waitingBytes > 0) {
         await new Promise<void>((resolve) => {
@@ -108,12 +108,12 @@ export class H2HttpExchange implements StreamOwner {
         });
       }
     }
-    if (!this.#isOver) this.#finish();
+    if (!this.#isFinished) this.#finish();
   }
 
   /** The body of a response broke off: so does the stream. */
   #fail(error: unknown): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     this.#options.onError(error, this.#head.path);
     this.#stream.reset(errorCode.internalError);
     this.#close(undefined);
@@ -140,14 +140,14 @@ export class H2HttpExchange implements StreamOwner {
 
   /** Sends a response whose body is all there. */
   #end(response: HttpResponse): void {
-    if (this.#isOver || this.#hasResponded) return;
+    if (this.#isFinished || this.#hasResponded) return;
     const body = typeof response.body === "string" ? Buffer.from(response.body) : (response.body as Uint8Array);
     const isBodiless = body === undefined || body.length === 0 || this.#head.method === "HEAD";
     this.#sendHead(response, body?.length ?? 0, isBodiless);
     if (isBodiless) this.#close(undefined);
     else {
       this.#send(body);
-      if (!this.#isOver) this.#finish();
+      if (!this.#isFinished) this.#finish();
     }
   }
 
@@ -174,8 +174,8 @@ export class H2HttpExchange implements StreamOwner {
 
   /** Nothing more will be sent or read by this exchange. */
   #close(error: CallAborted | undefined): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isFinished) return;
+    this.#isFinished = true;
     this.#body.close(error);
     if (error !== undefined) this.#controller.abort(error);
     this.onDrain();

@@ -16,7 +16,7 @@ export interface Http1AdapterOptions {
   readonly handler: HttpHandler;
   readonly limits: TransportLimits;
   /** Whether waiting responses fill half of a pool. Stalled clients are then disconnected sooner. */
-  readonly isCrowded: () => boolean;
+  readonly isCongested: () => boolean;
   readonly clock: Clock;
   readonly onError: (error: unknown, path: string) => void;
   /** Default: such requests are served as if they had not asked. */
@@ -44,7 +44,7 @@ interface Connection {
   readonly exchanges: Set<Exchange>;
   /** Since when there is none, and how long that may last. */
   idleSinceMs: number;
-  idleMsMax: number;
+  idleTimeoutMs: number;
 }
 
 export class Http1Adapter {
@@ -57,7 +57,7 @@ export class Http1Adapter {
   constructor(options: Http1AdapterOptions) {
     this.#options = options;
     const { limits, onUpgrade } = options;
-    const serverOptions = { maxHeaderSize: limits.headerListBytesMax, keepAliveTimeout: keepAliveTimeoutMs };
+    const serverOptions = { maxHeaderSize: limits.maxHeaderListBytes, keepAliveTimeout: keepAliveTimeoutMs };
     this.#server = createServer(serverOptions, (message, response) => {
       this.#serve(message, response).catch((error: unknown) => {
         options.onError(error, message.url ?? "");
@@ -80,7 +80,7 @@ export class Http1Adapter {
       info,
       exchanges,
       idleSinceMs: clock.nowMs(),
-      idleMsMax: limits.incompleteFrameTimeoutMs,
+      idleTimeoutMs: limits.incompleteFrameTimeoutMs,
     });
     socket.once("close", () => {
       this.#connections.delete(socket);
@@ -124,7 +124,7 @@ export class Http1Adapter {
     response.on("close", () => {
       connection.exchanges.delete(exchange);
       connection.idleSinceMs = clock.nowMs();
-      connection.idleMsMax = keepAliveTimeoutMs;
+      connection.idleTimeoutMs = keepAliveTimeoutMs;
       if (!response.writableFinished) exchange.controller.abort(new CallAborted("disconnected"));
       // The client was told that the connection stays, before we knew better.
       else if (this.#isDraining && connection.exchanges.size === 0) message.socket.end();
@@ -186,16 +186,16 @@ export class Http1Adapter {
   }
 
   get #stallTimeoutMs(): number {
-    const { sendStallTimeoutMs, crowdedStallTimeoutMs } = this.#options.limits;
-    return this.#options.isCrowded() ? Math.min(crowdedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
+    const { sendStallTimeoutMs, congestedStallTimeoutMs } = this.#options.limits;
+    return this.#options.isCongested() ? Math.min(congestedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
   }
 
   /** Ends a connection that sends headers or a body too slowly, or nothing for too long. */
-  #sweep(socket: Duplex, { exchanges, idleSinceMs, idleMsMax }: Connection, nowMs: number): void {
+  #sweep(socket: Duplex, { exchanges, idleSinceMs, idleTimeoutMs }: Connection, nowMs: number): void {
     if (exchanges.size === 0) {
-      if (nowMs - idleSinceMs < idleMsMax) return;
+      if (nowMs - idleSinceMs < idleTimeoutMs) return;
       // Only a connection that has never asked anything is worth an explanation.
-      if (idleMsMax === keepAliveTimeoutMs) socket.destroy();
+      if (idleTimeoutMs === keepAliveTimeoutMs) socket.destroy();
       else socket.end(timeoutResponse, () => socket.destroy());
       return;
     }

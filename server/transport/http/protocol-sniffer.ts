@@ -15,7 +15,7 @@ export type Protocol =
 /** As soon as this much of the HTTP/2 preface has come: no HTTP/1.1 request begins so. */
 const decisiveBytes = 4;
 const tlsHandshakeRecord = 0x16;
-const methodBytesMax = Math.max(...METHODS.map((method) => method.length));
+const maxMethodBytes = Math.max(...METHODS.map((method) => method.length));
 
 /**
  * What `bytes`, the first of a connection, are the beginning of; undefined where they are too few to tell. HTTP/1.1 is
@@ -27,7 +27,7 @@ export function protocolOf(bytes: Buffer): Protocol | undefined {
     return length === decisiveBytes ? "h2" : undefined;
   }
   if (bytes[0] === tlsHandshakeRecord) return "tls";
-  const text = bytes.toString("latin1", 0, methodBytesMax + 1);
+  const text = bytes.toString("latin1", 0, maxMethodBytes + 1);
   const space = text.indexOf(" ");
   if (space !== -1) return METHODS.includes(text.slice(0, space)) ? "http/1.1" : "unknown";
   return METHODS.some((method) => method.startsWith(text)) ? undefined : "unknown";

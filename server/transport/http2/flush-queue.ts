@@ -11,7 +11,7 @@ export interface Flushable {
 /** Time for flushing in one turn. */
 const turnMs = 4;
 /** Flushes between two looks at the clock: some tenths of a millisecond, if they are small. */
-const flushesPerLook = 8;
+const flushesPerClockCheck = 8;
 
 export class FlushQueue {
   readonly #clock: Clock;
@@ -38,9 +38,9 @@ export class FlushQueue {
     this.#isScheduled = false;
     const targets = this.#waiting;
     this.#waiting = [];
-    const endMs = targets.length > flushesPerLook ? this.#clock.nowMs() + turnMs : Number.POSITIVE_INFINITY;
+    const endMs = targets.length > flushesPerClockCheck ? this.#clock.nowMs() + turnMs : Number.POSITIVE_INFINITY;
     for (let i = 0; i < targets.length; i++) {
-      if (i % flushesPerLook === 0 && i > 0 && this.#clock.nowMs() >= endMs) {
+      if (i % flushesPerClockCheck === 0 && i > 0 && this.#clock.nowMs() >= endMs) {
         // In front of what has come meanwhile.
         this.#waiting = [...targets.slice(i), ...this.#waiting];
         this.#schedule();

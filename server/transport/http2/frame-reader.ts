@@ -59,14 +59,14 @@ export class FrameReader {
   #completeHeld(chunk: Buffer, position: number): number {
     let at = position;
     let held = this.#held!;
-    at += this.#top(chunk, at, held.length);
+    at += this.#fill(chunk, at, held.length);
     if (this.#heldBytes < held.length) return at;
     const wanted = frameHeaderBytes + frameLength(held, 0);
     if (held.length < wanted) {
       held = Buffer.allocUnsafe(wanted);
       this.#held!.copy(held, 0, 0, this.#heldBytes);
       this.#held = held;
-      at += this.#top(chunk, at, wanted);
+      at += this.#fill(chunk, at, wanted);
       if (this.#heldBytes < wanted) return at;
     }
     this.#held = undefined;
@@ -76,7 +76,7 @@ export class FrameReader {
   }
 
   /** Copies from `chunk` until the held frame has `wanted` bytes; returns how many were copied. */
-  #top(chunk: Buffer, at: number, wanted: number): number {
+  #fill(chunk: Buffer, at: number, wanted: number): number {
     const copied = chunk.copy(this.#held!, this.#heldBytes, at, Math.min(chunk.length, at + wanted - this.#heldBytes));
     this.#heldBytes += copied;
     return copied;

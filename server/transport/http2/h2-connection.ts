@@ -15,7 +15,7 @@ export interface H2ConnectionOptions extends Omit<H2SessionOptions, "requestFlus
 }
 
 /** A client gets this long to read our last words, and to close its side, before the socket is destroyed. */
-const lingerMs = { orderly: 10_000, broken: 1_000 } as const;
+const lingerMs = { graceful: 10_000, failed: 1_000 } as const;
 
 /** What a request weighs among the bytes of a turn, beside its own: its handler takes longer than reading it does. */
 const requestBytes = 384;
@@ -43,7 +43,7 @@ export class H2Connection implements Flushable {
     this.session = new H2Session({
       ...options,
       requestFlush: () => options.flushQueue.add(this),
-      onFinished: (reason, isOrderly) => this.#onFinished(reason, isOrderly),
+      onFinished: (reason, isGraceful) => this.#onFinished(reason, isGraceful),
     });
     const { socket } = options;
     socket.on("data", (chunk) => this.receive(chunk));
@@ -63,7 +63,7 @@ export class H2Connection implements Flushable {
     this.session.receive(chunk);
     this.#bytesThisTurn += chunk.length + (streams.openedCount - requestsBefore) * requestBytes;
     // Counted without asking where a turn ends: a pause too many costs little.
-    if (this.#bytesThisTurn < this.#limits.readBytesPerTurnMax || this.#waitsForTurn) return;
+    if (this.#bytesThisTurn < this.#limits.maxReadBytesPerTurn || this.#waitsForTurn) return;
     this.#waitsForTurn = true;
     this.#socket.pause();
     this.#clock.nextTurn(() => {
@@ -76,7 +76,7 @@ export class H2Connection implements Flushable {
   flush(): void {
     const { sender } = this.session;
     if (!this.#isClosed) sender.output.flush(this.#write);
-    const isBacklogged = this.#socket.writableLength >= this.#limits.socketBacklogBytesMax;
+    const isBacklogged = this.#socket.writableLength >= this.#limits.maxSocketBacklogBytes;
     if (isBacklogged && !this.#waitsForDrain) {
       this.#waitsForDrain = true;
       this.#socket.pause();
@@ -96,17 +96,17 @@ export class H2Connection implements Flushable {
     this.#socket.destroy();
   }
 
-  readonly #write = (pieces: readonly Uint8Array[]): boolean => {
+  readonly #write = (chunks: readonly Uint8Array[]): boolean => {
     const socket = this.#socket;
     let sent = 0;
-    if (pieces.length === 1) {
-      sent = pieces[0]!.length;
-      socket.write(pieces[0]!);
+    if (chunks.length === 1) {
+      sent = chunks[0]!.length;
+      socket.write(chunks[0]!);
     } else {
       socket.cork();
-      for (const piece of pieces) {
-        sent += piece.length;
-        socket.write(piece);
+      for (const chunk of chunks) {
+        sent += chunk.length;
+        socket.write(chunk);
       }
       socket.uncork();
     }
@@ -125,9 +125,9 @@ export class H2Connection implements Flushable {
   }
 
   /** The session said its last word, which the flush at the end of this turn sends. */
-  #onFinished(reason: string, isOrderly: boolean): void {
+  #onFinished(reason: string, isGraceful: boolean): void {
     this.#endReason = reason;
-    this.#clock.setTimer(isOrderly ? lingerMs.orderly : lingerMs.broken, () => this.#socket.destroy());
+    this.#clock.setTimer(isGraceful ? lingerMs.graceful : lingerMs.failed, () => this.#socket.destroy());
   }
 
   #onSocketClose(): void {

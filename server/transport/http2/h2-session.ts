@@ -19,7 +19,7 @@ import {
 import { ConnectionError } from "../http2-error.ts";
 import type { TransportLimits } from "../limits.ts";
 import type { SlabPool } from "../output-buffer.ts";
-import type { ResponseRoom } from "../send-quota.ts";
+import type { SendQuota } from "../send-quota.ts";
 import { AbuseGuard } from "./abuse-guard.ts";
 import { FrameReader, type FrameSink } from "./frame-reader.ts";
 import type { H2Stream, StreamOwner } from "./h2-stream.ts";
@@ -34,16 +34,16 @@ export interface H2SessionOptions {
   readonly keepalive: KeepaliveOptions;
   readonly clock: Clock;
   readonly slabs: SlabPool;
-  readonly room: ResponseRoom;
+  readonly sendQuota: SendQuota;
   readonly streamBudgets: StreamBudgets;
   readonly onRequest: (stream: H2Stream, head: RequestHead) => StreamOwner;
   /** Output waits: take it with {@link Sender.output} at the end of the turn and call {@link Sender.onFlush}. */
   readonly requestFlush: () => void;
   /**
-   * Nothing more will be sent or received after the output that waits: close the connection. `isOrderly` where every call
+   * Nothing more will be sent or received after the output that waits: close the connection. `isGraceful` where every call
    * on it has come to its end. Called once.
    */
-  readonly onFinished: (reason: string, isOrderly: boolean) => void;
+  readonly onFinished: (reason: string, isGraceful: boolean) => void;
 }
 
 /** The pings of ours that must be told apart when they come back. */
@@ -85,17 +85,17 @@ export class H2Session implements FrameSink {
     this.#keepalive = new Keepalive(options.keepalive, nowMs);
     this.sender = new Sender({
       slabs: options.slabs,
-      room: options.room,
-      backlogBytesMax: options.limits.socketBacklogBytesMax,
+      sendQuota: options.sendQuota,
+      maxBacklogBytes: options.limits.maxSocketBacklogBytes,
       requestFlush: options.requestFlush,
       nowMs,
     });
     const { limits, streamBudgets } = options;
-    this.streams = new StreamTable(this.sender, limits.streamsMax, streamBudgets, () => this.#onIdle());
+    this.streams = new StreamTable(this.sender, limits.maxStreams, streamBudgets, () => this.#onIdle());
     this.#requests = new RequestFrames({
       limits: options.limits,
       streams: this.streams,
-      guard: new AbuseGuard(options.clock, options.limits.nuisanceBurst, options.limits.nuisancePerSecond),
+      guard: new AbuseGuard(options.clock, options.limits.abuseBurst, options.limits.abusePerSecond),
       settings: this.#settings,
       onRequest: (stream, head) => {
         const owner = options.onRequest(stream, head);
@@ -103,7 +103,7 @@ export class H2Session implements FrameSink {
         return owner;
       },
     });
-    this.#greet();
+    this.#sendPreface();
   }
 
   get isFinished(): boolean {
@@ -113,7 +113,7 @@ export class H2Session implements FrameSink {
   /** Takes in what the client sent. */
   receive(chunk: Buffer): void {
     if (this.#isFinished) return;
-    this.#keepalive.onHeard(this.sender.coarseNowMs);
+    this.#keepalive.onActivity(this.sender.coarseNowMs);
     try {
       const from = this.#prefaceBytes < clientPreface.length ? this.#checkPreface(chunk) : 0;
       if (from < chunk.length) this.#reader.feed(chunk, from);
@@ -144,7 +144,7 @@ export class H2Session implements FrameSink {
     this.#drain = { startedAtMs: this.#clock.nowMs(), isFinal: false };
     writeGoaway(this.sender.output, streamIdLimit, errorCode.noError, "graceful_stop");
     writePing(this.sender.output, drainPing, false);
-    this.sender.touch();
+    this.sender.scheduleFlush();
     for (const stream of [...this.streams.values()]) stream.owner?.onShutdown();
   }
 
@@ -169,8 +169,8 @@ export class H2Session implements FrameSink {
 
   /** While responses take all the room that there is, who does not take one makes others wait. */
   #stallTimeoutMsOf(stream: H2Stream): number {
-    const { sendStallTimeoutMs, crowdedStallTimeoutMs } = this.#limits;
-    return stream.waitsInCrowdedPool ? Math.min(crowdedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
+    const { sendStallTimeoutMs, congestedStallTimeoutMs } = this.#limits;
+    return stream.isInCongestedPool ? Math.min(congestedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
   }
 
   onFrame(type: number, flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {
@@ -218,15 +218,15 @@ export class H2Session implements FrameSink {
     }
   }
 
-  #greet(): void {
+  #sendPreface(): void {
     writeSettings(this.sender.output, [
-      [settingId.maxConcurrentStreams, this.#limits.streamsMax],
+      [settingId.maxConcurrentStreams, this.#limits.maxStreams],
       [settingId.initialWindowSize, this.#limits.streamWindowBytes],
-      [settingId.maxHeaderListSize, this.#limits.headerListBytesMax],
+      [settingId.maxHeaderListSize, this.#limits.maxHeaderListBytes],
     ]);
-    const widening = this.#limits.connectionWindowBytes - windowBytesDefault;
-    if (widening > 0) writeWindowUpdate(this.sender.output, 0, widening);
-    this.sender.touch();
+    const increment = this.#limits.connectionWindowBytes - windowBytesDefault;
+    if (increment > 0) writeWindowUpdate(this.sender.output, 0, increment);
+    this.sender.scheduleFlush();
   }
 
   /** Returns where the first frame begins, or the end of `chunk` while the preface is incomplete. */
@@ -262,11 +262,11 @@ export class H2Session implements FrameSink {
     this.sender.encoder.onTableSize(this.#settings.headerTableBytes);
     // Before anything that follows from the new values.
     writeSettingsAck(this.sender.output);
-    this.sender.touch();
+    this.sender.scheduleFlush();
     const change = this.#settings.initialWindowBytes - windowBefore;
     if (change !== 0) {
       for (const stream of [...this.streams.values()]) {
-        if (!stream.widen(change))
+        if (!stream.increaseSendWindow(change))
           throw new ConnectionError(errorCode.flowControlError, "a stream's window above 2^31-1");
       }
     }
@@ -291,7 +291,7 @@ export class H2Session implements FrameSink {
     const stream = this.streams.get(streamId);
     if (stream === undefined) return;
     const code = increment === 0 ? errorCode.protocolError : errorCode.flowControlError;
-    if (increment === 0 || !stream.widen(increment)) {
+    if (increment === 0 || !stream.increaseSendWindow(increment)) {
       this.streams.fail(stream, code);
       this.#requests.charge();
     }
@@ -307,7 +307,7 @@ export class H2Session implements FrameSink {
       return;
     }
     writePing(this.sender.output, opaque, true);
-    this.sender.touch();
+    this.sender.scheduleFlush();
     if (this.sender.hasSent) {
       this.sender.hasSent = false;
       this.#keepalive.hasSent = true;
@@ -347,7 +347,7 @@ export class H2Session implements FrameSink {
     if (due === "give-up") this.finish(errorCode.noError, "keepalive ping was not answered");
     else if (due === "ping") {
       writePing(this.sender.output, keepalivePing, false);
-      this.sender.touch();
+      this.sender.scheduleFlush();
     }
   }
 
@@ -356,9 +356,9 @@ export class H2Session implements FrameSink {
     const drain = this.#drain;
     if (drain === undefined || drain.isFinal || this.#isFinished) return;
     drain.isFinal = true;
-    this.#requests.refuseAboveId = this.streams.lastId;
+    this.#requests.ignoreAboveId = this.streams.lastId;
     writeGoaway(this.sender.output, this.streams.lastId, errorCode.noError, "graceful_stop");
-    this.sender.touch();
+    this.sender.scheduleFlush();
     if (this.streams.openCount === 0) this.#end("drained", true);
   }
 
@@ -366,10 +366,10 @@ export class H2Session implements FrameSink {
     if (this.#drain?.isFinal === true && !this.#isFinished) this.#end("drained", true);
   }
 
-  #end(reason: string, isOrderly = false): void {
+  #end(reason: string, isGraceful = false): void {
     this.#isFinished = true;
-    this.sender.touch();
+    this.sender.scheduleFlush();
     this.streams.abortAll("disconnected");
-    this.#onFinished(reason, isOrderly);
+    this.#onFinished(reason, isGraceful);
   }
 }

@@ -64,9 +64,9 @@ export interface StreamHost {
 }
 
 /** What ends a response: fields of a last HEADERS frame, the gRPC status OK, or just the end of the body. */
-export type Ending = ResponseFields | "grpc-ok" | "bare";
+export type ResponseEnd = ResponseFields | "grpc-ok" | "bare";
 
-const noPieces: Uint8Array[] = [];
+const noChunks: Uint8Array[] = [];
 
 export class H2Stream implements WaitingStream {
   readonly id: number;
@@ -91,23 +91,23 @@ export class H2Stream implements WaitingStream {
   /** When waiting DATA last moved; meaningful while {@link waitingBytes} is not 0. */
   movedAtMs = 0;
   readonly #host: StreamHost;
-  readonly #receiveWindowMax: number;
+  readonly #maxReceiveWindow: number;
   #consumedBytes = 0;
-  #waiting = noPieces;
+  #waiting = noChunks;
   #waitingBytes = 0;
   /** Where the waiting bytes count. */
   #budget: MemoryBudget | undefined = undefined;
-  /** How much of the first waiting piece has been sent. */
+  /** How much of the first waiting chunk has been sent. */
   #sentOfFirst = 0;
   #isQueued = false;
-  #ending: Ending | undefined = undefined;
+  #ending: ResponseEnd | undefined = undefined;
 
   constructor(id: number, host: StreamHost, sendWindow: number, receiveWindow: number) {
     this.id = id;
     this.#host = host;
     this.sendWindow = sendWindow;
     this.receiveWindow = receiveWindow;
-    this.#receiveWindowMax = receiveWindow;
+    this.#maxReceiveWindow = receiveWindow;
   }
 
   /** Bytes of DATA that wait for the client or the socket. */
@@ -116,8 +116,8 @@ export class H2Stream implements WaitingStream {
   }
 
   /** Whether they occupy a pool that is at least half full. */
-  get waitsInCrowdedPool(): boolean {
-    return this.#budget !== undefined && this.#host.sender.room.isServerCrowded(this.#budget);
+  get isInCongestedPool(): boolean {
+    return this.#budget !== undefined && this.#host.sender.sendQuota.isServerCongested(this.#budget);
   }
 
   // ---- receiving
@@ -125,7 +125,7 @@ export class H2Stream implements WaitingStream {
   /** The owner has taken `bytes` bytes; the client may send that much more. */
   consumed(bytes: number): void {
     this.#consumedBytes += bytes;
-    if (!this.isReceiving || this.#consumedBytes * 2 < this.#receiveWindowMax) return;
+    if (!this.isReceiving || this.#consumedBytes * 2 < this.#maxReceiveWindow) return;
     this.receiveWindow += this.#consumedBytes;
     this.#host.sendWindowUpdate(this.id, this.#consumedBytes);
     this.#consumedBytes = 0;
@@ -157,7 +157,7 @@ export class H2Stream implements WaitingStream {
       this.#waitingBytes > 0 ||
       bytesMax > this.sendWindow ||
       bytesMax > frameBytesDefault ||
-      !sender.hasRoom(bytesMax)
+      !sender.canSend(bytesMax)
     ) {
       return -1;
     }
@@ -179,18 +179,19 @@ export class H2Stream implements WaitingStream {
   }
 
   /**
-   * Sends DATA, now as far as the client and the socket have room, the rest later. The pieces must not change any more.
+   * Sends DATA, now as far as the client and the socket have room, the rest later. The chunks must not change any more.
    * False, and nothing is sent, where too much waits already.
    */
-  send(pieces: readonly Uint8Array[]): boolean {
+  send(chunks: readonly Uint8Array[]): boolean {
     const { sender } = this.#host;
     let bytes = 0;
-    for (const piece of pieces) bytes += piece.length;
-    const budget = this.#waitingBytes > 0 && this.#budget !== undefined ? this.#budget : sender.room.budgetFor(bytes);
-    if (!sender.room.take(budget, bytes)) return false;
+    for (const chunk of chunks) bytes += chunk.length;
+    const budget =
+      this.#waitingBytes > 0 && this.#budget !== undefined ? this.#budget : sender.sendQuota.budgetFor(bytes);
+    if (!sender.sendQuota.take(budget, bytes)) return false;
     this.#budget = budget;
-    if (this.#waiting === noPieces) this.#waiting = [];
-    for (const piece of pieces) if (piece.length > 0) this.#waiting.push(piece);
+    if (this.#waiting === noChunks) this.#waiting = [];
+    for (const chunk of chunks) if (chunk.length > 0) this.#waiting.push(chunk);
     if (this.#waitingBytes === 0) this.movedAtMs = sender.coarseNowMs;
     this.#waitingBytes += bytes;
     this.#enqueue();
@@ -199,7 +200,7 @@ export class H2Stream implements WaitingStream {
   }
 
   /** Ends the response once everything before has been sent. */
-  end(ending: Ending): void {
+  end(ending: ResponseEnd): void {
     assert(this.isSending && this.#ending === undefined, "h2: a stream was ended twice");
     if (this.#waitingBytes > 0) this.#ending = ending;
     else this.#writeEnding(ending);
@@ -211,7 +212,7 @@ export class H2Stream implements WaitingStream {
   }
 
   /** The client made room, by WINDOW_UPDATE or SETTINGS. False where its window would exceed 2^31-1. */
-  widen(increment: number): boolean {
+  increaseSendWindow(increment: number): boolean {
     if (this.sendWindow + increment > windowBytesLimit) return false;
     this.sendWindow += increment;
     if (this.#waitingBytes > 0) {
@@ -249,7 +250,7 @@ export class H2Stream implements WaitingStream {
     this.isReceiving = false;
     this.isSending = false;
     const waitingBytes = this.#waitingBytes;
-    this.#waiting = noPieces;
+    this.#waiting = noChunks;
     this.#waitingBytes = 0;
     if (waitingBytes > 0) this.#budget!.release(waitingBytes);
     this.#ending = undefined;
@@ -275,15 +276,15 @@ export class H2Stream implements WaitingStream {
     let left = bytes;
     let used = 0;
     while (left > 0) {
-      const piece = this.#waiting[used]!;
+      const chunk = this.#waiting[used]!;
       const from = this.#sentOfFirst;
-      const length = Math.min(left, piece.length - from);
+      const length = Math.min(left, chunk.length - from);
       if (length < referenceBytesMin) {
         const at = output.reserve(length);
-        output.bytes.set(length === piece.length ? piece : piece.subarray(from, from + length), at);
-      } else output.append(piece.subarray(from, from + length));
+        output.bytes.set(length === chunk.length ? chunk : chunk.subarray(from, from + length), at);
+      } else output.append(chunk.subarray(from, from + length));
       left -= length;
-      if (from + length === piece.length) {
+      if (from + length === chunk.length) {
         used += 1;
         this.#sentOfFirst = 0;
       } else this.#sentOfFirst = from + length;
@@ -292,7 +293,7 @@ export class H2Stream implements WaitingStream {
     this.#waitingBytes -= bytes;
   }
 
-  #writeEnding(ending: Ending): void {
+  #writeEnding(ending: ResponseEnd): void {
     const { sender } = this.#host;
     this.#ending = undefined;
     if (ending === "grpc-ok") sender.encoder.writeGrpcOk(this.id);
@@ -307,7 +308,7 @@ export class H2Stream implements WaitingStream {
   #onHeadersWritten(): void {
     const { sender } = this.#host;
     sender.hasSent = true;
-    sender.touch();
+    sender.scheduleFlush();
   }
 
   #onDataWritten(bytes: number): void {
@@ -316,7 +317,7 @@ export class H2Stream implements WaitingStream {
     sender.window -= bytes;
     sender.hasSent = true;
     sender.dataFramesSent += 1;
-    sender.touch();
+    sender.scheduleFlush();
   }
 
   #onEndSent(): void {

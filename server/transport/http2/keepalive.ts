@@ -21,7 +21,7 @@ export const defaultKeepalive: KeepaliveOptions = {
 };
 
 /** Pings that may come too soon before the connection ends: grpc-go's maxPingStrikes. */
-const strikesMax = 2;
+const maxStrikes = 2;
 /** Without a stream, a ping is expected no sooner than this: grpc-go's defaultPingTimeout. */
 const intervalWithoutStreamMs = 2 * 3600_000;
 
@@ -29,14 +29,14 @@ export class Keepalive {
   readonly #options: KeepaliveOptions;
   #strikes = 0;
   #lastPingMs = Number.NEGATIVE_INFINITY;
-  #heardAtMs: number;
+  #lastActivityMs: number;
   #pingedAtMs: number | undefined;
   /** Set by whoever sends HEADERS or DATA: a client may ping after it got something, to measure the path. */
   hasSent = false;
 
   constructor(options: KeepaliveOptions, nowMs: number) {
     this.#options = options;
-    this.#heardAtMs = nowMs;
+    this.#lastActivityMs = nowMs;
   }
 
   /** A ping of the client. False where it was one too many. */
@@ -51,12 +51,12 @@ export class Keepalive {
     const lenient = hasStreams || this.#options.permitWithoutStream;
     const intervalMs = lenient ? this.#options.clientPingIntervalMinMs : intervalWithoutStreamMs;
     if (previousMs + intervalMs > nowMs) this.#strikes += 1;
-    return this.#strikes <= strikesMax;
+    return this.#strikes <= maxStrikes;
   }
 
   /** Anything came from the client. */
-  onHeard(nowMs: number): void {
-    this.#heardAtMs = nowMs;
+  onActivity(nowMs: number): void {
+    this.#lastActivityMs = nowMs;
     this.#pingedAtMs = undefined;
   }
 
@@ -65,7 +65,7 @@ export class Keepalive {
     if (this.#pingedAtMs !== undefined) {
       return nowMs - this.#pingedAtMs >= this.#options.serverPingTimeoutMs ? "give-up" : undefined;
     }
-    if (this.#options.serverPingAfterMs === 0 || nowMs - this.#heardAtMs < this.#options.serverPingAfterMs) {
+    if (this.#options.serverPingAfterMs === 0 || nowMs - this.#lastActivityMs < this.#options.serverPingAfterMs) {
       return undefined;
     }
     this.#pingedAtMs = nowMs;

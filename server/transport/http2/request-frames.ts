@@ -40,7 +40,7 @@ export class RequestFrames {
   /** Resets of streams that were closed already. */
   #lateResets = 0;
   /** Requests above this id are not looked at any more: the final GOAWAY named it. */
-  refuseAboveId = Number.POSITIVE_INFINITY;
+  ignoreAboveId = Number.POSITIVE_INFINITY;
 
   constructor(options: RequestFramesOptions) {
     this.#limits = options.limits;
@@ -151,7 +151,7 @@ export class RequestFrames {
    * is under way by then: that is no rapid reset.
    */
   #isExpectedReset(stream: H2Stream | undefined): boolean {
-    if (stream !== undefined) return this.#streams.hasLasted(stream);
+    if (stream !== undefined) return this.#streams.isLongLived(stream);
     this.#lateResets += 1;
     return this.#lateResets <= this.#streams.openedCount;
   }
@@ -174,9 +174,9 @@ export class RequestFrames {
 
   #onStrayData(id: number): void {
     if (id > this.#streams.lastId) throw new ConnectionError(errorCode.protocolError, "DATA on an idle stream");
-    if (id > this.refuseAboveId) return;
+    if (id > this.ignoreAboveId) return;
     // Under way when we ended the stream: nothing is wrong with it, unless it goes on and on.
-    if (this.#streams.endingOf(id) !== "by-us") this.#streams.sendReset(id, errorCode.streamClosed);
+    if (this.#streams.closeReasonOf(id) !== "by-us") this.#streams.sendReset(id, errorCode.streamClosed);
     this.charge();
   }
 
@@ -202,9 +202,9 @@ export class RequestFrames {
   }
 
   #onLateHeaders(id: number, block: Buffer, start: number, end: number): void {
-    const ending = this.#streams.endingOf(id);
-    if (ending === undefined) throw new ConnectionError(errorCode.protocolError, "stream ids must grow");
-    if (ending !== "by-us") throw new ConnectionError(errorCode.streamClosed, "HEADERS on a closed stream");
+    const reason = this.#streams.closeReasonOf(id);
+    if (reason === undefined) throw new ConnectionError(errorCode.protocolError, "stream ids must grow");
+    if (reason !== "by-us") throw new ConnectionError(errorCode.streamClosed, "HEADERS on a closed stream");
     this.#headers.readTrailers(block, start, end);
     this.charge();
   }
@@ -220,15 +220,15 @@ export class RequestFrames {
     this.#streams.lastId = id;
     // Decoded whatever becomes of the request: the two ends' header tables must stay in step.
     const head = this.#headers.readRequest(block, start, end);
-    if (id > this.refuseAboveId) return;
+    if (id > this.ignoreAboveId) return;
     if (this.#streams.isFull) {
-      this.#streams.refuse(id, errorCode.refusedStream);
+      this.#streams.reject(id, errorCode.refusedStream);
       this.charge();
       return;
     }
     const hasProblem = head !== "too-large" && "problem" in head;
     if (hasProblem || dependsOnItself) {
-      this.#streams.refuse(id, errorCode.protocolError);
+      this.#streams.reject(id, errorCode.protocolError);
       this.charge();
       return;
     }
@@ -236,7 +236,7 @@ export class RequestFrames {
     const { initialWindowBytes } = this.#settings;
     const stream = this.#streams.open(id, initialWindowBytes, this.#limits.streamWindowBytes, headersBytes);
     if (stream === undefined) {
-      this.#streams.refuse(id, errorCode.refusedStream);
+      this.#streams.reject(id, errorCode.refusedStream);
       this.charge();
       return;
     }

@@ -3,7 +3,7 @@
 import { HpackEncoder } from "../hpack/hpack-encoder.ts";
 import { windowBytesDefault, windowBytesLimit } from "../http2-constants.ts";
 import { OutputBuffer, type SlabPool } from "../output-buffer.ts";
-import type { ResponseRoom } from "../send-quota.ts";
+import type { SendQuota } from "../send-quota.ts";
 
 /** A stream with DATA that could not be sent at once. */
 export interface WaitingStream {
@@ -15,7 +15,7 @@ export class Sender {
   readonly output: OutputBuffer;
   readonly encoder: HpackEncoder;
   /** Bytes of DATA that wait in streams. */
-  readonly room: ResponseRoom;
+  readonly sendQuota: SendQuota;
   /** What the client's connection window has room for. */
   window = windowBytesDefault;
   /** The socket holds too much already: nothing more is sent until it drains. */
@@ -25,7 +25,7 @@ export class Sender {
   dataFramesSent = 0;
   /** The time at the latest sweep, about a second old at most: enough to see that something stalls. */
   coarseNowMs: number;
-  readonly #backlogBytesMax: number;
+  readonly #maxBacklogBytes: number;
   readonly #requestFlush: () => void;
   #isFlushRequested = false;
   /** First in, first out; the consumed part before #next is cut off from time to time. */
@@ -35,16 +35,16 @@ export class Sender {
 
   constructor(options: {
     readonly slabs: SlabPool;
-    readonly room: ResponseRoom;
-    readonly backlogBytesMax: number;
+    readonly sendQuota: SendQuota;
+    readonly maxBacklogBytes: number;
     /** Asks for {@link Sender.onFlush} at the end of the turn. */
     readonly requestFlush: () => void;
     readonly nowMs: number;
   }) {
     this.output = new OutputBuffer(options.slabs);
     this.encoder = new HpackEncoder(this.output);
-    this.room = options.room;
-    this.#backlogBytesMax = options.backlogBytesMax;
+    this.sendQuota = options.sendQuota;
+    this.#maxBacklogBytes = options.maxBacklogBytes;
     this.#requestFlush = options.requestFlush;
     this.coarseNowMs = options.nowMs;
   }
@@ -54,12 +54,12 @@ export class Sender {
   }
 
   /** Whether DATA of `bytes` bytes may be written now, as far as the connection is concerned. */
-  hasRoom(bytes: number): boolean {
-    return bytes <= this.window && !this.isBacklogged && this.output.waitingBytes < this.#backlogBytesMax;
+  canSend(bytes: number): boolean {
+    return bytes <= this.window && !this.isBacklogged && this.output.waitingBytes < this.#maxBacklogBytes;
   }
 
   /** To be called after anything was written to {@link output}. */
-  touch(): void {
+  scheduleFlush(): void {
     if (this.#isFlushRequested) return;
     this.#isFlushRequested = true;
     this.#requestFlush();
@@ -89,7 +89,7 @@ export class Sender {
     // A stream that is drained may have its owner send more at once; the loop below will come to it.
     if (this.#isPumping) return;
     this.#isPumping = true;
-    while (this.#next < this.#queue.length && this.hasRoom(1)) {
+    while (this.#next < this.#queue.length && this.canSend(1)) {
       const stream = this.#queue[this.#next++]!;
       if (stream.sendTurn()) this.#queue.push(stream);
       if (this.#next === this.#queue.length) this.#cutQueue();

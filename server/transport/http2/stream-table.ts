@@ -5,7 +5,7 @@ import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { writeRstStream, writeWindowUpdate } from "../frame-writer.ts";
 import { type ErrorCode, errorCode } from "../http2-constants.ts";
 import { streamOverheadBytes } from "../limits.ts";
-import { ClosedStreams, type Ending } from "./closed-streams.ts";
+import { ClosedStreams, type CloseReason } from "./closed-streams.ts";
 import { type AbortCause, H2Stream, type StreamHost } from "./h2-stream.ts";
 import type { Sender } from "./sender.ts";
 
@@ -23,7 +23,7 @@ export class StreamTable implements StreamHost {
   openedCount = 0;
   /** Goes up by one about once a second. */
   sweepCount = 0;
-  readonly #streamsMax: number;
+  readonly #maxStreams: number;
   readonly #headersBudget: MemoryBudget;
   readonly #streamsBudget: MemoryBudget;
   readonly #onIdle: () => void;
@@ -33,9 +33,9 @@ export class StreamTable implements StreamHost {
   #orphans = 0;
 
   /** `onIdle` is called whenever the last open stream has closed. */
-  constructor(sender: Sender, streamsMax: number, budgets: StreamBudgets, onIdle: () => void) {
+  constructor(sender: Sender, maxStreams: number, budgets: StreamBudgets, onIdle: () => void) {
     this.sender = sender;
-    this.#streamsMax = streamsMax;
+    this.#maxStreams = maxStreams;
     this.#headersBudget = budgets.headers;
     this.#streamsBudget = budgets.streams;
     this.#onIdle = onIdle;
@@ -46,7 +46,7 @@ export class StreamTable implements StreamHost {
   }
 
   get isFull(): boolean {
-    return this.#open.size + this.#orphans >= this.#streamsMax;
+    return this.#open.size + this.#orphans >= this.#maxStreams;
   }
 
   get(id: number): H2Stream | undefined {
@@ -54,8 +54,8 @@ export class StreamTable implements StreamHost {
   }
 
   /** How a closed stream ended; undefined where it was never open or is forgotten. */
-  endingOf(id: number): Ending | undefined {
-    return this.#closed.endingOf(id);
+  closeReasonOf(id: number): CloseReason | undefined {
+    return this.#closed.closeReasonOf(id);
   }
 
   values(): IterableIterator<H2Stream> {
@@ -81,12 +81,12 @@ export class StreamTable implements StreamHost {
   }
 
   /** Whether the stream has been open for a second or two at least. */
-  hasLasted(stream: H2Stream): boolean {
+  isLongLived(stream: H2Stream): boolean {
     return this.sweepCount - stream.openedAtSweep >= 2;
   }
 
   /** Answers a request that gets no stream at all. */
-  refuse(id: number, code: ErrorCode): void {
+  reject(id: number, code: ErrorCode): void {
     this.#closed.add(id, "by-us");
     this.sendReset(id, code);
   }
@@ -94,7 +94,7 @@ export class StreamTable implements StreamHost {
   /** Says that a stream is not open, without remembering anything. */
   sendReset(id: number, code: ErrorCode): void {
     writeRstStream(this.sender.output, id, code);
-    this.sender.touch();
+    this.sender.scheduleFlush();
   }
 
   /** The client has said that it sends no more on this stream. */
@@ -114,7 +114,7 @@ export class StreamTable implements StreamHost {
   }
 
   reset(stream: H2Stream, code: ErrorCode): void {
-    this.refuse(stream.id, code);
+    this.reject(stream.id, code);
     this.#remove(stream, undefined);
   }
 
@@ -140,7 +140,7 @@ export class StreamTable implements StreamHost {
 
   sendWindowUpdate(streamId: number, increment: number): void {
     writeWindowUpdate(this.sender.output, streamId, increment);
-    this.sender.touch();
+    this.sender.scheduleFlush();
   }
 
   onOrphanDone(stream: H2Stream): void {
@@ -153,9 +153,9 @@ export class StreamTable implements StreamHost {
     if (stream.headersBytes > 0) this.#headersBudget.release(stream.headersBytes);
   }
 
-  #remove(stream: H2Stream, ending: Ending | undefined): void {
+  #remove(stream: H2Stream, reason: CloseReason | undefined): void {
     this.#open.delete(stream.id);
-    if (ending !== undefined) this.#closed.add(stream.id, ending);
+    if (reason !== undefined) this.#closed.add(stream.id, reason);
     if (stream.isBusy) this.#orphans += 1;
     else this.#releaseMemory(stream);
     stream.close();

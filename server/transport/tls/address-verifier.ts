@@ -3,17 +3,17 @@
 import { lookup, reverse } from "node:dns/promises";
 import type { TLSSocket } from "node:tls";
 import type { ClientCertificate } from "../call-context.ts";
-import { certificateRefusal, type Refusal } from "./refusal.ts";
+import { certificateRejection, type Rejection } from "./rejection.ts";
 
 /** The name service as it is asked here. */
-export interface Names {
+export interface Resolver {
   /** Names of an address. */
   readonly reverse: (address: string) => Promise<readonly string[]>;
   /** Addresses of a name. */
   readonly addresses: (name: string) => Promise<readonly string[]>;
 }
 
-export const systemNames: Names = {
+export const systemResolver: Resolver = {
   reverse,
   addresses: async (name) => (await lookup(name, { all: true })).map(({ address }) => address),
 };
@@ -22,18 +22,18 @@ export const systemNames: Names = {
 export async function verifyAddress(
   { remoteAddress = "" }: Pick<TLSSocket, "remoteAddress">,
   { dnsNames, ipAddresses }: Pick<ClientCertificate, "dnsNames" | "ipAddresses">,
-  names: Names = systemNames,
-): Promise<Refusal | undefined> {
+  names: Resolver = systemResolver,
+): Promise<Rejection | undefined> {
   if (dnsNames.length === 0 && ipAddresses.length === 0) return undefined;
   // On a unix socket there is no address.
   if (remoteAddress === "") return undefined;
   const address = remoteAddress.replace(/^::ffff:(?=\d+\.)/, "");
   if (ipAddresses.some((candidate) => isSameAddress(candidate, address))) return undefined;
   if (dnsNames.length > 0 && (await isNamed(address, dnsNames, names))) return undefined;
-  return certificateRefusal({ kind: "address", address, names: [...ipAddresses, ...dnsNames] });
+  return certificateRejection({ kind: "address", address, names: [...ipAddresses, ...dnsNames] });
 }
 
-async function isNamed(address: string, dnsNames: readonly string[], names: Names): Promise<boolean> {
+async function isNamed(address: string, dnsNames: readonly string[], names: Resolver): Promise<boolean> {
   const none = (): readonly string[] => [];
   const found = (await names.reverse(address).catch(none)).map((name) => name.replace(/\.$/, "").toLowerCase());
   for (const name of dnsNames.map((each) => each.toLowerCase())) {

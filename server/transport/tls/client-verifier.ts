@@ -5,7 +5,7 @@ import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { ClientCertificate } from "../call-context.ts";
 import { certificateNames } from "./certificate.ts";
-import { type CertificateFault, certificateRefusal, type Refusal } from "./refusal.ts";
+import { type CertificateProblem, certificateRejection, type Rejection } from "./rejection.ts";
 import type { Revocations } from "./revocations.ts";
 
 export interface ClientRules {
@@ -19,17 +19,17 @@ export interface ClientRules {
   readonly revocations: Revocations | undefined;
 }
 
-export type Verdict =
+export type ClientVerification =
   | {
       readonly kind: "accepted";
       readonly certificate: ClientCertificate | undefined;
       /** Every certificate that the client sent, its own first. */
       readonly chain: readonly X509Certificate[];
     }
-  | { readonly kind: "rejected"; readonly refusal: Refusal };
+  | { readonly kind: "rejected"; readonly rejection: Rejection };
 
 /** Call it once per connection: on Node.js 20 and 22, reading the client's chain removes it from the socket. */
-export function verifyClient(socket: TLSSocket, rules: ClientRules): Verdict {
+export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerification {
   if (!rules.isCertificateRequired) return { kind: "accepted", certificate: undefined, chain: [] };
   const chain = presentedCertificates(socket);
   const [leaf] = chain;
@@ -37,7 +37,7 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): Verdict {
   if (!socket.authorized) return rejected({ kind: "untrusted", code: String(socket.authorizationError) });
   try {
     const { commonName, dnsNames, ipAddresses } = certificateNames(leaf.raw);
-    const fault = rules.revocations?.check(chain) ?? faultOfNames(leaf, commonName, rules);
+    const fault = rules.revocations?.check(chain) ?? checkAllowedNames(leaf, commonName, rules);
     if (fault !== undefined) return rejected(fault);
     return { kind: "accepted", certificate: { commonName, dnsNames, ipAddresses }, chain };
   } catch (error) {
@@ -46,22 +46,25 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): Verdict {
 }
 
 /** Whether a trusted certificate is of a name that is not allowed. */
-export function faultOfNames(
+export function checkAllowedNames(
   leaf: X509Certificate,
   commonName: string,
   { allowedCommonNames, allowedHostnames }: Pick<ClientRules, "allowedCommonNames" | "allowedHostnames">,
-): CertificateFault | undefined {
+): CertificateProblem | undefined {
   if (allowedCommonNames.length > 0 && !allowedCommonNames.includes(commonName)) {
     return { kind: "common-name", name: commonName };
   }
-  const isForNone = allowedHostnames.length > 0 && !allowedHostnames.some((host) => isFor(leaf, host));
-  return isForNone ? { kind: "hostname" } : undefined;
+  const isHostRejected = allowedHostnames.length > 0 && !allowedHostnames.some((host) => matchesHost(leaf, host));
+  return isHostRejected ? { kind: "hostname" } : undefined;
 }
 
-const rejected = (fault: CertificateFault): Verdict => ({ kind: "rejected", refusal: certificateRefusal(fault) });
+const rejected = (fault: CertificateProblem): ClientVerification => ({
+  kind: "rejected",
+  rejection: certificateRejection(fault),
+});
 
 /** By its alternative names only: a common name is no host name (RFC 9110 section 4.3.4). */
-function isFor(certificate: X509Certificate, host: string): boolean {
+function matchesHost(certificate: X509Certificate, host: string): boolean {
   const options = { subject: "never", partialWildcards: false } as const;
   const found = isIP(host) === 0 ? certificate.checkHost(host, options) : certificate.checkIP(host);
   return found !== undefined;

@@ -2,15 +2,15 @@
 // the memory and the file descriptors of everybody else.
 import type { Socket } from "node:net";
 
-export class HandshakeGate {
-  readonly #totalMax: number;
-  readonly #perAddressMax: number;
+export class HandshakeLimiter {
+  readonly #maxTotal: number;
+  readonly #maxPerAddress: number;
   #total = 0;
   readonly #byAddress = new Map<string, Set<Socket>>();
 
-  constructor(totalMax: number, perAddressMax: number) {
-    this.#totalMax = totalMax;
-    this.#perAddressMax = perAddressMax;
+  constructor(maxTotal: number, maxPerAddress: number) {
+    this.#maxTotal = maxTotal;
+    this.#maxPerAddress = maxPerAddress;
   }
 
   /** Handshakes under way. */
@@ -22,7 +22,7 @@ export class HandshakeGate {
   enter(socket: Socket): boolean {
     const address = socket.remoteAddress ?? "";
     const ofAddress = this.#byAddress.get(address) ?? new Set();
-    if (this.#total >= this.#totalMax || ofAddress.size >= this.#perAddressMax) return false;
+    if (this.#total >= this.#maxTotal || ofAddress.size >= this.#maxPerAddress) return false;
     this.#byAddress.set(address, ofAddress.add(socket));
     this.#total += 1;
     socket.once("close", () => this.#leave(address, socket));

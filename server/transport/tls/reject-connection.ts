@@ -10,8 +10,8 @@ import { errorCode, frameHeaderBytes, frameType } from "../http2-constants.ts";
 const lingerMs = 1000;
 
 /** Says `reason` and closes. Nothing that the client says is looked at. */
-export function refuse(socket: TLSSocket, reason: string, clock: Clock): void {
-  const text = farewell(socket.alpnProtocol, reason);
+export function rejectConnection(socket: TLSSocket, reason: string, clock: Clock): void {
+  const text = rejectionResponse(socket.alpnProtocol, reason);
   if (text === undefined) {
     socket.destroy();
     return;
@@ -23,7 +23,7 @@ export function refuse(socket: TLSSocket, reason: string, clock: Clock): void {
   socket.resume();
 }
 
-function farewell(protocol: string | false | null, reason: string): string | Buffer | undefined {
+function rejectionResponse(protocol: string | false | null, reason: string): string | Buffer | undefined {
   if (protocol === "http/1.1") {
     const body = `${reason}\n`;
     const head = ["HTTP/1.1 403 Forbidden", "content-type: text/plain; charset=utf-8", "connection: close"];

@@ -1,7 +1,7 @@
 // The certificates that a CRL file revokes, directly or through the CA that issued them.
 import { X509Certificate } from "node:crypto";
 import { certificateNames, pemBlocks, revocationKey, revokedCertificates } from "./certificate.ts";
-import type { CertificateFault } from "./refusal.ts";
+import type { CertificateProblem } from "./rejection.ts";
 
 export class Revocations {
   readonly #listed: ReadonlySet<string>;
@@ -27,7 +27,7 @@ export class Revocations {
   }
 
   /** Returns the fault if any certificate of `chain` is revoked, or was issued by a revoked CA of the CA file. */
-  check(chain: readonly X509Certificate[]): CertificateFault | undefined {
+  check(chain: readonly X509Certificate[]): CertificateProblem | undefined {
     const authorities = [...this.#authorities];
     const revoked =
       chain.find((certificate) => this.#isListed(certificate)) ??

@@ -61,7 +61,10 @@ export function createSelfSigned({ hosts, validYears, nowMs }: SelfSignedOptions
  * The key and certificate kept in `folder` as `key.pem` and `cert.pem`; makes both where either is missing. Returns the
  * files' names.
  */
-export function keepSelfSigned(folder: string, options: SelfSignedOptions): { keyFile: string; certFile: string } {
+export function loadOrCreateSelfSigned(
+  folder: string,
+  options: SelfSignedOptions,
+): { keyFile: string; certFile: string } {
   const keyFile = join(folder, "key.pem");
   const certFile = join(folder, "cert.pem");
   if (!existsSync(keyFile) || !existsSync(certFile)) {

@@ -3,9 +3,9 @@
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { createServer, type SecureContext, type SecureContextOptions, type Server, type TLSSocket } from "node:tls";
-import { type Verdict, verifyClient } from "./client-verifier.ts";
-import { handshakeFault } from "./handshake-fault.ts";
-import { certificateRefusal, type Refusal } from "./refusal.ts";
+import { type ClientVerification, verifyClient } from "./client-verifier.ts";
+import { handshakeRejection } from "./handshake-errors.ts";
+import { certificateRejection, type Rejection } from "./rejection.ts";
 import type { TlsContext } from "./tls-context.ts";
 
 /** The callbacks own the socket: they close it if the client is rejected. */
@@ -15,10 +15,10 @@ export interface TlsAcceptorOptions {
   readonly protocols?: string[];
   readonly handshakeTimeoutMs: number;
   /** The handshake has completed. */
-  readonly onVerdict: (socket: TLSSocket, verdict: Verdict) => void;
-  readonly onHandshakeFailed: (socket: TLSSocket, refusal: Refusal) => void;
+  readonly onVerified: (socket: TLSSocket, verification: ClientVerification) => void;
+  readonly onHandshakeFailed: (socket: TLSSocket, rejection: Rejection) => void;
   /** A reloaded CRL revokes the certificate of an open connection. */
-  readonly onRevoked: (socket: TLSSocket, refusal: Refusal) => void;
+  readonly onRevoked: (socket: TLSSocket, rejection: Rejection) => void;
 }
 
 /** Returns a function that starts the TLS handshake on an accepted socket. */
@@ -40,18 +40,18 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): (socket: Socket)
     applyPartialTrustChain(server, secureOptions);
     for (const [socket, chain] of chains) {
       const fault = tls.rules.revocations?.check(chain);
-      if (fault !== undefined) options.onRevoked(socket, certificateRefusal(fault));
+      if (fault !== undefined) options.onRevoked(socket, certificateRejection(fault));
     }
   });
   server.on("secureConnection", (socket) => {
-    const verdict = verifyClient(socket, tls.rules);
-    if (verdict.kind === "accepted" && tls.rules.revocations !== undefined) {
-      chains.set(socket, verdict.chain);
+    const verification = verifyClient(socket, tls.rules);
+    if (verification.kind === "accepted" && tls.rules.revocations !== undefined) {
+      chains.set(socket, verification.chain);
       socket.once("close", () => chains.delete(socket));
     }
-    options.onVerdict(socket, verdict);
+    options.onVerified(socket, verification);
   });
-  server.on("tlsClientError", (error, socket) => options.onHandshakeFailed(socket, handshakeFault(error)));
+  server.on("tlsClientError", (error, socket) => options.onHandshakeFailed(socket, handshakeRejection(error)));
   return (socket) => server.emit("connection", socket);
 }
 

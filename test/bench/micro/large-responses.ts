@@ -4,17 +4,17 @@ import { systemClock } from "../../../server/lib/system-clock.ts";
 import { kvWireDefinition } from "../../../server/services/grpc/definitions.ts";
 import { Header } from "../../../server/services/grpc/header.ts";
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
-import { toRangeAnswer } from "../../../server/services/grpc/response-encoder.ts";
+import { toRangeResponse } from "../../../server/services/grpc/response-encoder.ts";
 import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { frameType } from "../../../server/transport/http2-constants.ts";
 import { ManualClock, MemoryLink } from "../../server/transport/support/memory-link.ts";
 import {
   dataFrame,
   frame,
-  greeting,
   grpcHeaders,
   grpcMessage,
   headersFrame,
+  preface,
   uint32,
 } from "../../server/transport/support/wire.ts";
 import { StoreBench } from "./store.ts";
@@ -30,7 +30,7 @@ for (const [name, bytes] of Object.entries(bytesOf)) {
 }
 const header = new Header({ clusterId: 1n, memberId: 1n, raftTerm: () => 1, revision: () => 1 });
 
-export const limits = { sendBufferBytesMax: 16 * mebibyte, serverSendBufferBytesMax: 64 * mebibyte };
+export const limits = { maxSendBufferBytes: 16 * mebibyte, maxServerSendBufferBytes: 64 * mebibyte };
 
 /** A server of nothing but ranges. */
 export function openServer(): { readonly server: GrpcServer; connect(): MemoryLink } {
@@ -42,12 +42,12 @@ export function openServer(): { readonly server: GrpcServer; connect(): MemoryLi
     { range: kvWireDefinition.range },
     {
       range: async ({ operation }, context) =>
-        toRangeAnswer(header, await reads.run(store.machine.readRange(operation), context)),
+        toRangeResponse(header, await reads.run(store.machine.readRange(operation), context)),
     },
   );
   const connect = (): MemoryLink => {
     const link = new MemoryLink(server, clock);
-    link.send(greeting);
+    link.send(preface);
     return link;
   };
   return { server, connect };

@@ -50,7 +50,7 @@ const leases = 50;
 const leasedKeys = 25_000;
 const listsAtOnce = 6;
 /** Of each list in rows with several, so that with a million keys they are work for a server and not for its memory. */
-const listBytesMax = 70_000_000;
+const maxListBytes = 70_000_000;
 /** Both servers are started so that they take it; all puts together stay below the 1.5 MiB of a request. */
 const txnPuts = 4_000;
 export const txnOperationsMax = 10_000;
@@ -58,7 +58,7 @@ export const txnOperationsMax = 10_000;
 const prefix = { key: Buffer.from(keyPrefix), rangeEnd: Buffer.from(keyPrefixEnd) };
 /** Key, value, and what the answer says about them, at least. */
 const answerBytesPerKey = valueBytes + keyText(0).length + 8;
-const listLimit = Math.floor(listBytesMax / answerBytesPerKey);
+const listLimit = Math.floor(maxListBytes / answerBytesPerKey);
 
 function expect(isRight: boolean, what: string): void {
   if (!isRight) throw new Error(`a wrong answer: ${what}`);

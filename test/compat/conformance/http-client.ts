@@ -1,7 +1,7 @@
 // Plain HTTP to a server's client port: any method and body, and answers that have no end, of which lines are taken.
 import { Agent, request } from "node:http";
 
-export interface HttpQuestion {
+export interface HttpCase {
   readonly method: string;
   /** `/v3/kv/range` */
   readonly path: string;
@@ -20,7 +20,7 @@ export interface HttpAnswer {
 const agent = new Agent({ keepAlive: true });
 
 /** @param endpoint host:port, without TLS. @param timeoutMs What has come by then is the answer; nothing is status 0. */
-export function askHttp(endpoint: string, question: HttpQuestion, timeoutMs: number): Promise<HttpAnswer> {
+export function askHttp(endpoint: string, question: HttpCase, timeoutMs: number): Promise<HttpAnswer> {
   const { method, path, body, headers, lines = Number.POSITIVE_INFINITY } = question;
   const [host, port] = endpoint.split(":");
   return new Promise((resolve, reject) => {

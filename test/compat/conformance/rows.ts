@@ -11,7 +11,7 @@ export interface Elsewhere {
 const cluster = (test: string): Elsewhere => ({ file: "test/server/replica/cluster.test.ts", test });
 const lessor = (test: string): Elsewhere => ({ file: "test/server/replica/lessor.test.ts", test });
 const learner: Elsewhere = { file: "test/server/services/learner.test.ts", test: "a learner serves its status" };
-const pages: Elsewhere = { file: "test/server/services/pages.test.ts", test: "pages answer as etcd's do" };
+const pages: Elsewhere = { file: "test/server/services/http-endpoints.test.ts", test: "pages answer as etcd's do" };
 
 export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   L7: lessor("who lost leadership revokes nothing, renews nothing"),
@@ -32,7 +32,7 @@ export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   A7: { file: "test/server/services/auth/certificates.test.ts", test: "a certificate's common name is the user's" },
   H5: { file: "test/server/services/metrics.test.ts", test: "every metric that is read elsewhere" },
   H6: pages,
-  H12: { file: "test/server/transport/front-door.test.ts", test: "HTTP/1.1, plain HTTP/2 and gRPC share a port" },
+  H12: { file: "test/server/transport/connection-mux.test.ts", test: "HTTP/1.1, plain HTTP/2 and gRPC share a port" },
 };
 
 /** What no test shows, and why. */

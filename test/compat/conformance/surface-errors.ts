@@ -23,7 +23,7 @@ export const otherErrors: { readonly [text: string]: Shown } = {
   "not leader": inFile("server/replica/cluster")("leadership is handed over when asked"),
   "leader changed": notShown("tests that change leaders take it or `no leader` or `request timed out`, by chance"),
   "not capable": otherwise("every member can do everything"),
-  "server stopped": inFile("server/services/ownership")("a member that stops ends those that wait"),
+  "server stopped": inFile("server/services/concurrency")("a member that stops ends those that wait"),
   "request timed out": leaderless,
   "request timed out, possibly due to previous leader failure": timedOut,
   "request timed out, possibly due to connection lost": timedOut,

@@ -6,7 +6,9 @@ const flags = inFile("e2e/cli/flags");
 const serve = inFile("e2e/cli/serve");
 const tls = inFile("server/transport/member-tls");
 const peerTls = inFile("server/transport/member-peer-tls");
-const outsiders = inFile("server/transport/refusals")("nobody gets in without the right certificate, at any port");
+const outsiders = inFile("server/transport/tls-rejections")(
+  "nobody gets in without the right certificate, at any port",
+);
 const keepalive = inFile("server/transport/lifecycle");
 
 /** Flags, and what shows them. */
@@ -30,7 +32,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ["heartbeat-interval election-timeout", flags("timing follows etcd's bounds")],
   [
     "listen-client-http-urls listen-metrics-urls enable-pprof log-level",
-    inFile("server/services/pages")("pages answer as etcd's do"),
+    inFile("server/services/http-endpoints")("pages answer as etcd's do"),
   ],
   ["quota-backend-bytes", cases("small-quota: a full store")],
   ["max-txn-ops", cases("small-limits: three operations and four")],
@@ -54,7 +56,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     keepalive("keepalive: a silent client is pinged, and given up"),
   ],
   ["socket-reuse-port", notShown("two processes at one port: Node.js can do it from 22.12 on, and 20 must pass, too")],
-  ["enable-grpc-gateway enable-v2 cors", inFile("server/services/switches")("a member without gateway and /v2")],
+  ["enable-grpc-gateway enable-v2 cors", inFile("server/services/feature-flags")("a member without gateway and /v2")],
   ["strict-reconfig-check", inFile("server/replica/cluster")("strict reconfiguration")],
   ["pre-vote", inFile("server/raft/mutations", "stress-test")("the rules hold where nothing is planted")],
   [

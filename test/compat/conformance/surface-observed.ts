@@ -48,7 +48,7 @@ export const observedRows: readonly Row[] = [
     "O7",
     "other methods than POST, and what browsers ask first",
     cases("gateway-paths: kv/range: other methods, other names", "pages: what browsers ask first"),
-    inFile("server/services/switches")("a member without gateway and /v2"),
+    inFile("server/services/feature-flags")("a member without gateway and /v2"),
   ),
   row(
     "O8",
@@ -90,7 +90,7 @@ export const observedRows: readonly Row[] = [
     "O14",
     "HTTP/2 for everything on the client port",
     inFile("server/transport/member-tls")("pages by HTTP/1.1 and HTTP/2"),
-    inFile("server/transport/front-door")("an HTTP/2 client may mix gRPC and plain requests"),
+    inFile("server/transport/connection-mux")("an HTTP/2 client may mix gRPC and plain requests"),
     otherwise("plain HTTP/2 serves pages without TLS, too, where etcd answers 415"),
   ),
   row(

@@ -41,7 +41,7 @@ export const commandLineRows: readonly Row[] = [
     "F4",
     "what an address to listen at may be",
     flags("listen URLs need an address"),
-    inFile("server/transport/front-door")("listen URLs are read as etcd writes them"),
+    inFile("server/transport/connection-mux")("listen URLs are read as etcd writes them"),
   ),
   row(
     "F5",
@@ -182,7 +182,7 @@ export const limitRows: readonly Row[] = [
   row(
     "N20",
     "leases that locks make themselves",
-    inFile("server/services/ownership")("a lock under no lease gets one of a minute"),
+    inFile("server/services/concurrency")("a lock under no lease gets one of a minute"),
   ),
   row("N21", "what a Go client sends at most", otherwise("a limit of that client, not of the server")),
   row("N22", "ids in hexadecimal", inFile("e2e/cli/etcdctl-same")("quorate answers as etcdctl")),

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
 import type { LogFields } from "../../../server/lib/logger.ts";
 import { startMember } from "../../../server/server.ts";
-import { createMemoryLogger } from "../../server/transport/support/door.ts";
+import { createMemoryLogger } from "../../server/transport/support/test-mux.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";
 import { openWire } from "../../support/wire.ts";

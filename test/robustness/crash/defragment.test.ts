@@ -11,7 +11,7 @@ import { systemClock } from "../../../server/lib/system-clock.ts";
 import { encodeChanges } from "../../../server/storage/batch-codec.ts";
 import { removeObsoleteGenerations } from "../../../server/storage/generations.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
-import { createMemoryLogger } from "../../server/transport/support/door.ts";
+import { createMemoryLogger } from "../../server/transport/support/test-mux.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { waitFor } from "../../support/wait.ts";

@@ -19,7 +19,7 @@ export interface RequestMix {
   readonly serializableShare: number;
   /** Bytes that values are filled up to. */
   readonly valueBytes: number;
-  readonly ttlSecondsMin: number;
+  readonly minTtlSeconds: number;
   readonly ttlSecondsMax: number;
 }
 
@@ -60,7 +60,7 @@ export class RequestDrawer {
   }
 
   #drawKind(kind: keyof RequestMix["weights"], surroundings: Surroundings): Request {
-    const { ttlSecondsMin, ttlSecondsMax } = this.#mix;
+    const { minTtlSeconds, ttlSecondsMax } = this.#mix;
     switch (kind) {
       case "put":
       case "delete":
@@ -76,7 +76,7 @@ export class RequestDrawer {
             this.#chance(0.05) && surroundings.leases.length > 0
               ? this.#anyLease(surroundings)
               : surroundings.nextLease(),
-          ttlSeconds: ttlSecondsMin + this.#random.below(ttlSecondsMax - ttlSecondsMin + 1),
+          ttlSeconds: minTtlSeconds + this.#random.below(ttlSecondsMax - minTtlSeconds + 1),
         };
       case "revoke":
         return { kind: "lease-revoke", id: this.#anyLease(surroundings) };

@@ -20,7 +20,7 @@ const smallMix: HistoryMix = {
   weights,
   serializableShare: 0,
   valueBytes: 0,
-  ttlSecondsMin: 1,
+  minTtlSeconds: 1,
   ttlSecondsMax: 5,
   clients: 3,
   operations: 6,

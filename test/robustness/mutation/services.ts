@@ -6,7 +6,7 @@ export const servicesMutants: readonly Mutant[] = [
     name: "services/reads-without-room",
     description: "Large answers are made however many of them wait for their client already.",
     file: "server/services/grpc/fair-queue.ts",
-    line: "if (isShort ? client.room?.isFlooded : client.room?.isCrowded) {",
+    line: "if (isShort ? client.sendQuota?.isSaturated : client.sendQuota?.isCongested) {",
     broken: "if (client === undefined) {",
   },
 ];

@@ -78,7 +78,7 @@ export async function runKvClient(
     },
     serializableShare: pick(random, [0, 0.1, 0.4]),
     valueBytes: weather.valueBytes,
-    ttlSecondsMin: 1,
+    minTtlSeconds: 1,
     ttlSecondsMax: 5,
   });
   const timeoutMs = pick(random, [600, 2500, 8000]);

@@ -137,7 +137,7 @@ testEachStore("the first page has examples that work, and metrics count", async 
     'quorate_discovery_http_requests_total{endpoint="unknown",code="404"} 1',
     "quorate_discovery_services 1",
     "quorate_discovery_instances 1",
-    "quorate_discovery_kept_instances 0",
+    "quorate_discovery_preserved_instances 0",
     "quorate_discovery_age_seconds 0",
   ]) {
     assert(text.includes(`\n${line}\n`), `${line}\n${text}`);
@@ -162,7 +162,7 @@ testEachStore("instances that vanished together stay, and their checks say so", 
     assert.match(Checks[0].Output, /kept since \d{4}-/);
   }
   assert.equal(targetsOf(await get("/prometheus/targets")), "10.0.0.1:80 10.0.0.2:80 10.0.0.3:80");
-  assert.match((await get("/metrics")).text, /^quorate_discovery_kept_instances 3$/m);
+  assert.match((await get("/metrics")).text, /^quorate_discovery_preserved_instances 3$/m);
 });
 
 testEachStore("instances without a lease go when somebody removes them, however many", async (server) => {

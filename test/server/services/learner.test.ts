@@ -22,7 +22,7 @@ test("a learner serves its status, old reads and snapshots, and refuses everythi
   await using voter = await startLocalMember(join(folder, "a"), undefined, peerFlags("a", first, `a=${first}`));
   const atVoter = new WireClient((voter.clientUrls[0] as string).replace("http://", ""));
   t.after(() => atVoter.close());
-  const refusal = async (client: WireClient, method: string, request: object): Promise<unknown> => {
+  const rejection = async (client: WireClient, method: string, request: object): Promise<unknown> => {
     const result = await client.call(method, request);
     return "status" in result ? [result.status.code, result.status.message] : result.response;
   };
@@ -32,15 +32,15 @@ test("a learner serves its status, old reads and snapshots, and refuses everythi
   const added = await atVoter.call("Cluster/MemberAdd", { peerURLs: [second], isLearner: true });
   assert("response" in added, "the learner was not added");
   const { ID } = (added.response as { readonly member: { readonly ID: bigint } }).member;
-  assert.deepEqual(await refusal(atVoter, "Cluster/MemberAdd", { peerURLs: [third], isLearner: true }), [
+  assert.deepEqual(await rejection(atVoter, "Cluster/MemberAdd", { peerURLs: [third], isLearner: true }), [
     failedPrecondition,
     "etcdserver: too many learner members in cluster",
   ]);
-  assert.deepEqual(await refusal(atVoter, "Cluster/MemberAdd", { peerURLs: [first] }), [
+  assert.deepEqual(await rejection(atVoter, "Cluster/MemberAdd", { peerURLs: [first] }), [
     failedPrecondition,
     "etcdserver: Peer URLs already exists",
   ]);
-  assert.deepEqual(await refusal(atVoter, "Cluster/MemberPromote", { ID }), [
+  assert.deepEqual(await rejection(atVoter, "Cluster/MemberPromote", { ID }), [
     failedPrecondition,
     "etcdserver: can only promote a learner member which is in sync with leader",
   ]);
@@ -73,7 +73,7 @@ test("a learner serves its status, old reads and snapshots, and refuses everythi
     "Maintenance/Snapshot",
     "Maintenance/Status",
   ]);
-  assert.deepEqual(await refusal(atLearner, "KV/Range", { key }), [
+  assert.deepEqual(await rejection(atLearner, "KV/Range", { key }), [
     failedPrecondition,
     "etcdserver: rpc not supported for learner",
   ]);

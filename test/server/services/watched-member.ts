@@ -13,10 +13,10 @@ export interface WatchedMember {
   look(): void;
 }
 
-/** Runs `siege` against a fresh member. @param args Further flags for it. */
+/** Runs `attack` against a fresh member. @param args Further flags for it. */
 export async function withWatchedMember(
   dataDir: string,
-  siege: (member: WatchedMember) => Promise<void>,
+  attack: (member: WatchedMember) => Promise<void>,
   args: readonly string[] = [],
 ): Promise<void> {
   const faults: string[] = [];
@@ -34,7 +34,7 @@ export async function withWatchedMember(
   const url = member.clientUrls[0]!;
   let residentBytesMax = 0;
   try {
-    await siege({
+    await attack({
       url,
       faults,
       get residentBytesMax() {

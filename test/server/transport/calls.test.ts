@@ -5,7 +5,6 @@ import { type TestContext, test } from "node:test";
 import { type Channel, type Client, ClientError, createChannel, createClient, Metadata, Status } from "nice-grpc";
 import { KVDefinition, PutRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { sleep } from "../../support/wait.ts";
-import { type Carrier, carriers } from "./support/carriers.ts";
 import {
   createEchoService,
   createJournal,
@@ -13,26 +12,27 @@ import {
   type EchoJournal,
   type EchoMessage,
 } from "./support/echo-service.ts";
+import { type Transport, transports } from "./support/transports.ts";
 
 interface Setting {
-  readonly carrier: Carrier;
+  readonly transport: Transport;
   readonly client: Client<typeof EchoDefinition>;
   readonly journal: EchoJournal;
   readonly channel: Channel;
 }
 
-/** One test per carrier, each with its own server and client. */
+/** One test per transport, each with its own server and client. */
 function onEach(name: string, run: (setting: Setting, t: TestContext) => Promise<void>): void {
-  for (const carrier of carriers) {
-    test(`${carrier.name}: ${name}`, async (t) => {
+  for (const transport of transports) {
+    test(`${transport.name}: ${name}`, async (t) => {
       const journal = createJournal();
-      const served = await carrier.serve(EchoDefinition, createEchoService(journal));
+      const served = await transport.serve(EchoDefinition, createEchoService(journal));
       const channel = createChannel(served.address, undefined, {
         "grpc.max_receive_message_length": 64 * 1024 * 1024,
         "grpc.max_send_message_length": 64 * 1024 * 1024,
       });
       try {
-        await run({ carrier, client: createClient(EchoDefinition, channel), journal, channel }, t);
+        await run({ transport, client: createClient(EchoDefinition, channel), journal, channel }, t);
       } finally {
         channel.close();
         await served[Symbol.asyncDispose]();
@@ -240,10 +240,10 @@ onEach("a request that cannot be decoded is INTERNAL", async ({ channel }) => {
   assert.equal((await statusOf(client.unary({})))[0], Status.INTERNAL);
 });
 
-for (const carrier of carriers) {
-  test(`${carrier.name}: generated definitions, with responses that name only some fields`, async () => {
+for (const transport of transports) {
+  test(`${transport.name}: generated definitions, with responses that name only some fields`, async () => {
     const seen: string[] = [];
-    const served = await carrier.serve(
+    const served = await transport.serve(
       { ...KVDefinition, methods: { put: KVDefinition.methods.put, range: KVDefinition.methods.range } },
       {
         async put(request, { peer }) {

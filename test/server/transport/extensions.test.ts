@@ -15,15 +15,19 @@ import {
   Status,
 } from "nice-grpc";
 import type { Metrics } from "../../../server/lib/metrics.ts";
-import { answersLater, isTransportContext, type TransportCallContext } from "../../../server/transport/call-context.ts";
+import {
+  isTransportContext,
+  respondsLater,
+  type TransportCallContext,
+} from "../../../server/transport/call-context.ts";
 import { createCallMetrics } from "../../../server/transport/grpc/call-metrics.ts";
 import { EncodedMessage } from "../../../server/transport/grpc/encoded-message.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../../server/transport/grpc/push-source.ts";
 import { createGrpcServer, type GrpcServer, type GrpcServerOptions } from "../../../server/transport/grpc-server.ts";
 import { sleep } from "../../support/wait.ts";
-import { listen, niceGrpcCarrier } from "./support/carriers.ts";
 import { http2 } from "./support/clients.ts";
 import { createEchoService, createJournal, EchoDefinition, type EchoMessage } from "./support/echo-service.ts";
+import { listen, niceGrpcTransport } from "./support/transports.ts";
 import { grpcMessage } from "./support/wire.ts";
 
 const { unary, expand } = EchoDefinition;
@@ -53,7 +57,7 @@ test("a unary handler may answer with a value, a promise, or later", async () =>
     if (request.text === "throw") throw new ServerError(Status.NOT_FOUND, "thrown");
     assert(isTransportContext(context));
     contexts.push(context);
-    return answersLater as never;
+    return respondsLater as never;
   };
   await withServer(
     (server) => server.add({ unary }, { unary: handler }),
@@ -64,10 +68,10 @@ test("a unary handler may answer with a value, a promise, or later", async () =>
       const later = client.unary({ text: "later" });
       const failing = client.unary({ text: "fail later" });
       while (contexts.length < 2) await new Promise(setImmediate);
-      contexts[0]!.answer({ text: "finally" });
-      contexts[0]!.answer({ text: "twice does nothing" });
+      contexts[0]!.respond({ text: "finally" });
+      contexts[0]!.respond({ text: "twice does nothing" });
       contexts[1]!.fail(new ServerError(Status.ABORTED, "no"));
-      contexts[1]!.answer({});
+      contexts[1]!.respond({});
       assert.equal((await later).text, "finally");
       await assert.rejects(failing, /ABORTED: no/);
     },
@@ -112,7 +116,7 @@ test("a broken invariant in a handler stops the process", () => {
   assert.match(result.stderr, /InvariantError: one is not two/);
 });
 
-test("messages that are encoded already go out as they are, through either carrier", async () => {
+test("messages that are encoded already go out as they are, through either transport", async () => {
   const text = "x".repeat(50_000);
   const bytes = Buffer.from(JSON.stringify({ text }));
   const message = new EncodedMessage([bytes.subarray(0, 10), bytes.subarray(10, 20_000), bytes.subarray(20_000)]);
@@ -125,7 +129,7 @@ test("messages that are encoded already go out as they are, through either carri
     (server) => server.add({ unary: encodable }, { unary: async () => message }),
     async (client) => assert.equal((await client.unary({})).text, text),
   );
-  await using served = await niceGrpcCarrier.serve({ unary: encodable }, { unary: async () => message });
+  await using served = await niceGrpcTransport.serve({ unary: encodable }, { unary: async () => message });
   const channel = createChannel(served.address);
   assert.equal((await createClient({ unary }, channel).unary({})).text, text);
   channel.close();

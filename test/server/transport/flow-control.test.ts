@@ -79,7 +79,7 @@ test("a small response passes a large one that waits for its own window", async 
 });
 
 test("what waits when the client resets the stream is dropped, and its budget given back", async () => {
-  const link = MemoryLink.open({ limits: { sendBufferBytesMax: 300_000 } }, addEcho);
+  const link = MemoryLink.open({ limits: { maxSendBufferBytes: 300_000 } }, addEcho);
   link.send(window(0));
   ask(link, 1, { sizeBytes: 200_000 });
   ask(link, 3, { sizeBytes: 200_000 });
@@ -122,7 +122,7 @@ test("a client that takes nothing for long loses its stream, not its connection"
 });
 
 test("while the socket takes nothing, nothing is read and little is buffered", async () => {
-  const limits = { socketBacklogBytesMax: 100 * kibibyte };
+  const limits = { maxSocketBacklogBytes: 100 * kibibyte };
   const link = MemoryLink.open({ limits }, addEcho);
   link.send(window(100_000_000), windowUpdate(0, 100_000_000));
   link.socket.isStuck = true;
@@ -130,7 +130,7 @@ test("while the socket takes nothing, nothing is read and little is buffered", a
   await link.settle();
   assert(link.socket.isPaused);
   assert(
-    link.socket.writableLength < 3 * limits.socketBacklogBytesMax,
+    link.socket.writableLength < 3 * limits.maxSocketBacklogBytes,
     `${link.socket.writableLength} bytes in the socket`,
   );
   const before = link.socket.writableLength;
@@ -240,7 +240,7 @@ test("a client that sends more than it may is stopped", async () => {
 });
 
 test("request bytes over the connection's budget end the call that brings them", async () => {
-  const limits = { receiveBufferBytesMax: 50_000 };
+  const limits = { maxReceiveBufferBytes: 50_000 };
   const link = MemoryLink.open({ limits }, addEcho);
   const part = grpcMessage(Buffer.alloc(100_000, 0x20)).subarray(0, 16_000);
   for (const id of [1, 3, 5, 7]) {
@@ -260,7 +260,7 @@ test("request bytes over the connection's budget end the call that brings them",
 test("requests count as long as their handlers have them", async () => {
   const answers: (() => void)[] = [];
   const unary = (): Promise<EchoMessage> => new Promise((resolve) => answers.push(() => resolve({ text: "late" })));
-  const link = MemoryLink.open({ limits: { serverRequestBytesMax: 50_000 } }, (server) =>
+  const link = MemoryLink.open({ limits: { maxServerRequestBytes: 50_000 } }, (server) =>
     server.add({ unary: EchoDefinition.unary }, { unary }),
   );
   const message = grpcMessage(Buffer.from(JSON.stringify({ text: "x".repeat(15_000) })));
@@ -282,7 +282,7 @@ test("requests count as long as their handlers have them", async () => {
 });
 
 test("headers of open streams count, and those that repeat themselves count once", async () => {
-  const link = MemoryLink.open({ limits: { headersHeldBytesMax: 100_000 } }, (server) =>
+  const link = MemoryLink.open({ limits: { maxHeadersHeldBytes: 100_000 } }, (server) =>
     server.add({ collect: EchoDefinition.collect }, { collect: () => new Promise(() => undefined) }),
   );
   const open = (id: number, token: string): void =>
@@ -293,7 +293,7 @@ test("headers of open streams count, and those that repeat themselves count once
   assert(link.server.heldBytes.headers <= 100_000 + 8 * streamOverheadBytes);
   link.socket.destroy();
 
-  const other = MemoryLink.open({ limits: { headersHeldBytesMax: 100_000 } }, addEcho);
+  const other = MemoryLink.open({ limits: { maxHeadersHeldBytes: 100_000 } }, addEcho);
   for (let id = 1; id < 3001; id += 2) {
     other.send(headersFrame(id, grpcHeaders("/test.Echo/Collect", [["authorization", "same"]]), false));
   }

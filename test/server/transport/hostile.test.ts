@@ -10,19 +10,10 @@ import { errorCode, frameFlag, frameType } from "../../../server/transport/http2
 import type { TransportLimits } from "../../../server/transport/limits.ts";
 import { sleep } from "../../support/wait.ts";
 import { type Attack, attacksOn } from "./support/attacks.ts";
-import { openDoor } from "./support/door.ts";
 import { createEchoService, createJournal, EchoDefinition } from "./support/echo-service.ts";
 import { MemoryLink } from "./support/memory-link.ts";
-import {
-  dataFrame,
-  frame,
-  greeting,
-  grpcHeaders,
-  grpcMessage,
-  headersFrame,
-  settings,
-  uint32,
-} from "./support/wire.ts";
+import { createTestMux } from "./support/test-mux.ts";
+import { dataFrame, frame, grpcHeaders, grpcMessage, headersFrame, preface, settings, uint32 } from "./support/wire.ts";
 
 const message = grpcMessage(Buffer.from('{"text":"hi"}'));
 
@@ -80,10 +71,10 @@ function openLink(limits: Partial<TransportLimits>): {
 
 const burst = 300;
 const small: Partial<TransportLimits> = {
-  nuisanceBurst: burst,
-  nuisancePerSecond: 10,
-  streamsMax: 50,
-  headerListBytesMax: 10_000,
+  abuseBurst: burst,
+  abusePerSecond: 10,
+  maxStreams: 50,
+  maxHeaderListBytes: 10_000,
 };
 
 for (const [name, attack] of Object.entries(nuisances)) {
@@ -132,9 +123,9 @@ for (const [name, attack] of Object.entries(bounded)) {
     const mebibyte = 1024 * 1024;
     const limits = {
       ...small,
-      nuisanceBurst: 1_000,
-      receiveBufferBytesMax: mebibyte,
-      sendBufferBytesMax: mebibyte,
+      abuseBurst: 1_000,
+      maxReceiveBufferBytes: mebibyte,
+      maxSendBufferBytes: mebibyte,
       streamsMax: 200,
     };
     const { link } = openLink(limits);
@@ -155,7 +146,7 @@ for (const [name, attack] of Object.entries(bounded)) {
 }
 
 test("hostile: a header list that is too large is answered with 431, and the connection goes on", async () => {
-  const { link } = openLink({ headerListBytesMax: 10_000 });
+  const { link } = openLink({ maxHeaderListBytes: 10_000 });
   const large = [...grpcHeaders("/test.Echo/Unary"), ["x-large", "l".repeat(12_000)] as const];
   link.send(headersFrame(1, large, false));
   assert.equal(link.headersOf(1)[":status"], "431");
@@ -165,7 +156,7 @@ test("hostile: a header list that is too large is answered with 431, and the con
 });
 
 test("hostile: streams over the limit are refused, and too many of them are a nuisance", async () => {
-  const { link } = openLink({ ...small, streamsMax: 5 });
+  const { link } = openLink({ ...small, maxStreams: 5 });
   for (let id = 1; link.goawayCode === undefined && id < 2_000; id += 2) {
     link.send(headersFrame(id, grpcHeaders("/test.Echo/Collect"), false));
     if (id > 11 && link.goawayCode === undefined) assert.equal(link.resetCode(id), errorCode.refusedStream);
@@ -174,7 +165,7 @@ test("hostile: streams over the limit are refused, and too many of them are a nu
 });
 
 test("hostile: a client that floods and does not read makes the server stop reading", () => {
-  const limits = { socketBacklogBytesMax: 20_000, nuisanceBurst: 1e9 };
+  const limits = { maxSocketBacklogBytes: 20_000, abuseBurst: 1e9 };
   for (const flood of [settings(), frame(frameType.data, frameFlag.endStream, 1, Buffer.alloc(0))]) {
     const { link } = openLink(limits);
     link.send(headersFrame(1, grpcHeaders("/test.Echo/Unary"), false), frame(frameType.rstStream, 0, 1, uint32(8)));
@@ -186,12 +177,12 @@ test("hostile: a client that floods and does not read makes the server stop read
       sent += 1;
     }
     assert(link.socket.isPaused, "reading goes on");
-    assert(link.socket.writableLength < 2 * limits.socketBacklogBytesMax, `${link.socket.writableLength} bytes wait`);
+    assert(link.socket.writableLength < 2 * limits.maxSocketBacklogBytes, `${link.socket.writableLength} bytes wait`);
   }
 });
 
 test("hostile: one read may not keep the event loop for long", () => {
-  const { link } = openLink({ readBytesPerTurnMax: 100_000 });
+  const { link } = openLink({ maxReadBytesPerTurn: 100_000 });
   const chunk = Buffer.concat(Array.from({ length: 10 }, () => frame(0x77, 0, 0, Buffer.alloc(12_000))));
   link.socket.deliver(chunk);
   link.socket.deliver(chunk.subarray(0, 1));
@@ -201,7 +192,7 @@ test("hostile: one read may not keep the event loop for long", () => {
 });
 
 test("hostile: nuisances that come slowly are forgiven", () => {
-  const { link } = openLink({ ...small, nuisanceBurst: 20, nuisancePerSecond: 10 });
+  const { link } = openLink({ ...small, abuseBurst: 20, abusePerSecond: 10 });
   for (let second = 0; second < 100; second++) {
     for (let i = 0; i < 10; i++) link.send(settings());
     link.advance(1_000);
@@ -210,7 +201,7 @@ test("hostile: nuisances that come slowly are forgiven", () => {
 });
 
 test("hostile: an honest client with thousands of calls at once is not taken for an attacker", async () => {
-  const { link } = openLink({ streamsMax: 10_000 });
+  const { link } = openLink({ maxStreams: 10_000 });
   const calls = 5_000;
   const hanging = grpcMessage(Buffer.from('{"waitForAbort":true}'));
   const ids = Array.from({ length: calls }, (_, index) => 1 + 2 * index);
@@ -262,17 +253,17 @@ function attackOver(port: number, attack: Attack, isOver: () => boolean): Promis
       else socket.once("drain", flood);
     };
     socket.on("connect", () => {
-      socket.write(greeting);
+      socket.write(preface);
       flood();
     });
   });
 }
 
 test("hostile: all attacks at once, over and over, and honest clients do not notice", async () => {
-  await using door = openDoor({
-    limits: { streamsMax: 500, receiveBufferBytesMax: 8 << 20, sendBufferBytesMax: 8 << 20 },
+  await using mux = createTestMux({
+    limits: { maxStreams: 500, maxReceiveBufferBytes: 8 << 20, maxSendBufferBytes: 8 << 20 },
   });
-  const { port } = await door.listen("http://127.0.0.1:0");
+  const { port } = await mux.listen("http://127.0.0.1:0");
   const channel = createChannel(`127.0.0.1:${port}`);
   const client = createClient(EchoDefinition, channel);
   await client.unary({ text: "warm" });
@@ -303,7 +294,7 @@ test("hostile: all attacks at once, over and over, and honest clients do not not
   isOver = true;
   await Promise.all(attackers);
   channel.close();
-  while (door.door.connectionCount > 0) await sleep(10);
+  while (mux.mux.connectionCount > 0) await sleep(10);
   await sleep(50);
   const grown = memoryBytes() - before;
   assert(grown < 150 * 1024 * 1024, `${Math.round(grown / 1024 / 1024)} MiB more than before the attacks`);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HpackDecoder } from "../../../server/transport/hpack/hpack-decoder.ts";
 import { HpackEncoder } from "../../../server/transport/hpack/hpack-encoder.ts";
-import { huffmanCodes, huffmanDecode, huffmanDecodedBytesMax } from "../../../server/transport/hpack/hpack-huffman.ts";
+import { huffmanCodes, huffmanDecode, maxHuffmanDecodedBytes } from "../../../server/transport/hpack/hpack-huffman.ts";
 import { errorCode, frameType } from "../../../server/transport/http2-constants.ts";
 import { ConnectionError } from "../../../server/transport/http2-error.ts";
 import { OutputBuffer, SlabPool } from "../../../server/transport/output-buffer.ts";
@@ -138,7 +138,7 @@ test("hpack: every symbol survives its Huffman code, alone and in company", () =
   const all = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
   for (const bytes of [all, Buffer.from(all).reverse(), ...Array.from(all, (byte) => Buffer.from([byte]))]) {
     const encoded = huffmanEncode(bytes);
-    const target = Buffer.alloc(huffmanDecodedBytesMax(encoded.length));
+    const target = Buffer.alloc(maxHuffmanDecodedBytes(encoded.length));
     assert.equal(huffmanDecode(encoded, 0, encoded.length, target), bytes.length);
     assert.deepEqual(target.subarray(0, bytes.length), bytes);
   }

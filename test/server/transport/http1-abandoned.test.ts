@@ -28,7 +28,7 @@ async function pipelineTwo(t: TestContext, isCrowded: boolean) {
       return { status: 200, body: body(target, signal) };
     },
     limits: defaultLimits,
-    isCrowded: () => isCrowded,
+    isCongested: () => isCrowded,
     clock,
     onError: (error) => assert.fail(error as Error),
   });
@@ -55,7 +55,7 @@ test("a pipelined response ends when its connection closes", async (t) => {
 
 for (const [isCrowded, limit] of [
   [false, "sendStallTimeoutMs"],
-  [true, "crowdedStallTimeoutMs"],
+  [true, "congestedStallTimeoutMs"],
 ] as const) {
   test(`a stalled response ends after ${limit}`, async (t) => {
     const { clock, ended } = await pipelineTwo(t, isCrowded);

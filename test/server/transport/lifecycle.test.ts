@@ -7,17 +7,17 @@ import type { CallContext } from "nice-grpc-common";
 import { createGrpcServer, type GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { clientPreface, errorCode, frameFlag, frameType } from "../../../server/transport/http2-constants.ts";
 import { BareSocket, http1, http2 } from "./support/clients.ts";
-import { openDoor } from "./support/door.ts";
 import { createEchoService, createJournal, EchoDefinition, type EchoJournal } from "./support/echo-service.ts";
 import { ManualClock, MemoryLink } from "./support/memory-link.ts";
+import { createTestMux } from "./support/test-mux.ts";
 import {
   dataFrame,
   frame,
-  greeting,
   grpcHeaders,
   grpcMessage,
   headersFrame,
   hpackBlock,
+  preface,
   uint32,
 } from "./support/wire.ts";
 
@@ -314,8 +314,8 @@ test("drain: a client that has no call under way, or no longer, is not waited fo
 });
 
 test("drain: with real clients, unary calls finish and streams end", async () => {
-  await using door = openDoor();
-  const { port, url } = await door.listen("http://127.0.0.1:0");
+  await using mux = createTestMux();
+  const { port, url } = await mux.listen("http://127.0.0.1:0");
   const channel = createChannel(`127.0.0.1:${port}`);
   const client = createClient(EchoDefinition, channel);
   const slow = client.unary({ text: "finished", delayMs: 300 });
@@ -324,36 +324,36 @@ test("drain: with real clients, unary calls finish and streams end", async () =>
   })();
   const page = http1(`${url}/wait`);
   const page2 = http2(`${url}/wait`);
-  await Promise.all([door.journal.until("waiting"), door.journal.until("http waiting")]);
+  await Promise.all([mux.journal.until("waiting"), mux.journal.until("http waiting")]);
   // One that keeps its connection for later requests, and one that has not said what it wants.
   const idle = await BareSocket.connect(port!);
   idle.write("GET /page HTTP/1.1\r\nhost: x\r\n\r\n");
   while (!idle.received.includes("a page")) await new Promise((resolve) => idle.socket.once("data", resolve));
   const silent = await BareSocket.connect(port!);
-  while (door.door.connectionCount < 5) await new Promise(setImmediate);
+  while (mux.mux.connectionCount < 5) await new Promise(setImmediate);
   const ended = assert.rejects(stream, /UNAVAILABLE: the server is shutting down/);
-  const drained = door.door.drain(600_000);
+  const drained = mux.mux.drain(600_000);
   await Promise.all([idle.closed(), silent.closed(), ended]);
   assert.equal((await slow).text, "finished");
   assert.equal((await page).body, "waiting\ndone\n");
   assert.equal((await page2).body, "waiting\ndone\n");
   channel.close();
   await drained;
-  assert.equal(door.door.connectionCount, 0);
+  assert.equal(mux.mux.connectionCount, 0);
   await assert.rejects(http1(`${url}/page`));
 });
 
 test("closing aborts what is under way, and closing twice is fine", async () => {
-  const door = openDoor();
-  const { port } = await door.listen("http://127.0.0.1:0");
+  const mux = createTestMux();
+  const { port } = await mux.listen("http://127.0.0.1:0");
   const channel = createChannel(`127.0.0.1:${port}`);
   const client = createClient(EchoDefinition, channel);
   const call = assert.rejects(client.unary({ waitForAbort: true }));
-  await door.journal.until("waiting");
-  await Promise.all([door.door.close(), door.door.close()]);
+  await mux.journal.until("waiting");
+  await Promise.all([mux.mux.close(), mux.mux.close()]);
   await call;
-  await door.journal.until("aborted");
-  await door[Symbol.asyncDispose]();
+  await mux.journal.until("aborted");
+  await mux[Symbol.asyncDispose]();
   channel.close();
 });
 
@@ -382,11 +382,11 @@ test("a client that goes away aborts its calls with the reason", async () => {
   await link.server.close();
 });
 
-test("the greeting is one write, and so are all answers of a turn", async () => {
+test("the preface is one write, and so are all answers of a turn", async () => {
   const clock = new ManualClock();
   const server = createGrpcServer({ clock }).add({ unary: EchoDefinition.unary }, { unary: () => ({ text: "x" }) });
   const link = new MemoryLink(server, clock);
-  link.send(greeting);
+  link.send(preface);
   const before = link.socket.writeCount;
   link.send(...Array.from({ length: 100 }, (_, i) => request(1 + 2 * i)));
   assert.equal(link.socket.writeCount, before + 1);

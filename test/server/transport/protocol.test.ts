@@ -15,13 +15,13 @@ import { ManualClock, MemoryLink } from "./support/memory-link.ts";
 import {
   dataFrame,
   frame,
-  greeting,
   grpcHeaders,
   grpcMessage,
   headersFrame,
   hpackBlock,
   hpackInteger,
   hpackLiteral,
+  preface,
   settings,
   uint32,
 } from "./support/wire.ts";
@@ -245,10 +245,10 @@ test("protocol: the first frame must be SETTINGS", () => {
   }
 });
 
-test("protocol: the greeting says what the server allows, and SETTINGS are acknowledged", () => {
+test("protocol: the preface says what the server allows, and SETTINGS are acknowledged", () => {
   const clock = new ManualClock();
-  const link = new MemoryLink(createGrpcServer({ clock, limits: { streamsMax: 77 } }), clock);
-  link.send(greeting);
+  const link = new MemoryLink(createGrpcServer({ clock, limits: { maxStreams: 77 } }), clock);
+  link.send(preface);
   const [ours, ...others] = link.of(frameType.settings);
   assert.equal(ours!.payload.readUInt16BE(0), settingId.maxConcurrentStreams);
   assert.equal(ours!.payload.readUInt32BE(2), 77);
@@ -261,7 +261,7 @@ test("protocol: the greeting says what the server allows, and SETTINGS are ackno
 
 test("protocol: streams over the limit are refused, and count while their handlers run", async () => {
   const journal = createJournal();
-  const link = MemoryLink.open({ limits: { streamsMax: 3 } }, (server) =>
+  const link = MemoryLink.open({ limits: { maxStreams: 3 } }, (server) =>
     server.add({ unary: EchoDefinition.unary }, { unary: () => journal.until("finish").then(() => ({})) }),
   );
   for (const id of [1, 3, 5, 7]) link.send(headersFrame(id, grpcHeaders(path), false), dataFrame(id, message, true));

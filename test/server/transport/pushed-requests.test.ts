@@ -6,10 +6,10 @@ import { type MessageSink, type PushSource, pushTo } from "../../../server/trans
 import { createGrpcServer, type GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { errorCode, frameType } from "../../../server/transport/http2-constants.ts";
 import { sleep } from "../../support/wait.ts";
-import { listen } from "./support/carriers.ts";
 import { BareSocket } from "./support/clients.ts";
 import { EchoDefinition, type EchoMessage } from "./support/echo-service.ts";
-import { dataFrame, frame, greeting, grpcHeaders, grpcMessage, headersFrame, uint32 } from "./support/wire.ts";
+import { listen } from "./support/transports.ts";
+import { dataFrame, frame, grpcHeaders, grpcMessage, headersFrame, preface, uint32 } from "./support/wire.ts";
 
 async function withServer(
   add: (server: GrpcServer) => unknown,
@@ -104,7 +104,7 @@ test("whoever has requests pushed hears once how they end, and not from a call t
       const socket = await BareSocket.connect(Number(new URL(url).port));
       socket.write(
         Buffer.concat([
-          greeting,
+          preface,
           headersFrame(1, grpcHeaders(EchoDefinition.chat.path), false),
           dataFrame(1, grpcMessage(Buffer.from("{}")), false),
           frame(frameType.rstStream, 0, 1, uint32(errorCode.cancel)),

@@ -15,7 +15,7 @@ import {
   revokedCertificates,
 } from "../../../server/transport/tls/certificate.ts";
 import { derInteger, derObjectId, derTime } from "../../../server/transport/tls/der.ts";
-import { createSelfSigned, keepSelfSigned } from "../../../server/transport/tls/self-signed.ts";
+import { createSelfSigned, loadOrCreateSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { TestPki } from "./support/certificates.ts";
 
 const nowMs = Date.parse("2024-06-11T12:00:00Z");
@@ -54,13 +54,13 @@ test("a kept certificate stays the same until it has expired", () => {
   const folder = join(mkdtempSync(join(tmpdir(), "quorate-self-signed-")), "fixtures", "client");
   try {
     const options = { hosts: ["localhost"], validYears: 1, nowMs: Date.now() };
-    const { keyFile, certFile } = keepSelfSigned(folder, options);
+    const { keyFile, certFile } = loadOrCreateSelfSigned(folder, options);
     const before = readFileSync(certFile, "utf8");
-    assert.deepEqual(keepSelfSigned(folder, options), { keyFile, certFile });
+    assert.deepEqual(loadOrCreateSelfSigned(folder, options), { keyFile, certFile });
     assert.equal(readFileSync(certFile, "utf8"), before);
     assert.equal(statSync(keyFile).mode & 0o777, 0o600);
     assert.throws(
-      () => keepSelfSigned(folder, { ...options, nowMs: Date.now() + 2 * 366 * 24 * 3600_000 }),
+      () => loadOrCreateSelfSigned(folder, { ...options, nowMs: Date.now() + 2 * 366 * 24 * 3600_000 }),
       /has expired/,
     );
   } finally {

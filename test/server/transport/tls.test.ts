@@ -1,4 +1,4 @@
-// The front door with TLS: who is let in, by every listener and protocol alike; certificates that change under way;
+// The front mux with TLS: who is let in, by every listener and protocol alike; certificates that change under way;
 // handshakes that never end.
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -11,23 +11,23 @@ import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "n
 import { ChannelCredentials, createChannel, createClient } from "nice-grpc";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
-import { keepSelfSigned } from "../../../server/transport/tls/self-signed.ts";
+import { loadOrCreateSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { TlsContext, type TlsOptions } from "../../../server/transport/tls/tls-context.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type CertificateFiles, TestPki } from "./support/certificates.ts";
 import { BareSocket, http1, http2, http2On } from "./support/clients.ts";
-import { type OpenDoor, openDoor } from "./support/door.ts";
 import { EchoDefinition } from "./support/echo-service.ts";
+import { createTestMux, type TestMux } from "./support/test-mux.ts";
 
-/** Runs `use` with a door that has a certificate of `pki`'s authority. */
+/** Runs `use` with a mux that has a certificate of `pki`'s authority. */
 async function withTls(
   more: Partial<TlsOptions>,
-  use: (open: OpenDoor, server: { readonly certFile: string; readonly keyFile: string }, ca: string) => Promise<void>,
+  use: (open: TestMux, server: { readonly certFile: string; readonly keyFile: string }, ca: string) => Promise<void>,
   pki: TestPki,
 ): Promise<void> {
   const authority = pki.authority("server authority");
   const server = authority.issue({ commonName: "server", hosts: ["localhost", "127.0.0.1"] });
-  await using open = openDoor({ tlsOptions: { ...server, ...more } });
+  await using open = createTestMux({ tlsOptions: { ...server, ...more } });
   await use(open, server, authority.certPem);
 }
 
@@ -289,7 +289,7 @@ test("tls: changed files take effect for new connections, broken ones do not", a
   const servers = pki.authority("server authority");
   const server = servers.issue({ hosts: ["localhost"] });
   const ca = servers.certPem;
-  await using open = openDoor({ tlsOptions: { ...server, trustedCaFile: clients.certFile, crlFile } });
+  await using open = createTestMux({ tlsOptions: { ...server, trustedCaFile: clients.certFile, crlFile } });
   const { port } = await open.listen("https://localhost:0");
   const serialNow = async (): Promise<string> => {
     const socket = await handshake({ port: port!, ca, ...identity });
@@ -357,8 +357,8 @@ test("tls: unfinished handshakes are bounded and end, honest clients get in", as
   using pki = new TestPki();
   const authority = pki.authority("server authority");
   const server = authority.issue({ hosts: ["localhost", "127.0.0.1"] });
-  const limits = { handshakesMax: 40, handshakesPerAddressMax: 30, handshakeTimeoutMs: 3_000 };
-  await using open = openDoor({ limits, tlsOptions: server });
+  const limits = { maxHandshakes: 40, maxHandshakesPerAddress: 30, handshakeTimeoutMs: 3_000 };
+  await using open = createTestMux({ limits, tlsOptions: server });
   const { port, url } = await open.listen("https://127.0.0.1:0");
   // Half of them say nothing, half begin a handshake and stop.
   const hello = Buffer.from("160301020001", "hex");
@@ -370,22 +370,26 @@ test("tls: unfinished handshakes are bounded and end, honest clients get in", as
     }),
   );
   await open.logger.until(({ fields }) => fields["reason"] === "too many unfinished TLS handshakes");
-  assert(open.door.handshakeCount <= limits.handshakesPerAddressMax);
+  assert(open.mux.handshakeCount <= limits.maxHandshakesPerAddress);
   // From another address there is still room.
   const elsewhere = connect({ port: port!, host: "127.0.0.1", localAddress: "127.0.0.2" });
   const other = await handshake({ socket: elsewhere, ca: authority.certPem });
   other.destroy();
   await Promise.all(attackers.map((client) => client.closed()));
   assert.equal((await http2(`${url}/page`, {}, { ca: authority.certPem })).status, 200);
-  while (open.door.handshakeCount > 0) await new Promise(setImmediate);
-  while (open.door.connectionCount > 0) await new Promise(setImmediate);
+  while (open.mux.handshakeCount > 0) await new Promise(setImmediate);
+  while (open.mux.connectionCount > 0) await new Promise(setImmediate);
 });
 
 test("tls: a self-signed certificate of our making serves", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-auto-tls-"));
   try {
-    const files = keepSelfSigned(folder, { hosts: ["localhost", "127.0.0.1"], validYears: 1, nowMs: Date.now() });
-    await using open = openDoor({ tlsOptions: files });
+    const files = loadOrCreateSelfSigned(folder, {
+      hosts: ["localhost", "127.0.0.1"],
+      validYears: 1,
+      nowMs: Date.now(),
+    });
+    await using open = createTestMux({ tlsOptions: files });
     const { url } = await open.listen("https://127.0.0.1:0");
 
     assert.equal((await http2(`${url}/page`, {}, { ca: readFileSync(files.certFile) })).status, 200);

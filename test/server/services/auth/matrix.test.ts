@@ -1,5 +1,5 @@
 // Every RPC, by gRPC and through the gateway, and the other ways to keys, times everybody who may call, times what they may
-// ask: each is let in or refused as requests.ts and cast.ts say.
+// ask: each is let in or refused as requests.ts and users.ts say.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServerError } from "nice-grpc-common";
@@ -7,7 +7,7 @@ import { guardedPaths } from "../../../../server/services/auth/access-table.ts";
 import { gatewayMethods } from "../../../../server/services/gateway/gateway-paths.ts";
 import { resolveRequest } from "../../../compat/conformance/normalise.ts";
 import { decodeResponse, encodeRequest } from "../../../compat/conformance/wire-client.ts";
-import { mayDo, type Principal, strangers, users } from "./cast.ts";
+import { InProcessServices } from "./in-process-services.ts";
 import {
   type HttpRow,
   httpRows,
@@ -17,16 +17,16 @@ import {
   type Need,
   phases,
   type Row,
-  rowsElsewhere,
+  rowsTestedElsewhere,
 } from "./requests.ts";
-import { ServicesHere } from "./services-here.ts";
+import { anonymousPrincipals, mayDo, type Principal, users } from "./users.ts";
 
 const callersAtOnce = 50;
-const [, , deleted] = strangers as [Principal, Principal, Principal];
-const cast = [...strangers, ...users];
+const [, , deleted] = anonymousPrincipals as [Principal, Principal, Principal];
+const cast = [...anonymousPrincipals, ...users];
 /** The old API says this to all of them. */
-const oldRefusal = "Insufficient credentials";
-const refusals = [...new Set([...cast.map(({ refusal }) => refusal), oldRefusal])];
+const oldRejection = "Insufficient credentials";
+const rejections = [...new Set([...cast.map(({ rejection }) => rejection), oldRejection])];
 
 const noContext = { base: 0n, clusterId: 0n, memberId: 0n, chosen: new Map(), tokens: new Map(), authBase: 0n };
 const resolve = (request: object): object => resolveRequest(request, noContext) as object;
@@ -51,11 +51,11 @@ function inJson(value: unknown): unknown {
 
 /** A member with everybody's accounts, and their tokens. */
 class Stage {
-  readonly services: ServicesHere;
+  readonly services: InProcessServices;
   readonly #tokens = new Map([["liar", "abcdefghijklmnop.7"]]);
   #turns = 1000n;
 
-  constructor(services: ServicesHere) {
+  constructor(services: InProcessServices) {
     this.services = services;
   }
 
@@ -144,7 +144,7 @@ interface Cell {
   readonly title: string;
   readonly principal: Principal;
   readonly need: Need;
-  readonly refusal: string;
+  readonly rejection: string;
   /** What is said to the principal. */
   readonly ask: () => Promise<string>;
 }
@@ -153,12 +153,12 @@ function cellsOf(stage: Stage, row: Row): readonly Cell[] {
   const { method, need } = row;
   const paths = Object.entries(gatewayMethods).flatMap(([path, called]) => (called === method ? [path] : []));
   return cast.flatMap((principal) => {
-    const { name, refusal } = principal;
+    const { name, rejection } = principal;
     const cell = (way: string, ask: (request: object) => Promise<string>): Cell => ({
       title: `${name}, ${way} ${JSON.stringify(inJson(row.request))}`,
       principal,
       need,
-      refusal,
+      rejection,
       ask: async () => ask(await stage.requestOf(row)),
     });
     return [
@@ -176,7 +176,7 @@ function httpCellsOf(stage: Stage, row: HttpRow): readonly Cell[] {
       title: `${principal.name}${hasPassword ? " by password" : ""}, ${row.method} ${row.target}`,
       principal,
       need: row.need,
-      refusal: isOld ? oldRefusal : principal.refusal,
+      rejection: isOld ? oldRejection : principal.rejection,
       ask: () => stage.ask(row, principal.name, hasPassword),
     })),
   );
@@ -189,19 +189,19 @@ test("everybody may do what it may, and nothing else, whichever way it asks", as
   t.after(() => {
     Error.stackTraceLimit = stackTraceLimit;
   });
-  const stage = new Stage(await ServicesHere.open(t));
+  const stage = new Stage(await InProcessServices.open(t));
   await stage.prepare();
-  const called = new Set([...phases.flat().map(({ method }) => method), ...rowsElsewhere]);
+  const called = new Set([...phases.flat().map(({ method }) => method), ...rowsTestedElsewhere]);
   assert.deepEqual([...guardedPaths].sort(), [...called].sort(), "RPCs without a row here");
 
   const [first = [], ...later] = phases.map((rows) => rows.flatMap((row) => cellsOf(stage, row)));
   const wrong: string[] = [];
   let count = 0;
-  const judge = async ({ title, principal, need, refusal, ask }: Cell): Promise<void> => {
+  const judge = async ({ title, principal, need, rejection, ask }: Cell): Promise<void> => {
     const said = await ask();
     count++;
-    const heard = refusals.find((text) => said.includes(text)) ?? "let in";
-    const expected = mayDo(principal, need) ? "let in" : refusal;
+    const heard = rejections.find((text) => said.includes(text)) ?? "let in";
+    const expected = mayDo(principal, need) ? "let in" : rejection;
     if (heard !== expected) wrong.push(`${title}: ${heard}, not ${expected}`);
   };
   for (const cells of [[...httpRows.flatMap((row) => httpCellsOf(stage, row)), ...first], ...later]) {

@@ -20,7 +20,7 @@ function open(): Here {
     passwords,
     answered,
     async ask(name, address, user, password, passwordHash) {
-      const isRight = await passwords.isRight(user, password, passwordHash, { peer: `${address}:4000`, signal });
+      const isRight = await passwords.verify(user, password, passwordHash, { peer: `${address}:4000`, signal });
       answered.push(name);
       return isRight;
     },
@@ -60,11 +60,11 @@ test("clients that log in alike at once wait for one answer; users without an ac
   await using here = open();
   const passwordHash = await here.passwords.hash("alice", "right", { peer: "10.0.0.1:1", signal });
   const first = here.ask("first", "10.0.0.1", "bob", "wrong", passwordHash);
-  const storm = Array.from({ length: 5000 }, (_, index) =>
-    here.ask("storm", `10.0.1.${index % 200}`, "alice", "right", passwordHash),
+  const runFuzz = Array.from({ length: 5000 }, (_, index) =>
+    here.ask("runFuzz", `10.0.1.${index % 200}`, "alice", "right", passwordHash),
   );
   assert.equal(await first, false);
-  assert.ok((await Promise.all(storm)).every((isRight) => isRight));
+  assert.ok((await Promise.all(runFuzz)).every((isRight) => isRight));
 
   const nobodys = ["carol", "dave"].map((user) => here.ask(user, "10.0.0.1", user, "wrong"));
   await Promise.race(nobodys);
@@ -76,8 +76,8 @@ test("a question is dropped when all who ask it have gone", async () => {
   await using here = open();
   const leaving = new AbortController();
   const busy = here.ask("busy", "10.0.0.1", "alice", "wrong");
-  const gone = here.passwords.isRight("bob", "wrong", undefined, { peer: "10.0.0.1:1", signal: leaving.signal });
-  const left = here.passwords.isRight("carol", "wrong", undefined, { peer: "10.0.0.1:1", signal: leaving.signal });
+  const gone = here.passwords.verify("bob", "wrong", undefined, { peer: "10.0.0.1:1", signal: leaving.signal });
+  const left = here.passwords.verify("carol", "wrong", undefined, { peer: "10.0.0.1:1", signal: leaving.signal });
   const stays = here.ask("stays", "10.0.0.1", "carol", "wrong");
   leaving.abort();
   await assert.rejects(gone, { code: "timed-out" });

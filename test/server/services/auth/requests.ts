@@ -253,4 +253,4 @@ export const phases: readonly (readonly Row[])[] = [
 ];
 
 /** Nothing harmless can be asked of them: they have tests of their own. */
-export const rowsElsewhere: readonly RpcPath[] = [`${auth}AuthDisable`];
+export const rowsTestedElsewhere: readonly RpcPath[] = [`${auth}AuthDisable`];

@@ -6,11 +6,11 @@ import { type TestContext, test } from "node:test";
 import { type CallContext, Metadata } from "nice-grpc-common";
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { Access } from "../../../../server/services/auth/access.ts";
-import { KnownUser } from "../../../../server/services/auth/caller.ts";
+import { AuthenticatedUser } from "../../../../server/services/auth/caller.ts";
 import { noTokens } from "../../../../server/services/auth/no-tokens.ts";
-import { RpcGuard } from "../../../../server/services/grpc/interceptor.ts";
+import { Interceptor } from "../../../../server/services/grpc/interceptor.ts";
 import { createSnapshotCall } from "../../../../server/services/grpc/snapshot-call.ts";
-import { WatchRights } from "../../../../server/services/grpc/watch-rights.ts";
+import { WatchAuthorizer } from "../../../../server/services/grpc/watch-authorizer.ts";
 import { applyAuth } from "../../../../server/state/auth/apply-auth.ts";
 import { WatchHub } from "../../../../server/watch/watch-hub.ts";
 import { StoreBench } from "../../../bench/micro/store.ts";
@@ -79,7 +79,7 @@ function createAccounts() {
     applyAuth(state.auth, { kind, name: "alice", role: "root" });
   return {
     state,
-    alice: new KnownUser(state, "alice"),
+    alice: new AuthenticatedUser(state, "alice"),
     revoke: change("user-revoke-role"),
     grant: change("user-grant-role"),
   };
@@ -89,23 +89,25 @@ function createAccounts() {
 function createUnreadStream() {
   const { state, alice, revoke, grant } = createAccounts();
   const [bench, clock] = [new StoreBench(), new VirtualClock()];
-  const guard = new RpcGuard({
+  const interceptor = new Interceptor({
     access: new Access({ state, tokens: { ...noTokens, callerOf: () => alice }, clock, readBarrier: () => undefined }),
     logger: silentLogger,
     clock,
     hasLeader: () => true,
     isLearner: () => false,
-    onDamaged: assert.fail,
+    onCorruption: assert.fail,
     electionTimeoutMs: 1000,
   });
   const hub = new WatchHub(bench.machine.mvcc, () => undefined);
   const stream = hub.openStream(() => undefined);
-  const rights = new WatchRights({ hub, guard }, stream, { metadata: Metadata({ token: "t" }) } as CallContext);
+  const rights = new WatchAuthorizer({ hub, interceptor }, stream, {
+    metadata: Metadata({ token: "t" }),
+  } as CallContext);
   const watch = (watchId: bigint): void => {
     const wants = { wantsPuts: true, wantsDeletes: true, wantsPrevious: false, wantsProgress: false };
     const range = { kind: "key", key: "k" } as const;
     const create = { range, startRevision: 0, watchId, allowsFragments: false, ...wants };
-    assert.equal(rights.refusalOf(create), undefined);
+    assert.equal(rights.denialOf(create), undefined);
     hub.create(stream, create);
   };
   const put = (): void => {

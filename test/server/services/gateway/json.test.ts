@@ -1,4 +1,4 @@
-// JSON to messages and back. The refusals are what etcd 3.5.30 answered to the same text.
+// JSON to messages and back. The rejections are what etcd 3.5.30 answered to the same text.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -24,7 +24,7 @@ function read(type: string, body: string): Uint8Array[] {
   });
 }
 
-const refusals: readonly (readonly [type: string, body: string, message: string])[] = [
+const rejections: readonly (readonly [type: string, body: string, message: string])[] = [
   ["RangeRequest", "null", "proto: syntax error (line 1:1): unexpected token null"],
   ["RangeRequest", "[]", "proto: syntax error (line 1:1): unexpected token ["],
   ["RangeRequest", ' "a"', 'proto: syntax error (line 1:1): unexpected token "a"'],
@@ -97,7 +97,7 @@ const refusals: readonly (readonly [type: string, body: string, message: string]
 ];
 
 test("what is no message is refused in etcd's words", () => {
-  for (const [type, body, message] of refusals) {
+  for (const [type, body, message] of rejections) {
     assert.throws(() => read(type, body), new JsonError(message), body.slice(0, 100));
   }
 });

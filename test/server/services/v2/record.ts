@@ -2,7 +2,7 @@
 // Later ones have no `/v2/` any more.
 import { freePorts } from "../../../support/free-ports.ts";
 import { findEtcd, ServerUnderTest } from "../../../support/server-under-test.ts";
-import { ask } from "./ask.ts";
+import { ask } from "./client.ts";
 import { type Recorded, writeRecorded } from "./recorded.ts";
 import { sessions } from "./sessions.ts";
 

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../../support/paths.ts";
-import type { Answer } from "./ask.ts";
+import type { Answer } from "./client.ts";
 
 const path = join(repositoryRoot, "test", "server", "services", "v2", "etcd-3.5.recorded.json");
 

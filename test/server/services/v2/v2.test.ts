@@ -5,8 +5,8 @@ import { connect, op } from "../../../../sdk/index.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { sleep, waitFor } from "../../../support/wait.ts";
-import { ServicesHere } from "../auth/services-here.ts";
-import { ask, differences } from "./ask.ts";
+import { InProcessServices } from "../auth/in-process-services.ts";
+import { ask, differences } from "./client.ts";
 import { readRecorded } from "./recorded.ts";
 import { sessions } from "./sessions.ts";
 
@@ -258,7 +258,7 @@ test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) =
 });
 
 test("/v2/keys: a password that cannot be checked now is an error that old clients know", async (t) => {
-  const services = await ServicesHere.open(t);
+  const services = await InProcessServices.open(t);
   const tell = (path: string, body: object): Promise<string> =>
     services.ask({ method: "POST", target: `/v3/auth/${path}`, body: JSON.stringify(body) });
   await tell("user/add", { name: "root", options: { no_password: true } });

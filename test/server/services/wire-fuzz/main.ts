@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Progress } from "../../../bench/lib/progress.ts";
-import { wireStorm } from "./storm.ts";
+import { runWireFuzz } from "./run.ts";
 
 const count = Number(process.argv[2] ?? 1_000_000);
 const seed = Number(process.argv[3] ?? Math.floor(Math.random() * 2 ** 31));
@@ -12,7 +12,7 @@ console.log(`fuzzing all RPCs with ${count} requests from seed ${seed}`);
 const progress = new Progress("fuzzing");
 const folder = mkdtempSync(join(tmpdir(), "quorate-fuzz-"));
 try {
-  const { endings, residentBytesMax } = await wireStorm(folder, count, seed, (done) =>
+  const { endings, residentBytesMax } = await runWireFuzz(folder, count, seed, (done) =>
     progress.update(done / count, `${done} requests`),
   );
   progress.done();

@@ -184,7 +184,7 @@ export function changeSettings(random: Random, view: ClientView): Buffer {
   return settings([id, value]);
 }
 
-export function oddity(random: Random, view: ClientView): Buffer {
+export function unusualFrame(random: Random, view: ClientView): Buffer {
   const id = someStream(random, view);
   switch (random.below(8)) {
     case 0:
@@ -217,7 +217,7 @@ export function oddity(random: Random, view: ClientView): Buffer {
 }
 
 /** Changes a few bytes, or cuts some off. */
-export function damage(random: Random, bytes: Buffer): Buffer {
+export function corrupt(random: Random, bytes: Buffer): Buffer {
   const damaged = Buffer.from(bytes);
   for (let i = random.below(4); i >= 0 && damaged.length > 0; i--) {
     damaged[random.below(Math.min(damaged.length, 64))] = random.below(256);

@@ -3,39 +3,39 @@
 // to become a named test.
 import assert from "node:assert/strict";
 import { createRandom, type Random } from "../../../../server/lib/random.ts";
-import { answersLater, type TransportCallContext } from "../../../../server/transport/call-context.ts";
+import { respondsLater, type TransportCallContext } from "../../../../server/transport/call-context.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../../../server/transport/grpc/push-source.ts";
 import { GrpcServer } from "../../../../server/transport/grpc-server.ts";
 import { errorCode, frameFlag, frameType } from "../../../../server/transport/http2-constants.ts";
 import type { TransportLimits } from "../../../../server/transport/limits.ts";
 import { type Head, ManualClock, MemoryLink } from "../support/memory-link.ts";
-import { type Frame, greeting, grpcHeaders, headersFrame } from "../support/wire.ts";
+import { type Frame, grpcHeaders, headersFrame, preface } from "../support/wire.ts";
 import {
   type ClientView,
   changeSettings,
+  corrupt,
   createView,
-  damage,
-  oddity,
   openStream,
   pick,
   sendData,
+  unusualFrame,
   windowUpdate,
 } from "./actions.ts";
 
 /** Small, so that sequences of a few dozen frames meet them. */
 const limits: Partial<TransportLimits> = {
-  streamsMax: 8,
-  receiveMessageBytesMax: 100_000,
-  headerListBytesMax: 8_000,
-  headerBlockBytesMax: 20_000,
-  continuationFramesMax: 4,
+  maxStreams: 8,
+  maxReceiveMessageBytes: 100_000,
+  maxHeaderListBytes: 8_000,
+  maxHeaderBlockBytes: 20_000,
+  maxContinuationFrames: 4,
   streamWindowBytes: 30_000,
   connectionWindowBytes: 70_000,
-  receiveBufferBytesMax: 60_000,
-  sendBufferBytesMax: 100_000,
-  socketBacklogBytesMax: 30_000,
-  nuisanceBurst: 40,
-  nuisancePerSecond: 5,
+  maxReceiveBufferBytes: 60_000,
+  maxSendBufferBytes: 100_000,
+  maxSocketBacklogBytes: 30_000,
+  abuseBurst: 40,
+  abusePerSecond: 5,
 };
 
 /** How a sequence ended, for the statistics of a run. */
@@ -85,7 +85,7 @@ function createService(random: Random, waiting: Waiting) {
       if (random.below(4) === 0) call.header.set("x-head", "1");
       if (random.below(4) === 0) call.trailer.set("x-tail-bin", Buffer.from([1]));
       waiting.calls.push(call);
-      return answersLater as never;
+      return respondsLater as never;
     },
     fail: () => {
       throw Object.assign(new Error("no"), random.below(2) === 0 ? { name: "AbortError" } : {});
@@ -129,7 +129,7 @@ class ResponseChecker {
         if (view === undefined) break;
         view.connectionWindow -= payload.length;
         assert(view.connectionWindow >= 0, "the connection's window was exceeded");
-        // A stream that an oddity opened is not in the client's books.
+        // A stream that an unusualFrame opened is not in the client's books.
         if (!view.streamWindows.has(streamId)) break;
         view.streamWindows.set(streamId, view.streamWindows.get(streamId)! - payload.length);
         assert(view.streamWindows.get(streamId)! >= 0 || payload.length === 0, "a stream's window was exceeded");
@@ -193,13 +193,13 @@ export async function runSequence(seed: number): Promise<Outcome> {
   const checkHeads = (): void => {
     for (; heads < link.heads.length; heads++) checkHead(link.heads[heads]!, link.heads.slice(0, heads));
   };
-  link.send(greeting);
+  link.send(preface);
   for (let step = 3 + random.below(40); step > 0 && !link.socket.isDestroyed; step--) {
     if (random.below(6) === 0) stepOutside(random, link, waiting, kind);
     else {
       const bytes = clientAction(random, view);
       if (kind === "orderly") link.send(bytes);
-      else sendInPieces(random, link, kind === "damaged" && random.below(6) === 0 ? damage(random, bytes) : bytes);
+      else sendInPieces(random, link, kind === "damaged" && random.below(6) === 0 ? corrupt(random, bytes) : bytes);
     }
     if (random.below(4) === 0) await settleMicrotasks(link);
     check();
@@ -224,7 +224,7 @@ function clientAction(random: Random, view: ClientView): Buffer {
   if (choice < 13) return sendData(random, view);
   if (choice < 16) return windowUpdate(random, view);
   if (choice < 17) return changeSettings(random, view);
-  return oddity(random, view);
+  return unusualFrame(random, view);
 }
 
 /** What happens on the server's side: handlers act, time passes, the socket gets stuck, the server shuts down. */
@@ -233,7 +233,7 @@ function stepOutside(random: Random, link: MemoryLink, waiting: Waiting, kind: s
   if (choice < 4 && waiting.calls.length > 0) {
     const call = pick(random, waiting.calls);
     if (random.below(4) === 0) call.fail(new Error("late"));
-    else call.answer(Buffer.alloc(pick(random, [0, 10, 20_000, 200_000])));
+    else call.respond(Buffer.alloc(pick(random, [0, 10, 20_000, 200_000])));
   } else if (choice < 8 && waiting.sinks.length > 0) {
     const sink = pick(random, waiting.sinks);
     if (random.below(5) === 0) sink.end(random.below(2) === 0 ? undefined : new Error("late"));
@@ -266,7 +266,7 @@ async function finish(link: MemoryLink, waiting: Waiting, check: () => void): Pr
   await settleMicrotasks(link);
   check();
   link.socket.clientEnds();
-  for (const call of waiting.calls) call.answer(Buffer.alloc(1));
+  for (const call of waiting.calls) call.respond(Buffer.alloc(1));
   for (const sink of waiting.sinks) sink.end();
   for (let i = 0; i < 4; i++) await settleMicrotasks(link);
   assert.equal(link.server.connectionCount, 0, "the connection is still there");

@@ -1,9 +1,9 @@
-// Serves the echo service and a page of text through the whole front door, for tools that are not written in JavaScript:
+// Serves the echo service and a page of text through the whole front mux, for tools that are not written in JavaScript:
 // `node dist/test/server/transport/programs/serve.js URL [CERT KEY]` prints the URL it listens on and runs until it is ended.
 
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
-import { createFrontDoor } from "../../../../server/transport/connection-mux.ts";
+import { createConnectionMux } from "../../../../server/transport/connection-mux.ts";
 import { createGrpcServer } from "../../../../server/transport/grpc-server.ts";
 import { type HttpHandler, readBody } from "../../../../server/transport/http/http-handler.ts";
 import { TlsContext } from "../../../../server/transport/tls/tls-context.ts";
@@ -24,6 +24,6 @@ const tls =
   certFile === undefined || keyFile === undefined
     ? {}
     : { tls: new TlsContext({ certFile, keyFile }, systemClock, silentLogger) };
-const door = createFrontDoor({ grpc, http, ...tls });
-process.on("SIGTERM", () => door.drain(5_000).then(() => process.exit(0)));
-console.log((await door.listen(url)).url);
+const mux = createConnectionMux({ grpc, http, ...tls });
+process.on("SIGTERM", () => mux.drain(5_000).then(() => process.exit(0)));
+console.log((await mux.listen(url)).url);

@@ -9,7 +9,7 @@ import {
 } from "../../../../server/transport/grpc-server.ts";
 import { HpackDecoder } from "../../../../server/transport/hpack/hpack-decoder.ts";
 import { frameFlag, frameType } from "../../../../server/transport/http2-constants.ts";
-import { type Frame, greeting, parseFrames } from "./wire.ts";
+import { type Frame, parseFrames, preface } from "./wire.ts";
 
 export class ManualClock implements Clock {
   #nowMs = 1_000_000;
@@ -184,7 +184,7 @@ export class MemoryLink {
     const server = new Server({ onError: () => undefined, ...options, clock });
     addTo(server);
     const link = new MemoryLink(server, clock);
-    link.send(greeting);
+    link.send(preface);
     link.frames.length = 0;
     return link;
   }

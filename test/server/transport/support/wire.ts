@@ -36,8 +36,8 @@ export function settings(...values: readonly (readonly [id: number, value: numbe
   return frame(frameType.settings, 0, 0, payload);
 }
 
-/** Preface and empty SETTINGS: the shortest honest greeting. */
-export const greeting = Buffer.concat([clientPreface, settings()]);
+/** Preface and empty SETTINGS: the shortest honest preface. */
+export const preface = Buffer.concat([clientPreface, settings()]);
 
 export function hpackInteger(pattern: number, prefixBits: number, value: number): Buffer {
   const mask = 2 ** prefixBits - 1;

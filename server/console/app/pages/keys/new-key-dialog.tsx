@@ -1,6 +1,6 @@
 import type { JSX, TargetedSubmitEvent } from "preact";
 import { useState } from "preact/hooks";
-import type { KeyId, PutAnswer, PutOrder } from "../../../shared/keys.ts";
+import type { KeyId, PutOrder, PutWireResponse } from "../../../shared/keys.ts";
 import { post, type RequestError } from "../../lib/api.ts";
 import { texts } from "../../lib/language.ts";
 import { Dialog } from "../../ui/dialog.tsx";
@@ -45,7 +45,7 @@ export function NewKeyDialog({ folder, onClose, onCreated }: NewKeyDialogProps):
     };
     setError(undefined);
     try {
-      onCreated((await post<PutAnswer>("/keys/put", order)).id);
+      onCreated((await post<PutWireResponse>("/keys/put", order)).id);
     } catch (reason) {
       setError(reason as RequestError);
     }

@@ -1,7 +1,7 @@
 // Changes one value: typed, looked at as a difference, and written if nobody else was quicker.
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import type { Collision, PutAnswer, PutOrder, StoredKey } from "../../../shared/keys.ts";
+import type { Collision, PutOrder, PutWireResponse, StoredKey } from "../../../shared/keys.ts";
 import { post, type RequestError } from "../../lib/api.ts";
 import { formatJson, parseJson } from "../../lib/json-tree.ts";
 import { texts } from "../../lib/language.ts";
@@ -105,7 +105,7 @@ export function ValueEditor({ stored, latest, onSaved, onCancel }: ValueEditorPr
     const value = fromEditable(draft.current.text, kind)!;
     const order: PutOrder = { key: id, value, revision: base.modRevision };
     try {
-      await post<PutAnswer>("/keys/put", order);
+      await post<PutWireResponse>("/keys/put", order);
       dropDraft(id);
       toast(text().saved);
       onSaved();

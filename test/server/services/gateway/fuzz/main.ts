@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Progress } from "../../../../bench/lib/progress.ts";
-import { storm } from "./storm.ts";
+import { runFuzz } from "./run.ts";
 
 const count = Number(process.argv[2] ?? 300_000);
 const seed = Number(process.argv[3] ?? Math.floor(Math.random() * 2 ** 31));
@@ -12,7 +12,7 @@ console.log(`fuzzing the gateway with ${count} requests from seed ${seed}`);
 const progress = new Progress("fuzzing");
 const folder = mkdtempSync(join(tmpdir(), "quorate-fuzz-"));
 try {
-  const { statuses, residentBytesMax } = await storm(folder, count, seed, (done) =>
+  const { statuses, residentBytesMax } = await runFuzz(folder, count, seed, (done) =>
     progress.update(done / count, `${done} requests`),
   );
   progress.done();

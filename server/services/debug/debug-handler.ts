@@ -4,32 +4,32 @@ import type { MutableLogLevel } from "../../lib/logger.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, readBody } from "../../transport/http/http-handler.ts";
 import type { Profiles } from "./profiles.ts";
 
-export interface DebugPagesOptions {
+export interface DebugHandlerOptions {
   /** By name, what /debug/vars shows. Asked for anew each time. */
   readonly variables: () => { readonly [name: string]: unknown };
   readonly profiles: Profiles | undefined;
   readonly logLevel: MutableLogLevel;
 }
 
-const bodyBytesMax = 1024;
-const profileSecondsMax = 300;
+const maxBodyBytes = 1024;
+const maxProfileSeconds = 300;
 
-export function createDebugPages({ variables, profiles, logLevel }: DebugPagesOptions): HttpHandler {
+export function createDebugHandler({ variables, profiles, logLevel }: DebugHandlerOptions): HttpHandler {
   return async (request) => {
-    const body = await readBody(request, bodyBytesMax);
+    const body = await readBody(request, maxBodyBytes);
     const { pathname, searchParams } = new URL(request.target, "http://member");
-    if (pathname === "/debug/log-level") return answerLevel(request, body, logLevel);
+    if (pathname === "/debug/log-level") return handleLogLevel(request, body, logLevel);
     const isProfile = profiles !== undefined && /^\/debug\/pprof(\/|$)/.test(pathname);
     if (pathname !== "/debug/vars" && !isProfile) return notFound;
     if (request.method !== "GET") return text(405, "Method Not Allowed\n", { allow: "GET" });
     if (!isProfile) return json(variables());
     const name = pathname.split("/")[3] ?? "";
     if (name === "") return { status: 200, headers: { "content-type": "text/html; charset=utf-8" }, body: index };
-    if (name === "cmdline") return text(200, shownArguments().join("\0"));
+    if (name === "cmdline") return text(200, redactedArguments().join("\0"));
     if (name !== "profile" && name !== "heap" && name !== "allocs") return notFound;
     const seconds = Number(searchParams.get("seconds") ?? 30);
-    if (!(seconds > 0 && seconds <= profileSecondsMax)) {
-      return text(400, `seconds: expected a number up to ${profileSecondsMax}\n`);
+    if (!(seconds > 0 && seconds <= maxProfileSeconds)) {
+      return text(400, `seconds: expected a number up to ${maxProfileSeconds}\n`);
     }
     const profile = await (name === "profile" ? profiles.cpu(seconds, request.signal) : profiles.heap());
     if (profile === undefined) return text(409, "a profile is being made already; ask again when it is done\n");
@@ -42,11 +42,11 @@ export function createDebugPages({ variables, profiles, logLevel }: DebugPagesOp
 }
 
 /** GET shows the level, PUT sets it, both as `{"level":"debug"}`, the form that zap's users know. */
-function answerLevel(request: HttpRequest, body: Buffer, dial: MutableLogLevel): HttpResponse {
+function handleLogLevel(request: HttpRequest, body: Buffer, dial: MutableLogLevel): HttpResponse {
   if (request.method === "GET") return json({ level: dial.level });
   if (request.method !== "PUT") return text(405, "Method Not Allowed\n", { allow: "GET, PUT" });
   // A page in a browser on this machine may send requests here, too, and says where it comes from.
-  if (!isFromHere(request.connection.peer) || request.headers.has("origin")) {
+  if (!isLoopback(request.connection.peer) || request.headers.has("origin")) {
     return text(403, "the log's level can be changed from the member's own machine only\n");
   }
   const level = levelIn(body.toString("utf8"));
@@ -64,12 +64,12 @@ function levelIn(text: string): string | undefined {
 }
 
 /** Loopback addresses, and unix sockets, whose callers have no address. */
-const isFromHere = (peer: string): boolean => /^(127\.|\[::1\]:|\[::ffff:127\.|unknown$)/.test(peer);
+const isLoopback = (peer: string): boolean => /^(127\.|\[::1\]:|\[::ffff:127\.|unknown$)/.test(peer);
 
 const secretFlag = /^(--?discovery-(?:password|user)|--?discovery)(=|$)/;
 
 /** How the process was started, without what is nobody's business. */
-export function shownArguments(args: readonly string[] = process.argv): readonly string[] {
+export function redactedArguments(args: readonly string[] = process.argv): readonly string[] {
   return args.map((arg, at) => {
     const own = secretFlag.exec(arg);
     if (own !== null && own[2] === "=") return `${own[1]}=...`;

@@ -5,7 +5,7 @@ import type { Replica } from "../../replica/replica.ts";
 import type { JwtSignMethod } from "./jwt-sign-methods.ts";
 import { noTokens } from "./no-tokens.ts";
 import { SimpleTokens } from "./simple-tokens.ts";
-import type { Tokens } from "./tokens.ts";
+import type { TokenProvider } from "./tokens.ts";
 
 export type TokenSettings =
   /** Letters that every member keeps in memory. */
@@ -24,7 +24,11 @@ export interface JwtSettings {
 }
 
 /** @throws Error when a key cannot be read or used; the text says which. */
-export async function openTokens(settings: TokenSettings, replica: Replica, clock: Clock): Promise<Tokens> {
+export async function createTokenProvider(
+  settings: TokenSettings,
+  replica: Replica,
+  clock: Clock,
+): Promise<TokenProvider> {
   if (settings.kind === "simple") return new SimpleTokens(replica);
   if (settings.kind === "none") return noTokens;
   const { signMethod, ttlMs, privateKeyFile, publicKeyFile } = settings;

@@ -6,7 +6,7 @@ import { targetOf } from "../../../bench/load/load-spec.ts";
 import { withWatchedMember } from "../watched-member.ts";
 import { createCall, type WireCall } from "./messages.ts";
 
-export interface WireStormOutcome {
+export interface WireFuzzOutcome {
   /** How calls ended, by what was said; "" for success. Calls that have no end are not among them. */
   readonly endings: ReadonlyMap<string, number>;
   readonly residentBytesMax: number;
@@ -20,12 +20,12 @@ const underWayMax = 50;
 const limitMs = 120_000;
 
 /** Throws with the seed of the connection that did it. Request N has seed `seed + N`. */
-export async function wireStorm(
+export async function runWireFuzz(
   dataDir: string,
   count: number,
   seed: number,
   onProgress: (done: number) => void = () => undefined,
-): Promise<WireStormOutcome> {
+): Promise<WireFuzzOutcome> {
   const endings = new Map<string, number>();
   let residentBytesMax = 0;
   await withWatchedMember(

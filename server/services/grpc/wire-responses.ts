@@ -17,33 +17,33 @@ import type { EventsMessage } from "../../watch/watch-stream.ts";
 import type { Header } from "./header.ts";
 
 /** A response that can write itself. */
-export interface WireAnswer {
-  /** Never below what {@link WireAnswer.writeTo} writes. */
+export interface WireResponse {
+  /** Never below what {@link WireResponse.writeTo} writes. */
   readonly sizeBytesMax: number;
   /** Writes the message from `at` on, where there is room for it, and returns where it ends. */
   writeTo(target: Uint8Array, at: number): number;
 }
 
 /** What the services of the hot methods answer. */
-export type Answer = WireAnswer | EncodedMessage;
+export type ServiceResponse = WireResponse | EncodedMessage;
 
 /** An answer as bytes, for carriers that know nothing of these. */
-export function encodeAnswer(answer: Answer): Uint8Array {
-  if (answer instanceof EncodedMessage) return answer.toBytes();
-  const bytes = Buffer.allocUnsafe(answer.sizeBytesMax);
-  return bytes.subarray(0, answer.writeTo(bytes, 0));
+export function encodeResponse(response: ServiceResponse): Uint8Array {
+  if (response instanceof EncodedMessage) return response.toBytes();
+  const bytes = Buffer.allocUnsafe(response.sizeBytesMax);
+  return bytes.subarray(0, response.writeTo(bytes, 0));
 }
 
 /** The hooks of a method that answers with these. */
-export const answerHooks: Required<
-  Pick<FastMethodHooks<never, WireAnswer>, "responseSizeBytes" | "responseEncodeInto">
+export const responseHooks: Required<
+  Pick<FastMethodHooks<never, WireResponse>, "responseSizeBytes" | "responseEncodeInto">
 > = {
-  responseSizeBytes: (answer) => answer.sizeBytesMax,
-  responseEncodeInto: (answer, target, start) => answer.writeTo(target, start),
+  responseSizeBytes: (response) => response.sizeBytesMax,
+  responseEncodeInto: (response, target, start) => response.writeTo(target, start),
 };
 
 /** Tag and length in front of a field of bytes. */
-const fieldBytesMax = 1 + varintBytesMax;
+const maxFieldBytes = 1 + varintBytesMax;
 
 function putField(target: Uint8Array, at: number, tag: number, bytes: Uint8Array): number {
   target[at] = tag;
@@ -51,7 +51,7 @@ function putField(target: Uint8Array, at: number, tag: number, bytes: Uint8Array
 }
 
 /** PutResponse, and others that are a header and a previous version at most. */
-export class PutAnswer implements WireAnswer {
+export class PutWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
   readonly #result: PutResult;
@@ -60,7 +60,7 @@ export class PutAnswer implements WireAnswer {
     this.#header = header;
     this.#result = result;
     const { previous } = result;
-    this.sizeBytesMax = header.sizeBytesMax + (previous === undefined ? 0 : fieldBytesMax + previous.length);
+    this.sizeBytesMax = header.sizeBytesMax + (previous === undefined ? 0 : maxFieldBytes + previous.length);
   }
 
   writeTo(target: Uint8Array, at: number): number {
@@ -71,7 +71,7 @@ export class PutAnswer implements WireAnswer {
 }
 
 /** TxnResponse of a txn that did nothing but put. What others did is written by response-encoder.ts. */
-export class PutTxnAnswer implements WireAnswer {
+export class PutTxnWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
   readonly #result: TxnResult;
@@ -108,7 +108,7 @@ export class PutTxnAnswer implements WireAnswer {
 }
 
 /** RangeResponse that is small, or of a single key. What is large is made of pieces by response-encoder.ts. */
-export class RangeAnswer implements WireAnswer {
+export class RangeWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
   readonly #result: RangeResult;
@@ -118,7 +118,7 @@ export class RangeAnswer implements WireAnswer {
     this.#result = result;
     const { keyValues } = result;
     const bytes = header.sizeBytesMax + 2 + 1 + varintBytesMax + sizeBytesOf(keyValues);
-    this.sizeBytesMax = keyValues instanceof KeyValueBlocks ? bytes : bytes + keyValues.length * fieldBytesMax;
+    this.sizeBytesMax = keyValues instanceof KeyValueBlocks ? bytes : bytes + keyValues.length * maxFieldBytes;
   }
 
   writeTo(target: Uint8Array, at: number): number {
@@ -140,7 +140,7 @@ export class RangeAnswer implements WireAnswer {
 }
 
 /** LeaseKeepAliveResponse. `revision` is that of the time of the question. */
-export class KeepAliveAnswer implements WireAnswer {
+export class KeepAliveWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
   readonly #revision: number;
@@ -170,7 +170,7 @@ export class KeepAliveAnswer implements WireAnswer {
 }
 
 /** WatchResponse with some of a message's events: those from index `from` to before `to`. */
-export class EventsAnswer implements WireAnswer {
+export class EventsWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
   readonly #message: EventsMessage;
@@ -185,7 +185,7 @@ export class EventsAnswer implements WireAnswer {
     this.#to = to;
     this.#isFragment = isFragment;
     let bytes = header.sizeBytesMax + 1 + varint64BytesMax + 2;
-    for (let i = from; i < to; i++) bytes += (message.events[i] as Uint8Array).length + fieldBytesMax;
+    for (let i = from; i < to; i++) bytes += (message.events[i] as Uint8Array).length + maxFieldBytes;
     this.sizeBytesMax = bytes;
   }
 

@@ -1,5 +1,5 @@
 // Everybody who means harm, in a process of their own: `node attackers.js PLAIN_PORT TLS_PORT [NAME]` attacks a member that
-// has the keys of siege.ts until it is ended, with all attacks or those whose name has NAME in it. Each attack has one connection at a time, and a new one when it is closed.
+// has the keys of run.ts until it is ended, with all attacks or those whose name has NAME in it. Each attack has one connection at a time, and a new one when it is closed.
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { RangeRequest, WatchCreateRequest, WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
@@ -9,11 +9,11 @@ import { type Ask, type Attack, attacksOn } from "../support/attacks.ts";
 import {
   dataFrame,
   frame,
-  greeting,
   grpcHeaders,
   grpcMessage,
   headersFrame,
   hpackBlock,
+  preface,
   settings,
 } from "../support/wire.ts";
 
@@ -66,7 +66,7 @@ const flooding = (attack: Attack): Attacker => {
       () => {
         if (round === -1) {
           round = 0;
-          return greeting;
+          return preface;
         }
         return Buffer.concat(Array.from({ length: 20 }, () => attack(round++)));
       },
@@ -106,11 +106,11 @@ const rawAttacks: { readonly [name: string]: Attacker } = {
   "nothing at all": dawdling(""),
   "a preface, byte by byte": dawdling("", clientPreface),
   "slow headers, HTTP/2": dawdling(
-    Buffer.concat([greeting, frame(frameType.headers, 0, 1, openBlock)]),
+    Buffer.concat([preface, frame(frameType.headers, 0, 1, openBlock)]),
     Buffer.concat(Array.from({ length: 100 }, () => frame(frameType.continuation, 0, 1, Buffer.from([0x88])))),
   ),
   "slow body, HTTP/2": dawdling(
-    Buffer.concat([greeting, headersFrame(1, grpcHeaders(quick.path), false)]),
+    Buffer.concat([preface, headersFrame(1, grpcHeaders(quick.path), false)]),
     Buffer.concat(Array.from({ length: 100 }, () => dataFrame(1, Buffer.alloc(1), false))),
   ),
   "slow headers, HTTP/1.1": dawdling("GET /health HTTP/1.1\r\nhost: x\r\n", "x-slow: 1\r\n".repeat(100)),
@@ -119,9 +119,9 @@ const rawAttacks: { readonly [name: string]: Attacker } = {
     "x".repeat(1_000),
   ),
   "headers without end, HTTP/1.1": dawdling(`GET /health HTTP/1.1\r\n${"x-much: yes\r\n".repeat(20_000)}`),
-  "frames above the limit": dawdling(Buffer.concat([greeting, oversizeFrame, Buffer.alloc(100_000)])),
+  "frames above the limit": dawdling(Buffer.concat([preface, oversizeFrame, Buffer.alloc(100_000)])),
   "TLS on the port without": dawdling(clientHelloStart),
-  "plain HTTP/2 on the TLS port": onTlsPort(dawdling(greeting)),
+  "plain HTTP/2 on the TLS port": onTlsPort(dawdling(preface)),
   "plain HTTP/1.1 on the TLS port": onTlsPort(dawdling("GET /health HTTP/1.1\r\nhost: x\r\n\r\n")),
   "half a TLS handshake": onTlsPort(dawdling(clientHelloStart)),
   "a TLS handshake and no word": (_, port) => {
@@ -135,7 +135,7 @@ const rawAttacks: { readonly [name: string]: Attacker } = {
       connect(port, "127.0.0.1"),
       () => {
         id += 2;
-        const start = id === 1 ? Buffer.concat([greeting, settings([settingId.initialWindowSize, 2 ** 31 - 1])]) : "";
+        const start = id === 1 ? Buffer.concat([preface, settings([settingId.initialWindowSize, 2 ** 31 - 1])]) : "";
         const widen = id === 1 ? frame(frameType.windowUpdate, 0, 0, Buffer.from([0x7f, 0, 0, 0])) : "";
         const asked = Buffer.concat([
           headersFrame(id, grpcHeaders(large.path), false),

@@ -8,17 +8,23 @@ export interface Principal {
   readonly writes: readonly Keys[];
   readonly isRoot: boolean;
   /** What it hears when it may not do something: those who are nobody hear that. */
-  readonly refusal: string;
+  readonly rejection: string;
 }
 
 const denied = "etcdserver: permission denied";
-const nobody = (name: string, refusal: string): Principal => ({ name, refusal, reads: [], writes: [], isRoot: false });
+const nobody = (name: string, rejection: string): Principal => ({
+  name,
+  rejection,
+  reads: [],
+  writes: [],
+  isRoot: false,
+});
 const user = (name: string, reads: readonly Keys[], writes: readonly Keys[]): Principal => ({
   name,
   reads,
   writes,
   isRoot: false,
-  refusal: denied,
+  rejection: denied,
 });
 
 const some: Keys = ["a", "c"];
@@ -26,7 +32,7 @@ const all: Keys = ["\0", "\0"];
 /** What is below `/b` in the old API's tree. */
 const tree: Keys = ["/v2/keys/b/", "/v2/keys/b0"];
 
-export const strangers: readonly Principal[] = [
+export const anonymousPrincipals: readonly Principal[] = [
   nobody("stranger", "etcdserver: user name is empty"),
   nobody("liar", "etcdserver: invalid auth token"),
   nobody("deleted", "etcdserver: invalid auth token"),
@@ -99,9 +105,9 @@ function covers(granted: readonly Keys[], asked: Keys): boolean {
   return [asked[0], ...probes].every((key) => !includes(asked, key) || granted.some((range) => includes(range, key)));
 }
 
-export function mayDo({ name, reads, writes, isRoot, refusal }: Principal, need: Need): boolean {
+export function mayDo({ name, reads, writes, isRoot, rejection }: Principal, need: Need): boolean {
   if (need === "nothing" || isRoot) return true;
-  if (refusal !== denied || need === "root") return false;
+  if (rejection !== denied || need === "root") return false;
   if (need === "login") return true;
   if ("isUser" in need) return need.isUser === name;
   if ("hasRole" in need) return need.hasRole === name;

@@ -28,12 +28,12 @@ import type { LocalCaller } from "../local-calls.ts";
 import { keyValueIn, type LocalStore, operation, rangeIn } from "../local-store.ts";
 import type { WaitingCalls } from "./waiting-calls.ts";
 
-export interface OwnershipQueuesOptions {
+export interface WaitQueuesOptions {
   readonly store: LocalStore;
   readonly calls: WaitingCalls;
   readonly clock: Clock;
   /** The user who makes a call; undefined where nobody is known. */
-  readonly authorOf: (context: CallContext) => Promise<Principal>;
+  readonly principalOf: (context: CallContext) => Promise<Principal>;
   /** Of this member's state; it may lag behind. */
   readonly currentRevision: () => number;
 }
@@ -65,16 +65,16 @@ const shortQueueKeys = 8;
 const pauseMs = { first: 50, last: 1600 } as const;
 
 /** A call's place in a queue, from the moment on that its key may exist. */
-interface Place {
+interface Waiter {
   readonly claim: Claim;
   readonly prefix: ByteString;
   readonly range: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array };
   readonly key: Uint8Array;
   readonly leaseId: bigint;
   /** Whose call it is. */
-  readonly author: Principal;
+  readonly principal: Principal;
   /** Of this member when the call began. */
-  readonly begunAt: number;
+  readonly startRevision: number;
   /** Create revision of the key, and the revision of this call's write; 0 until they are known. */
   token: bigint;
   claimedAt: bigint;
@@ -90,10 +90,10 @@ interface Position {
 }
 
 /** This member's calls in one queue. */
-interface Crowd {
+interface LocalWaiters {
   size: number;
   /** Whoever joined last, if it still waits. */
-  last: Place | undefined;
+  last: Waiter | undefined;
 }
 
 interface Predecessor {
@@ -102,63 +102,63 @@ interface Predecessor {
   readonly seenAt: bigint;
 }
 
-export class OwnershipQueues {
-  readonly #options: OwnershipQueuesOptions;
+export class WaitQueues {
+  readonly #options: WaitQueuesOptions;
   /** By the prefix of the queue's keys, as long as calls here wait in it. */
-  readonly #crowds = new Map<ByteString, Crowd>();
+  readonly #localWaiters = new Map<ByteString, LocalWaiters>();
 
-  constructor(options: OwnershipQueuesOptions) {
+  constructor(options: WaitQueuesOptions) {
     this.#options = options;
   }
 
   /** Waits until the caller owns the name. When it rejects, the key is gone or will be. */
   own(claim: Claim, context: CallContext): Promise<Owned> {
     return this.#options.calls.run(context, async (caller) => {
-      const place = await this.#placeFor(claim, caller, await this.#options.authorOf(context));
-      const crowd = this.#crowds.get(place.prefix) ?? { size: 0, last: undefined };
-      this.#crowds.set(place.prefix, crowd);
-      crowd.size++;
+      const waiter = await this.#createWaiter(claim, caller, await this.#options.principalOf(context));
+      const local = this.#localWaiters.get(waiter.prefix) ?? { size: 0, last: undefined };
+      this.#localWaiters.set(waiter.prefix, local);
+      local.size++;
       try {
-        let position = await this.#join(place, crowd, caller);
+        let position = await this.#join(waiter, local, caller);
         while (position.predecessor !== undefined) {
-          await this.#untilMoved(place, position.header, position.predecessor, caller);
-          position = await this.#lookAgain(place, caller);
+          await this.#waitForDelete(waiter, position.header, position.predecessor, caller);
+          position = await this.#readPositionWithRetry(waiter, caller);
         }
         // Nobody would know of what is owned now.
         caller.signal.throwIfAborted();
-        const { key, token, leaseId } = place;
+        const { key, token, leaseId } = waiter;
         return { header: position.header, key, token, leaseId };
       } catch (error) {
-        this.#leave(place);
-        throw place.token === 0n ? error : toErrorAfterWrite(error);
+        this.#cleanUp(waiter);
+        throw waiter.token === 0n ? error : toErrorAfterWrite(error);
       } finally {
-        if (crowd.last === place) crowd.last = undefined;
-        if (--crowd.size === 0) this.#crowds.delete(place.prefix);
+        if (local.last === waiter) local.last = undefined;
+        if (--local.size === 0) this.#localWaiters.delete(waiter.prefix);
       }
     });
   }
 
-  async #placeFor(claim: Claim, caller: LocalCaller, author: Principal): Promise<Place> {
+  async #createWaiter(claim: Claim, caller: LocalCaller, principal: Principal): Promise<Waiter> {
     const prefix = `${byteStringFrom(claim.name)}/`;
     const leaseId = claim.leaseId || (await this.#options.store.grantLease(ownTtlSeconds, caller)).ID;
     return {
       claim,
-      author,
+      principal,
       prefix,
       range: { key: bytesOf(prefix), rangeEnd: bytesOf(endOfPrefix(prefix) ?? "\0") },
       key: bytesOf(prefix + leaseId.toString(16)),
       leaseId,
-      begunAt: this.#options.currentRevision(),
+      startRevision: this.#options.currentRevision(),
       token: 0n,
       claimedAt: 0n,
       isHeldByOther: false,
     };
   }
 
-  async #join(place: Place, crowd: Crowd, caller: LocalCaller): Promise<Position> {
-    const { key, leaseId: lease, claim, range } = place;
+  async #join(waiter: Waiter, local: LocalWaiters, caller: LocalCaller): Promise<Position> {
+    const { key, leaseId: lease, claim, range } = waiter;
     const reads = [operation.range({ key, keysOnly: true })];
-    const isAlone = crowd.size === 1;
+    const isAlone = local.size === 1;
     if (isAlone) reads.push(operation.range({ ...range, keysOnly: true, limit: BigInt(shortQueueKeys) }));
     const value = claim.value ?? new Uint8Array();
     const { succeeded, responses, header } = await this.#options.store.txn(
@@ -171,28 +171,28 @@ export class OwnershipQueues {
     );
     const own = keyValueIn(responses, 1);
     if (own === undefined) throw new Error("a key that was put is not there");
-    place.token = own.createRevision;
-    place.claimedAt = own.modRevision;
+    waiter.token = own.createRevision;
+    waiter.claimedAt = own.modRevision;
     // Until it is known that somebody stands before it.
-    place.isHeldByOther = !succeeded;
-    const { last } = crowd;
-    const isAfterLast = last !== undefined && last.token < place.token;
-    if (last === undefined || isAfterLast) crowd.last = place;
+    waiter.isHeldByOther = !succeeded;
+    const { last } = local;
+    const isAfterLast = last !== undefined && last.token < waiter.token;
+    if (last === undefined || isAfterLast) local.last = waiter;
     // Not for a key that was there already: it may own the name, and that has to be known.
     if (succeeded && isAfterLast) return { header, predecessor: { key: last.key, seenAt: last.token } };
     const queue = isAlone ? rangeIn(responses, 2) : undefined;
-    if (queue === undefined || queue.more) return this.#look(place, caller);
-    return positionOf(place, header, lastBefore(queue.kvs, place.token));
+    if (queue === undefined || queue.more) return this.#readPosition(waiter, caller);
+    return positionOf(waiter, header, lastBefore(queue.kvs, waiter.token));
   }
 
   /** A change of leaders just when it is one's turn is no reason to lose the place. */
-  async #lookAgain(place: Place, caller: LocalCaller): Promise<Position> {
+  async #readPositionWithRetry(waiter: Waiter, caller: LocalCaller): Promise<Position> {
     for (let delayMs: number = pauseMs.first; ; delayMs *= 2) {
       try {
-        return await this.#look(place, caller);
+        return await this.#readPosition(waiter, caller);
       } catch (error) {
-        const mayPass = error instanceof ServerError && error.code === Status.UNAVAILABLE;
-        if (!mayPass || delayMs > pauseMs.last) throw error;
+        const isRetryable = error instanceof ServerError && error.code === Status.UNAVAILABLE;
+        if (!isRetryable || delayMs > pauseMs.last) throw error;
       }
       await sleep(this.#options.clock, delayMs, caller.signal);
       caller.signal.throwIfAborted();
@@ -200,30 +200,30 @@ export class OwnershipQueues {
   }
 
   /** Reads, at one revision, whether the own key is still there and which one comes right before it. */
-  async #look(place: Place, caller: LocalCaller): Promise<Position> {
+  async #readPosition(waiter: Waiter, caller: LocalCaller): Promise<Position> {
     const before = {
-      ...place.range,
+      ...waiter.range,
       keysOnly: true,
       limit: 1n,
-      maxCreateRevision: place.token - 1n,
+      maxCreateRevision: waiter.token - 1n,
       sortTarget: RangeRequest_SortTarget.CREATE,
       sortOrder: RangeRequest_SortOrder.DESCEND,
     };
-    const reads = [operation.range({ key: place.key, keysOnly: true }), operation.range(before)];
+    const reads = [operation.range({ key: waiter.key, keysOnly: true }), operation.range(before)];
     const { responses, header } = await this.#options.store.txn({ success: reads }, caller);
     const own = keyValueIn(responses, 0);
-    if (own?.createRevision !== place.token) throw lost(place);
-    const position = positionOf(place, header, keyValueIn(responses, 1));
-    const isClaimedAnew = own.modRevision !== place.claimedAt;
-    return position.predecessor === undefined && isClaimedAnew ? this.#confirm(place, caller) : position;
+    if (own?.createRevision !== waiter.token) throw lost(waiter);
+    const position = positionOf(waiter, header, keyValueIn(responses, 1));
+    const isReclaimed = own.modRevision !== waiter.claimedAt;
+    return position.predecessor === undefined && isReclaimed ? this.#confirm(waiter, caller) : position;
   }
 
   /**
    * Another call under the same lease has written the key since. It may still give up and take the key away, as long as
    * the last write is its own.
    */
-  async #confirm(place: Place, caller: LocalCaller): Promise<Position> {
-    const { key, token } = place;
+  async #confirm(waiter: Waiter, caller: LocalCaller): Promise<Position> {
+    const { key, token } = waiter;
     const { succeeded, header } = await this.#options.store.txn(
       {
         compare: [createdAt(key, token)],
@@ -231,23 +231,23 @@ export class OwnershipQueues {
       },
       caller,
     );
-    if (!succeeded) throw lost(place);
-    place.isHeldByOther = true;
+    if (!succeeded) throw lost(waiter);
+    waiter.isHeldByOther = true;
     return { header, predecessor: undefined };
   }
 
   /** Waits until the key before is gone. Rejects as soon as the own one is. */
-  async #untilMoved(
-    place: Place,
+  async #waitForDelete(
+    waiter: Waiter,
     { revision }: ResponseHeader,
     predecessor: Predecessor,
     caller: LocalCaller,
   ): Promise<void> {
-    const own = byteStringFrom(place.key);
+    const own = byteStringFrom(waiter.key);
     const filters = [WatchCreateRequest_FilterType.NOPUT];
     const watches = [
       { key: predecessor.key, startRevision: predecessor.seenAt + 1n, filters },
-      { key: place.key, startRevision: revision + 1n, filters },
+      { key: waiter.key, startRevision: revision + 1n, filters },
     ];
     for await (const { canceled, compactRevision, cancelReason, events } of this.#options.store.watch(
       watches,
@@ -256,18 +256,18 @@ export class OwnershipQueues {
       // What happened since is forgotten; to look again tells where things stand.
       if (compactRevision > 0n) return;
       if (canceled) throw new ServerError(Status.UNKNOWN, cancelReason);
-      const gone = events.filter(({ type }) => type === Event_EventType.DELETE);
-      if (gone.some(({ kv }) => kv !== undefined && byteStringFrom(kv.key) === own)) throw lost(place);
-      if (gone.length > 0) return;
+      const deleted = events.filter(({ type }) => type === Event_EventType.DELETE);
+      if (deleted.some(({ kv }) => kv !== undefined && byteStringFrom(kv.key) === own)) throw lost(waiter);
+      if (deleted.length > 0) return;
     }
     throw new ServerError(Status.UNAVAILABLE, "lost watcher waiting for delete");
   }
 
   /** Takes the key away, if it is this call's. */
-  #leave({ claim, author, key, leaseId, token, claimedAt, begunAt, isHeldByOther }: Place): void {
-    const { departures } = this.#options.calls;
+  #cleanUp({ claim, principal, key, leaseId, token, claimedAt, startRevision, isHeldByOther }: Waiter): void {
+    const { cleanup: departures } = this.#options.calls;
     if (claim.leaseId === 0n) {
-      departures.revokeLease(leaseId, author);
+      departures.revokeLease(leaseId, principal);
       return;
     }
     if (isHeldByOther) return;
@@ -285,7 +285,7 @@ export class OwnershipQueues {
               key,
               target: Compare_CompareTarget.CREATE,
               result: Compare_CompareResult.GREATER,
-              targetUnion: { $case: "createRevision", value: BigInt(begunAt) },
+              targetUnion: { $case: "createRevision", value: BigInt(startRevision) },
             }),
           ]
         : [
@@ -295,7 +295,7 @@ export class OwnershipQueues {
               targetUnion: { $case: "modRevision", value: claimedAt },
             }),
           ];
-    departures.commit({ compare: isOurs, success: [operation.deleteRange({ key })] }, author);
+    departures.commit({ compare: isOurs, success: [operation.deleteRange({ key })] }, principal);
   }
 }
 
@@ -307,12 +307,12 @@ export function createdAt(key: Uint8Array, revision: bigint): Compare {
   });
 }
 
-const lost = ({ claim }: Place): ServerError => new ServerError(Status.UNKNOWN, claim.lostText);
+const lost = ({ claim }: Waiter): ServerError => new ServerError(Status.UNKNOWN, claim.lostText);
 
 /** What a read at `header` says, where `before` is the key that was created right before the place's. */
-function positionOf(place: Place, header: ResponseHeader, before: KeyValue | undefined): Position {
+function positionOf(waiter: Waiter, header: ResponseHeader, before: KeyValue | undefined): Position {
   if (before === undefined) return { header, predecessor: undefined };
-  place.isHeldByOther = false;
+  waiter.isHeldByOther = false;
   return { header, predecessor: { key: before.key, seenAt: header.revision } };
 }
 

@@ -1,6 +1,6 @@
 // Why a TLS handshake failed, in words for the log: OpenSSL's own text holds memory addresses and file names.
 import type { Socket } from "node:net";
-import type { Refusal } from "./refusal.ts";
+import type { Rejection } from "./rejection.ts";
 
 const noTls = "tls: first record does not look like a TLS handshake";
 
@@ -8,7 +8,7 @@ const noTls = "tls: first record does not look like a TLS handshake";
 const alertsOfGo: { readonly [alert: string]: string } = { "unknown ca": "unknown certificate authority" };
 
 /** `error` is what `tlsClientError` comes with. */
-export function handshakeFault(error: Error): Refusal {
+export function handshakeRejection(error: Error): Rejection {
   const { code = "", reason } = error as NodeJS.ErrnoException & { readonly reason?: string };
   switch (code) {
     case "ERR_SSL_HTTP_REQUEST":

@@ -1,13 +1,13 @@
 // Why somebody is turned away from a TLS port: in our words, which say more, and in those of Go's TLS, which tools that
 // read etcd's log look for.
 
-export interface Refusal {
+export interface Rejection {
   readonly reason: string;
   /** As etcd would log it. */
   readonly error: string;
 }
 
-export type CertificateFault =
+export type CertificateProblem =
   | { readonly kind: "missing" }
   /** `code` is OpenSSL's. */
   | { readonly kind: "untrusted"; readonly code: string }
@@ -19,7 +19,7 @@ export type CertificateFault =
 
 const notAllowed = "client certificate authentication failed";
 
-export function certificateRefusal(fault: CertificateFault): Refusal {
+export function certificateRejection(fault: CertificateProblem): Rejection {
   switch (fault.kind) {
     case "missing":
       return { reason: "client showed no certificate", error: "tls: client didn't provide a certificate" };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { shownArguments } from "../../../server/services/debug/debug-pages.ts";
+import { redactedArguments } from "../../../server/services/debug/debug-handler.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
@@ -94,5 +94,5 @@ test("how a member was started is shown without passwords", () => {
     "--data-dir=d",
   ];
   const shown = ["quorate", "--name=a", "--discovery-password=...", "--discovery-user", "...", "--data-dir=d"];
-  assert.deepEqual(shownArguments(args), shown);
+  assert.deepEqual(redactedArguments(args), shown);
 });

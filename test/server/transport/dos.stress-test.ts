@@ -1,13 +1,13 @@
-// A short siege; `node dist/test/server/transport/siege/main.js` makes long ones. What each attack meets alone is in
+// A short runDos; `node dist/test/server/transport/dos/main.js` makes long ones. What each attack meets alone is in
 // hostile.test.ts.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { siege } from "./siege/siege.ts";
+import { runDos } from "./dos/run.ts";
 
 const mebibyte = 1024 * 1024;
 
-test("siege: all attacks at once on a real member; honest clients are served and memory stays bounded", async (t) => {
-  const { connections, served, faults, latenciesMs, memoryBytes, logLinesPerSecond } = await siege(5_000);
+test("runDos: all attacks at once on a real member; honest clients are served and memory stays bounded", async (t) => {
+  const { connections, served, faults, latenciesMs, memoryBytes, logLinesPerSecond } = await runDos(5_000);
   const { before, most } = memoryBytes;
   const megabytes = [before, most].map((bytes) => Math.round(bytes / mebibyte));
   t.diagnostic(`${connections.size} attacks, ${[...connections.values()].reduce((a, b) => a + b)} connections`);

@@ -10,7 +10,7 @@ import type { Replica } from "../../../server/replica/replica.ts";
 import { Access } from "../../../server/services/auth/access.ts";
 import { noTokens } from "../../../server/services/auth/no-tokens.ts";
 import { Header } from "../../../server/services/grpc/header.ts";
-import { RpcGuard } from "../../../server/services/grpc/interceptor.ts";
+import { Interceptor } from "../../../server/services/grpc/interceptor.ts";
 import { createKeepAliveService } from "../../../server/services/grpc/lease-service.ts";
 import { RangeReads } from "../../../server/services/grpc/range-reads.ts";
 import { createWatchService } from "../../../server/services/grpc/watch-service.ts";
@@ -26,13 +26,13 @@ const seed = seedFromEnvironment();
 const clock = new VirtualClock();
 const header = new Header({ clusterId: 1n, memberId: 1n, raftTerm: () => 1, revision: () => 1 });
 const state = new StateMachine(new BufferedBackend(new MemoryStore()));
-const guard = new RpcGuard({
+const interceptor = new Interceptor({
   access: new Access({ state, tokens: noTokens, clock, readBarrier: () => undefined }),
   logger: silentLogger,
   clock,
   hasLeader: () => true,
   isLearner: () => false,
-  onDamaged: assert.fail,
+  onCorruption: assert.fail,
   electionTimeoutMs: 1000,
 });
 
@@ -159,7 +159,7 @@ function keepAlives(random: Random, answersAtOnce: () => boolean) {
     leaderCalls: { renewLease: () => new Promise<number>((resolve) => waiting.push(() => resolve(60))) },
   } as unknown as Replica;
   const reads = new RangeReads(new VirtualClock());
-  const service = createKeepAliveService({ replica, header, guard, clock, random, reads, ttlSecondsMin: 1 });
+  const service = createKeepAliveService({ replica, header, interceptor, clock, random, reads, minTtlSeconds: 1 });
   return {
     requests: Array.from({ length: 4500 }, (_, index) => BigInt(index + 1)),
     serve: service.leaseKeepAlive as never,
@@ -175,7 +175,7 @@ function watchers(random: Random) {
   const service = createWatchService({
     hub,
     header,
-    guard,
+    interceptor,
     clock,
     random,
     progressIntervalMs: 600_000,

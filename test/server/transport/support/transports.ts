@@ -6,7 +6,7 @@ import { createServer } from "node:net";
 import { type CompatServiceDefinition, createServer as createNiceServer, type ServiceImplementation } from "nice-grpc";
 import { createGrpcServer, type GrpcServer, type GrpcServerOptions } from "../../../../server/transport/grpc-server.ts";
 
-export interface Carrier {
+export interface Transport {
   readonly name: "transport" | "nice-grpc";
   serve<Service extends CompatServiceDefinition>(
     definition: Service,
@@ -46,7 +46,7 @@ export async function listen(server: GrpcServer): Promise<Served> {
   };
 }
 
-export function transportCarrier(options: GrpcServerOptions = {}): Carrier {
+export function ownTransport(options: GrpcServerOptions = {}): Transport {
   return {
     name: "transport",
     serve: (definition, implementation) =>
@@ -54,7 +54,7 @@ export function transportCarrier(options: GrpcServerOptions = {}): Carrier {
   };
 }
 
-export const niceGrpcCarrier: Carrier = {
+export const niceGrpcTransport: Transport = {
   name: "nice-grpc",
   async serve(definition, implementation) {
     const server = createNiceServer({ "grpc.max_receive_message_length": 2 * 1024 * 1024 });
@@ -70,4 +70,4 @@ export const niceGrpcCarrier: Carrier = {
   },
 };
 
-export const carriers: readonly Carrier[] = [transportCarrier(), niceGrpcCarrier];
+export const transports: readonly Transport[] = [ownTransport(), niceGrpcTransport];

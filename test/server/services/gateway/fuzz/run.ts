@@ -11,18 +11,18 @@ const clients = 16;
 const endless = /events|watch|observe|snapshot|campaign|lock/;
 const patienceMs = { endless: 40, others: 60_000 };
 
-export interface StormOutcome {
+export interface FuzzOutcome {
   readonly statuses: ReadonlyMap<number, number>;
   readonly residentBytesMax: number;
 }
 
 /** Throws with the seed of the request that did it. Request N has seed `seed + N`. */
-export async function storm(
+export async function runFuzz(
   dataDir: string,
   count: number,
   seed: number,
   onProgress: (done: number) => void = () => undefined,
-): Promise<StormOutcome> {
+): Promise<FuzzOutcome> {
   const agent = new Agent({ keepAlive: true, maxSockets: clients });
   const statuses = new Map<number, number>();
   let residentBytesMax = 0;

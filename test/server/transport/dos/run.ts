@@ -1,4 +1,4 @@
-// A siege: every attack at once against a real member, and honest clients that put, get and watch all along, by plain
+// A runDos: every attack at once against a real member, and honest clients that put, get and watch all along, by plain
 // HTTP/2, TLS and a unix socket. Says how they fared and how much memory the member took.
 import { spawn, spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { waitFor } from "../../../support/wait.ts";
 import { TestPki } from "../support/certificates.ts";
 import { startMember } from "../support/member.ts";
 
-export interface SiegeReport {
+export interface DosReport {
   /** Connections that each attack made, by its name. */
   readonly connections: ReadonlyMap<string, number>;
   /** Puts, gets and events of honest clients, each of which was answered and right. */
@@ -35,7 +35,7 @@ const patience = {
   liveness: { probeAfter: "30s", deadAfter: "60s" },
 } as const;
 
-export async function siege(durationMs: number): Promise<SiegeReport> {
+export async function runDos(durationMs: number): Promise<DosReport> {
   using pki = new TestPki();
   const authority = pki.authority("authority");
   const { certFile, keyFile } = authority.issue({ commonName: "member", hosts: ["localhost", "127.0.0.1"] });

@@ -1,9 +1,9 @@
-// A siege for as long as one likes: `node dist/test/server/transport/siege/main.js [SECONDS]`.
+// A runDos for as long as one likes: `node dist/test/server/transport/dos/main.js [SECONDS]`.
 import { formatTable } from "../../../bench/lib/text-table.ts";
-import { siege } from "./siege.ts";
+import { runDos } from "./run.ts";
 
 const seconds = Number(process.argv[2] ?? 60);
-const { connections, served, faults, latenciesMs, memoryBytes, logLinesPerSecond } = await siege(seconds * 1000);
+const { connections, served, faults, latenciesMs, memoryBytes, logLinesPerSecond } = await runDos(seconds * 1000);
 const mebibytes = (bytes: number): string => `${Math.round(bytes / 1024 / 1024)} MiB`;
 const quantile = (part: number): string => latenciesMs[Math.floor((latenciesMs.length - 1) * part)]!.toFixed(1);
 console.log(

@@ -2,17 +2,17 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { Access } from "./access.ts";
-import { openTokens, type TokenSettings } from "./open-tokens.ts";
 import { Passwords } from "./passwords.ts";
-import type { Tokens } from "./tokens.ts";
+import { createTokenProvider, type TokenSettings } from "./token-settings.ts";
+import type { TokenProvider } from "./tokens.ts";
 
-export interface Accounts {
+export interface AuthComponents {
   readonly access: Access;
-  readonly tokens: Tokens;
+  readonly tokens: TokenProvider;
   readonly passwords: Passwords;
 }
 
-export interface AccountsOptions {
+export interface AuthComponentsOptions {
   readonly replica: Replica;
   readonly clock: Clock;
   readonly authToken: TokenSettings;
@@ -22,9 +22,9 @@ export interface AccountsOptions {
 }
 
 /** @throws Error when the tokens' keys cannot be used. */
-export async function openAccounts(options: AccountsOptions): Promise<Accounts> {
+export async function createAuthComponents(options: AuthComponentsOptions): Promise<AuthComponents> {
   const { replica, clock, authToken, bcryptCost: cost, electionTimeoutMs } = options;
-  const tokens = await openTokens(authToken, replica, clock);
+  const tokens = await createTokenProvider(authToken, replica, clock);
   return {
     access: new Access({ state: replica.machine, tokens, clock, readBarrier: () => replica.readBarrier() }),
     tokens,

@@ -1,7 +1,7 @@
 // Requests that cannot be served, as statuses. The texts are grpc-go's, which etcd's clients and their users know.
 import { ServerError } from "nice-grpc-common";
 import { type GrpcStatus, statusCode } from "./grpc-status.ts";
-import type { AssemblyFault } from "./message-assembler.ts";
+import type { AssemblyFailure } from "./message-assembler.ts";
 
 export const missingRequest: GrpcStatus = {
   code: statusCode.internal,
@@ -20,12 +20,12 @@ export const noReceiveMemory: GrpcStatus = {
   details: "too many request bytes wait to be served",
 };
 
-export function assemblyFaultStatus(fault: AssemblyFault, messageBytesMax: number): GrpcStatus {
+export function assemblyFailureStatus(fault: AssemblyFailure, maxMessageBytes: number): GrpcStatus {
   switch (fault.kind) {
     case "too-large":
       return {
         code: statusCode.resourceExhausted,
-        details: `grpc: received message larger than max (${fault.sizeBytes} vs. ${messageBytesMax})`,
+        details: `grpc: received message larger than max (${fault.sizeBytes} vs. ${maxMessageBytes})`,
       };
     case "bad-flag":
       return { code: statusCode.internal, details: `grpc: received unexpected payload format ${fault.flag}` };

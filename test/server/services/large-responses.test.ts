@@ -17,7 +17,7 @@ for (const [kind, count] of [
 ] as const) {
   test(`${count} ${kind} lists at once on one connection are all answered, and few are in memory`, async () => {
     const sendingMax = await takeSlowly(bench, kind, count);
-    assert(sendingMax < limits.sendBufferBytesMax * 1.1, `${sendingMax} bytes waited`);
+    assert(sendingMax < limits.maxSendBufferBytes * 1.1, `${sendingMax} bytes waited`);
   });
 }
 
@@ -80,7 +80,7 @@ test("clients that ask for lists and take none cost a bounded amount of memory, 
   for (const link of greedy) await untilIdle(link);
   // Half of what all may take, and what was being read when that was reached.
   const sending = server.heldBytes.sending;
-  assert(sending < limits.serverSendBufferBytesMax / 2 + 5 * bytesOf.large, `${sending} bytes wait`);
+  assert(sending < limits.maxServerSendBufferBytes / 2 + 5 * bytesOf.large, `${sending} bytes wait`);
   const honest = connect();
   honest.send(settings([settingId.initialWindowSize, 2 ** 30]), widen(2 ** 30));
   ask(honest, 1, "large");

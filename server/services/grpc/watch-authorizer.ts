@@ -8,44 +8,48 @@ import type { WatchCreate, WatchHub } from "../../watch/watch-hub.ts";
 import type { Watcher, WatcherOptions, WatchMessage, WatchStream } from "../../watch/watch-stream.ts";
 import { AccessError } from "../auth/access-error.ts";
 import type { Caller } from "../auth/caller.ts";
-import { refusalTextOf } from "./errors.ts";
-import type { RpcGuard } from "./interceptor.ts";
+import { denialTextOf } from "./errors.ts";
+import type { Interceptor } from "./interceptor.ts";
 
 /** The watch ID of a progress notification for the whole stream. */
 const everyWatch = -1n;
 
-export class WatchRights {
+export class WatchAuthorizer {
   readonly #hub: WatchHub;
-  readonly #guard: RpcGuard;
+  readonly #interceptor: Interceptor;
   readonly #stream: WatchStream;
   readonly #context: CallContext;
   /** Who called when the last watcher was made. */
   #caller: Caller | undefined;
-  #unfollow: (() => void) | undefined;
+  #unsubscribe: (() => void) | undefined;
   /** Watch IDs whose events were dropped, until their cancellation has been sent. */
   readonly #revoked = new Set<bigint>();
 
-  constructor({ hub, guard }: { hub: WatchHub; guard: RpcGuard }, stream: WatchStream, context: CallContext) {
+  constructor(
+    { hub, interceptor }: { hub: WatchHub; interceptor: Interceptor },
+    stream: WatchStream,
+    context: CallContext,
+  ) {
     this.#hub = hub;
-    this.#guard = guard;
+    this.#interceptor = interceptor;
     this.#stream = stream;
     this.#context = context;
   }
 
   /** Why a watcher may not be made, in etcd's words; undefined if it may. A promise only where it takes a moment. */
-  refusalOf(create: WatchCreate): string | undefined | Promise<string | undefined> {
-    this.#unfollow ??= this.#guard.onAccountChange(() => this.#lookAgain());
+  denialOf(create: WatchCreate): string | undefined | Promise<string | undefined> {
+    this.#unsubscribe ??= this.#interceptor.onAuthChange(() => this.#reauthorizeAll());
     try {
-      const caller = this.#guard.callerOf(this.#context);
-      const judge = (known: Caller) => this.#guard.twice(() => this.#judge(known, create));
-      const judged = caller instanceof Promise ? caller.then(judge) : judge(caller);
-      return judged instanceof Promise ? judged.catch(reasonOf) : judged;
+      const caller = this.#interceptor.callerOf(this.#context);
+      const authorize = (known: Caller) => this.#interceptor.retryIfDenied(() => this.#authorize(known, create));
+      const result = caller instanceof Promise ? caller.then(authorize) : authorize(caller);
+      return result instanceof Promise ? result.catch(reasonOf) : result;
     } catch (error) {
       return reasonOf(error);
     }
   }
 
-  #judge(caller: Caller, { range, wantsPrevious }: WatcherOptions): undefined {
+  #authorize(caller: Caller, { range, wantsPrevious }: WatcherOptions): undefined {
     caller.check({ kind: "watch", range, wantsPrevious });
     this.#caller = caller;
   }
@@ -76,7 +80,7 @@ export class WatchRights {
     }
   }
 
-  *#lookAgain(): Iterable<void> {
+  *#reauthorizeAll(): Iterable<void> {
     for (const watcher of [...this.#stream.watchers.values()]) {
       this.#reauthorize(watcher);
       yield;
@@ -85,13 +89,13 @@ export class WatchRights {
 
   /** Returns whether the caller may still read the watcher's range, and cancels the watcher if not. */
   #reauthorize({ id, state, options }: Watcher): boolean {
-    if (this.#guard.isOpen) return true;
+    if (this.#interceptor.isAuthDisabled) return true;
     try {
       const caller = this.#caller;
       assert(caller !== undefined, "a watcher was created without authorization");
       const { range, wantsPrevious } = options;
-      if (caller.author === undefined) this.#judge(this.#identify() ?? caller, options);
-      else caller.checkStill({ kind: "watch", range, wantsPrevious });
+      if (caller.principal === undefined) this.#authorize(this.#identify() ?? caller, options);
+      else caller.recheck({ kind: "watch", range, wantsPrevious });
       return true;
     } catch (error) {
       const reason = reasonOf(error);
@@ -104,7 +108,7 @@ export class WatchRights {
   /** Identifies a client that opened its stream while auth was disabled, by its certificate or a token that is still valid. */
   #identify(): Caller | undefined {
     try {
-      const caller = this.#guard.callerOf(this.#context);
+      const caller = this.#interceptor.callerOf(this.#context);
       if (!(caller instanceof Promise)) return caller;
       // Sending cannot wait for the token's verification. The watcher is cancelled, whatever the result.
       caller.catch(() => undefined);
@@ -115,13 +119,13 @@ export class WatchRights {
   }
 
   close(): void {
-    this.#unfollow?.();
+    this.#unsubscribe?.();
   }
 }
 
 /** @throws what is no refusal. */
 function reasonOf(error: unknown): string {
-  const reason = refusalTextOf(error);
+  const reason = denialTextOf(error);
   if (reason === undefined) throw error;
   return reason;
 }

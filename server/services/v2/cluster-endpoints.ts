@@ -21,7 +21,7 @@ const toMemberJson = ({ ID, name, peerURLs, clientURLs }: Member): object => ({
 });
 
 /** The page at `path`, behind `/v2/`; undefined where there is none. */
-export async function clusterPage(
+export async function clusterEndpoint(
   calls: LocalCalls,
   path: string,
   caller: LocalCaller,

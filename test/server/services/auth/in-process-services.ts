@@ -17,9 +17,9 @@ import { systemClock } from "../../../../server/lib/system-clock.ts";
 import { createClientSite } from "../../../../server/member/client-http-handler.ts";
 import { openMemberCore } from "../../../../server/member/core.ts";
 import { MemberMemory } from "../../../../server/member/memory.ts";
-import { openAccounts } from "../../../../server/services/auth/open-accounts.ts";
+import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
 import type { Passwords } from "../../../../server/services/auth/passwords.ts";
-import { Departures } from "../../../../server/services/concurrency/waiter-cleanup.ts";
+import { WaiterCleanup } from "../../../../server/services/concurrency/waiter-cleanup.ts";
 import { WaitingCalls } from "../../../../server/services/concurrency/waiting-calls.ts";
 import { ServingState } from "../../../../server/services/grpc/health-service.ts";
 import { createServices } from "../../../../server/services/grpc/register.ts";
@@ -32,14 +32,14 @@ import { tempDir } from "../../../support/temp-dir.ts";
 const connection = { peer: "127.0.0.1:1", isTls: false, clientCertificate: undefined };
 const folder = "/member";
 
-export interface HttpQuestion {
+export interface HttpCase {
   readonly method: string;
   readonly target: string;
   readonly body?: string;
   readonly headers?: { readonly [name: string]: string };
 }
 
-export class ServicesHere {
+export class InProcessServices {
   readonly #calls: LocalCalls;
   readonly #site: HttpHandler;
   readonly passwords: Passwords;
@@ -50,7 +50,7 @@ export class ServicesHere {
     this.passwords = passwords;
   }
 
-  static async open(t: TestContext): Promise<ServicesHere> {
+  static async open(t: TestContext): Promise<InProcessServices> {
     // A member without others leads at once. What has to do with elections here is how long a request may take, and a busy
     // machine may need long.
     const flags = ["--data-dir", folder, "--bcrypt-cost=4", "--election-timeout=50000"];
@@ -112,18 +112,18 @@ export class ServicesHere {
       logger,
     });
     closers.push(() => snapshots.close());
-    const accounts = await openAccounts({ ...config, replica, clock });
+    const accounts = await createAuthComponents({ ...config, replica, clock });
     closers.push(() => accounts.passwords.close());
-    const waitingCalls = new WaitingCalls(new Departures({ replica, clock, logger }));
+    const waitingCalls = new WaitingCalls(new WaiterCleanup({ replica, clock, logger }));
     closers.push(() => waitingCalls.stop(2000));
     const services = createServices({
       ...config,
       clusterId: 1n,
       replica,
       storeSizeBytes: () => backend.sizeBytes(),
-      meetsOtherHistory: () => gatekeeper.meetsOtherHistory,
+      hasDivergedPeer: () => gatekeeper.meetsOtherHistory,
       snapshots,
-      accounts,
+      authComponents: accounts,
       hub,
       serving: new ServingState(),
       waitingCalls,
@@ -145,7 +145,7 @@ export class ServicesHere {
       pages: () => ({ status: 404 }),
       rooms: {},
     });
-    return new ServicesHere(new LocalCalls(services, { clock }), site, accounts.passwords);
+    return new InProcessServices(new LocalCalls(services, { clock }), site, accounts.passwords);
   }
 
   /** Calls a method as a gRPC client would, and returns its first answer. @throws ServerError */
@@ -164,7 +164,7 @@ export class ServicesHere {
   }
 
   /** Asks by plain HTTP, and returns the beginning of the answer. */
-  async ask({ method, target, body = "", headers = {} }: HttpQuestion): Promise<string> {
+  async ask({ method, target, body = "", headers = {} }: HttpCase): Promise<string> {
     const gone = new AbortController();
     const request: HttpRequest = {
       method,

@@ -1,12 +1,12 @@
-// A front door with the echo service and a few pages behind it, and a logger that remembers what was said.
+// A front mux with the echo service and a few pages behind it, and a logger that remembers what was said.
 import type { LogFields, Logger, LogLevel } from "../../../../server/lib/logger.ts";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
 import {
-  createFrontDoor,
-  type FrontDoor,
+  type ConnectionMux,
+  createConnectionMux,
   type Listener,
-  type Rejection,
-  type Serves,
+  type RejectionKind,
+  type ServedProtocols,
 } from "../../../../server/transport/connection-mux.ts";
 import { createGrpcServer, type GrpcServer, type GrpcServerOptions } from "../../../../server/transport/grpc-server.ts";
 import { HttpError, type HttpHandler, readBody } from "../../../../server/transport/http/http-handler.ts";
@@ -46,7 +46,7 @@ export function createMemoryLogger(): MemoryLogger {
 }
 
 /** `/page` a text, `/echo` the request back, `/stream` numbers, `/wait` until aborted, `/fail` an error. */
-export function createPages(journal: EchoJournal): HttpHandler {
+export function createTestHandler(journal: EchoJournal): HttpHandler {
   return async (request) => {
     switch (request.target.split("?")[0]) {
       case "/page":
@@ -92,46 +92,46 @@ async function* untilAborted(signal: AbortSignal, journal: EchoJournal): AsyncIt
   yield "done\n";
 }
 
-export interface OpenDoor {
-  readonly door: FrontDoor;
+export interface TestMux {
+  readonly mux: ConnectionMux;
   readonly grpc: GrpcServer;
   readonly journal: EchoJournal;
   readonly logger: MemoryLogger;
   readonly errors: unknown[];
   /** Connections turned away, by kind. */
-  readonly rejections: Rejection[];
+  readonly rejections: RejectionKind[];
   readonly tls: TlsContext | undefined;
-  listen(url: string, serves?: Serves): Promise<Listener>;
+  listen(url: string, serves?: ServedProtocols): Promise<Listener>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-export function openDoor(options: GrpcServerOptions & { readonly tlsOptions?: TlsOptions } = {}): OpenDoor {
+export function createTestMux(options: GrpcServerOptions & { readonly tlsOptions?: TlsOptions } = {}): TestMux {
   const journal = createJournal();
   const logger = createMemoryLogger();
   const errors: unknown[] = [];
-  const rejections: Rejection[] = [];
-  const onRejected = (kind: Rejection): void => {
+  const rejections: RejectionKind[] = [];
+  const onRejected = (kind: RejectionKind): void => {
     rejections.push(kind);
   };
   const onError = (error: unknown): void => {
     errors.push(error);
   };
-  const http = createPages(journal);
+  const http = createTestHandler(journal);
   const grpc = createGrpcServer({ http, onError, ...options }).add(EchoDefinition, createEchoService(journal));
   const tls = options.tlsOptions === undefined ? undefined : new TlsContext(options.tlsOptions, systemClock, logger);
-  const door = createFrontDoor({ grpc, http, logger, onError, onRejected, ...(tls === undefined ? {} : { tls }) });
+  const mux = createConnectionMux({ grpc, http, logger, onError, onRejected, ...(tls === undefined ? {} : { tls }) });
   return {
-    door,
+    mux,
     grpc,
     journal,
     logger,
     errors,
     rejections,
     tls,
-    listen: (url, serves) => door.listen(url, serves),
+    listen: (url, serves) => mux.listen(url, serves),
     async [Symbol.asyncDispose]() {
       tls?.close();
-      await door.close();
+      await mux.close();
     },
   };
 }
