@@ -345,6 +345,18 @@ test("the product does not know of the bugs that tests plant in it", () => {
   assert.deepEqual(found, []);
 });
 
+test("tests start asynchronous child processes only through the launcher", () => {
+  const allowed = /^(type \w+|\w+Sync|)$/;
+  const found = sources
+    .filter((file) => file.startsWith("test/") && file !== "test/support/process.ts")
+    .filter((file) =>
+      [...(textOf.get(file) ?? "").matchAll(/^import (?!type )([^;]*) from "(?:node:)?child_process";/gm)]
+        .flatMap(([, names = ""]) => names.replace(/[{}]/g, "").split(","))
+        .some((name) => !allowed.test(name.trim())),
+    );
+  assert.deepEqual(found, [], "use launch or run from test/support/process.ts");
+});
+
 test("files stay readable at a sitting", () => {
   const long = sources
     .filter((file) => !file.startsWith("proto/gen/"))

@@ -1,9 +1,10 @@
 // Runs nghttp2's h2load, where it is installed, and reads what it says. It sends one constant request and takes HTTP
 // status 200 for success, which a failed gRPC call has too; whoever uses it must check the answers otherwise.
-import { spawn, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { mustRun } from "../support/process.ts";
 import { Histogram } from "./lib/histogram.ts";
 import type { Shape } from "./lib/shape.ts";
 import type { UnaryWork } from "./load/load-spec.ts";
@@ -70,17 +71,8 @@ function frame(message: Buffer): Buffer {
 /** Runs a program under a shell that afterwards writes, as the last line of standard error, the CPU time it took. */
 async function runTimed(program: string, args: readonly string[]): Promise<{ output: string; errors: string }> {
   const script = '"$0" "$@"; status=$?; times >&2; exit $status';
-  const child = spawn("sh", ["-c", script, program, ...args], { stdio: ["ignore", "pipe", "pipe"] });
-  let output = "";
-  let errors = "";
-  child.stdout.setEncoding("utf8").on("data", (text: string) => (output += text));
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (errors += text));
-  const status = await new Promise<number | null>((resolve, reject) => {
-    child.once("error", reject);
-    child.once("close", resolve);
-  });
-  if (status !== 0) throw new Error(`${program} ended with status ${status}: ${errors}${output}`);
-  return { output, errors };
+  const { stdout, stderr } = await mustRun("sh", ["-c", script, program, ...args]);
+  return { output: stdout, errors: stderr };
 }
 
 /** The numbers in h2load's summary. */

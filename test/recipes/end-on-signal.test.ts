@@ -1,12 +1,12 @@
 // The orderly end of a service: a process that gets SIGTERM while it has work to do, with the cluster and without.
 import assert from "node:assert/strict";
-import { fork } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
 import { gracefulShutdown } from "../../recipes/index.ts";
 import { repositoryRoot } from "../support/paths.ts";
+import { launchNode } from "../support/process.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget } from "./support.ts";
@@ -19,17 +19,13 @@ eachTarget((world) => {
       const direct = await world.connect();
       const service = `${world.prefix()}s`;
       await using proxy = await TcpProxy.start(world.server.endpoint);
-      const child = fork(program, [proxy.endpoint, service], { stdio: ["ignore", "ignore", "pipe", "ipc"] });
-      let errors = "";
-      child.stderr!.setEncoding("utf8").on("data", (text: string) => {
-        errors += text;
-      });
+      const instance = launchNode([program, proxy.endpoint, service], { ipc: true });
+      const { child } = instance;
       try {
         const [port] = (await once(child, "message")) as [number];
         const request = fetch(`http://127.0.0.1:${port}`).then(async (response) => response.text());
         await once(child, "message");
         if (isAway) await proxy.refuse();
-        const exited = once(child, "exit");
         child.kill("SIGTERM");
         await waitFor("nothing new is taken", async () => {
           // Whoever gets in before that is answered, too.
@@ -42,7 +38,8 @@ eachTarget((world) => {
         if (!isAway) assert.equal(await direct.kv.count({ prefix: service }), 0);
         child.send("answer");
         assert.equal(await request, "answered");
-        assert.deepEqual(await exited, [0, null], errors);
+        assert.deepEqual(await instance.closed, [0, null], instance.stderr);
+        const errors = instance.stderr;
         assert.equal(/not confirmed that it is off the list/.test(errors), isAway, errors);
       } finally {
         child.kill("SIGKILL");

@@ -1,8 +1,8 @@
 // Side by side with etcd's own clients: whoever holds a lock or leads, here or there, the other side waits.
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
 import { test } from "node:test";
 import { Election, Mutex } from "../../recipes/index.ts";
+import { launch, type TestProcess } from "../support/process.ts";
 import { findEtcd } from "../support/server-under-test.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, isSettled, keysBelow } from "./support.ts";
@@ -12,31 +12,9 @@ if (etcdctl === undefined) {
   console.log("# no etcdctl on PATH or in QUORATE_ETCD_DIR: locks and elections are not tried against it");
 }
 
-/** An etcdctl that runs until it is told to stop, and what it has written so far. */
-class RunningEtcdctl implements AsyncDisposable {
-  readonly #child: ChildProcess;
-  readonly #exited: Promise<void>;
-  output = "";
-
-  constructor(program: string, endpoint: string, args: readonly string[]) {
-    const child = spawn(program, ["--endpoints", endpoint, ...args], { stdio: ["ignore", "pipe", "inherit"] });
-    this.#child = child;
-    this.#exited = new Promise((resolve) => child.once("exit", () => resolve()));
-    child.stdout.setEncoding("utf8").on("data", (text: string) => {
-      this.output += text;
-    });
-  }
-
-  /** Interrupts it: it releases what it holds. */
-  async stop(): Promise<void> {
-    if (this.#child.exitCode === null && this.#child.signalCode === null) this.#child.kill("SIGINT");
-    await this.#exited;
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.stop();
-  }
-}
+/** Starts a long-running etcdctl command. Stopping it sends SIGINT, which makes it release its lock or leadership. */
+const startEtcdctl = (program: string, endpoint: string, args: readonly string[]): TestProcess =>
+  launch(program, ["--endpoints", endpoint, ...args], { stderr: "inherit", stopSignal: "SIGINT" });
 
 eachTarget((world) => {
   if (etcdctl === undefined) return;
@@ -44,7 +22,7 @@ eachTarget((world) => {
   test("etcdctl holds a lock, we wait; we hold it, etcdctl waits", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}lock`;
-    await using theirs = new RunningEtcdctl(etcdctl, world.server.endpoint, ["lock", name]);
+    await using theirs = startEtcdctl(etcdctl, world.server.endpoint, ["lock", name]);
     await waitFor("etcdctl holds it", () => theirs.output.includes(name));
     const { holder } = await new Mutex(client, name).inspect();
     assert.equal(holder?.key, theirs.output.trim());
@@ -57,7 +35,7 @@ eachTarget((world) => {
     const lock = await ours;
     assert(lock.token > (holder?.token ?? 0n));
 
-    await using again = new RunningEtcdctl(etcdctl, world.server.endpoint, ["lock", name]);
+    await using again = startEtcdctl(etcdctl, world.server.endpoint, ["lock", name]);
     await waitFor("etcdctl waits", async () => (await keysBelow(client, `${name}/`)).length === 2);
     assert.equal(again.output, "");
     await lock.release();
@@ -68,13 +46,13 @@ eachTarget((world) => {
     const client = await world.connect();
     const name = `${world.prefix()}election`;
     const election = new Election(client, name);
-    await using theirs = new RunningEtcdctl(etcdctl, world.server.endpoint, ["elect", name, "theirs"]);
+    await using theirs = startEtcdctl(etcdctl, world.server.endpoint, ["elect", name, "theirs"]);
     await waitFor("etcdctl leads", () => theirs.output.includes("theirs"));
     assert.equal((await election.leader())?.value, "theirs");
     const ours = election.campaign("ours");
     await waitFor("we stand", async () => (await election.inspect()).candidates.length === 1);
     assert(!(await isSettled(ours)));
-    await using listening = new RunningEtcdctl(etcdctl, world.server.endpoint, ["elect", "-l", name]);
+    await using listening = startEtcdctl(etcdctl, world.server.endpoint, ["elect", "-l", name]);
     await waitFor("etcdctl sees the leader", () => listening.output.includes("theirs"));
     await theirs.stop();
     const leadership = await ours;
@@ -82,7 +60,7 @@ eachTarget((world) => {
     await leadership.proclaim("renamed");
     await waitFor("etcdctl sees what we proclaim", () => listening.output.includes("renamed"));
 
-    await using again = new RunningEtcdctl(etcdctl, world.server.endpoint, ["elect", name, "again"]);
+    await using again = startEtcdctl(etcdctl, world.server.endpoint, ["elect", name, "again"]);
     await waitFor("etcdctl stands", async () => (await election.inspect()).candidates[0]?.value === "again");
     await leadership.resign();
     await waitFor("etcdctl leads again", () => again.output.includes("again"));

@@ -1,11 +1,10 @@
 // A client that is closed in the moment in which an answer has come does not harm its process: Node's HTTP/2 once freed what it
 // was still reading, and the process was killed soon afterwards.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryRoot } from "../support/paths.ts";
+import { launchNode } from "../support/process.ts";
 import { eachTarget } from "./harness.ts";
 
 const program = join(repositoryRoot, "dist", "test", "sdk", "closing-often.js");
@@ -14,7 +13,7 @@ const rounds = 80;
 
 eachTarget((world) => {
   test("a process outlives many clients that are closed as soon as they have their answer", async () => {
-    const child = spawn(process.execPath, [program, world.server.endpoint, String(rounds)], { stdio: "inherit" });
-    assert.deepEqual(await once(child, "exit"), [0, null]);
+    const child = launchNode([program, world.server.endpoint, String(rounds)]);
+    assert.deepEqual(await child.closed, [0, null], child.output);
   });
 });

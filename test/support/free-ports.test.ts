@@ -1,11 +1,10 @@
 // Ports for tests: nobody else gets them, in this process or another.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "./free-ports.ts";
+import { launchNode } from "./process.ts";
 
 const program = fileURLToPath(new URL("./free-ports.js", import.meta.url));
 
@@ -14,14 +13,13 @@ async function takeElsewhere(count: number): Promise<{ readonly ports: readonly 
   const script = `const { freePorts } = await import(${JSON.stringify(program)});
     console.log((await freePorts(${count})).join());
     for await (const _ of process.stdin);`;
-  const child = spawn(process.execPath, ["--input-type=module", "-e", script], { stdio: ["pipe", "pipe", "inherit"] });
-  const exited = once(child, "exit");
-  const [line] = (await once(child.stdout, "data")) as [Buffer];
+  const child = launchNode(["--input-type=module", "-e", script], { stdin: "pipe" });
+  await child.waitForOutput("\n");
   return {
-    ports: line.toString().trim().split(",").map(Number),
+    ports: child.stdout.trim().split(",").map(Number),
     end: async () => {
-      child.stdin.end();
-      await exited;
+      child.child.stdin!.end();
+      await child.exited;
     },
   };
 }

@@ -1,13 +1,12 @@
 // Starts a real server for a test: our own member, and etcd where it is found, with the same flags. Each gets free ports
 // of 127.0.0.1 and a data directory of its own, and ends with the test.
-import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
-import { promisify } from "node:util";
 import { freePorts } from "./free-ports.ts";
 import { quorateProgram } from "./paths.ts";
-import { suspend } from "./suspend.ts";
+import { launch, mustRun, type TestProcess } from "./process.ts";
 
 export interface StartOptions {
   /** More flags, in etcd's spelling. */
@@ -28,9 +27,9 @@ export interface Target {
   startCluster(size: number, options?: Omit<StartOptions, "name" | "dataDir">): Promise<readonly ServerUnderTest[]>;
 }
 
-const readyText = "ready to serve client requests";
+/** The log message of a member, Quorate or etcd, that has started serving. */
+export const readyText = "ready to serve client requests";
 const defaultStartTimeoutMs = 30_000;
-const stopTimeoutMs = 10_000;
 const startAttempts = 3;
 const logLinesMax = 400;
 
@@ -137,8 +136,7 @@ export class ServerUnderTest implements AsyncDisposable {
   readonly #env: { readonly [name: string]: string };
   readonly #ownsDataDir: boolean;
   readonly #startTimeoutMs: number;
-  #child: ChildProcess | undefined;
-  #exited: Promise<void> = Promise.resolve();
+  #process: TestProcess | undefined;
   readonly #lines: string[] = [];
   #lineCount = 0;
 
@@ -169,7 +167,7 @@ export class ServerUnderTest implements AsyncDisposable {
   }
 
   get pid(): number | undefined {
-    return this.#child?.pid;
+    return this.#process?.pid;
   }
 
   /** The last lines that it wrote, for the message of a failing test. */
@@ -184,65 +182,24 @@ export class ServerUnderTest implements AsyncDisposable {
 
   /** Starts the process and waits until it says that it serves clients. */
   async start(): Promise<void> {
-    const child = spawn(this.#program, this.#args, {
-      stdio: ["ignore", "ignore", "pipe"],
-      env: { ...process.env, ...this.#env },
+    const env = { ...process.env, ...this.#env };
+    const child = launch(this.#program, this.#args, { env, stdout: "ignore", maxOutputBytes: 65_536 });
+    this.#process = child;
+    child.onLine("stderr", (line) => {
+      this.#lineCount++;
+      if (this.#lines.push(line) > logLinesMax) this.#lines.shift();
     });
-    this.#child = child;
-    const killWithUs = (): void => {
-      child.kill("SIGKILL");
-    };
-    process.on("exit", killWithUs);
-    this.#exited = new Promise((resolve) => {
-      child.once("error", () => resolve());
-      child.once("exit", () => {
-        process.removeListener("exit", killWithUs);
-        resolve();
-      });
-    });
-    await this.#untilReady(child);
-  }
-
-  async #untilReady(child: ChildProcess): Promise<void> {
-    await new Promise<void>((resolve, reject) => {
-      const fail = (why: string): void => reject(new Error(`${this.target} ${why}\n${this.log}`));
-      const withinMs = this.#startTimeoutMs;
-      const timer = setTimeout(() => fail(`was not ready within ${withinMs} ms`), withinMs);
-      child.once("error", (error) => fail(`could not be started: ${error.message}`));
-      child.once("exit", (code, signal) => {
-        clearTimeout(timer);
-        fail(`ended with ${signal ?? `status ${code}`} before it was ready`);
-      });
-      let rest = "";
-      child.stderr!.setEncoding("utf8").on("data", (text: string) => {
-        const lines = (rest + text).split("\n");
-        rest = lines.pop() ?? "";
-        this.#lines.push(...lines);
-        this.#lineCount += lines.length;
-        if (this.#lines.length > logLinesMax) this.#lines.splice(0, this.#lines.length - logLinesMax);
-        if (lines.some((line) => line.includes(readyText))) {
-          clearTimeout(timer);
-          resolve();
-        }
-      });
-    });
+    await child.waitForOutput(new RegExp(`${readyText}.*\\n`), this.#startTimeoutMs);
   }
 
   /** Asks it to end and waits until it has; by force if it takes too long. */
   async stop(): Promise<void> {
-    const child = this.#child;
-    if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
-    child.kill("SIGCONT");
-    child.kill("SIGTERM");
-    const timer = setTimeout(() => child.kill("SIGKILL"), stopTimeoutMs);
-    await this.#exited;
-    clearTimeout(timer);
+    await this.#process?.stop();
   }
 
   /** Sends a signal, by default one that leaves it no time for anything, and waits for the end. */
   async kill(signal: "SIGKILL" | "SIGTERM" | "SIGINT" = "SIGKILL"): Promise<void> {
-    this.#child?.kill(signal);
-    await this.#exited;
+    await this.#process?.kill(signal);
   }
 
   /** Starts it again, on the same ports and data; stops it first if it runs. */
@@ -261,18 +218,18 @@ export class ServerUnderTest implements AsyncDisposable {
     );
     await this.kill();
     rmSync(this.dataDir, { recursive: true });
-    await promisify(execFile)(program, [...args, "snapshot", "restore", snapshotPath, ...identity, ...flags]);
+    await mustRun(program, [...args, "snapshot", "restore", snapshotPath, ...identity, ...flags]);
     await this.start();
   }
 
   /** Suspends the process and resolves when all its threads have stopped. Connections to it stay open. */
-  pause(): Promise<void> {
-    return suspend(this.#child);
+  async pause(): Promise<void> {
+    await this.#process?.suspend();
   }
 
   /** Lets a frozen process go on. */
   resume(): void {
-    this.#child?.kill("SIGCONT");
+    this.#process?.resume();
   }
 
   async dispose(): Promise<void> {

@@ -1,16 +1,15 @@
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { test } from "node:test";
+import { launchNode } from "./process.ts";
 import { suspend, threadStates } from "./suspend.ts";
 
-test("suspend resolves only when every thread has stopped", async (t) => {
+test("suspend resolves only when every thread has stopped", async () => {
   const program = `
     const { Worker } = require("node:worker_threads");
     new Worker("for (;;);", { eval: true }).once("online", () => console.log("ready"));`;
-  const child = spawn(process.execPath, ["-e", program], { stdio: ["ignore", "pipe", "inherit"] });
-  t.after(() => child.kill("SIGKILL"));
-  await once(child.stdout, "data");
+  await using spinner = launchNode(["-e", program]);
+  await spinner.waitForOutput("ready");
+  const { child } = spinner;
   for (let round = 0; round < 50; round++) {
     await suspend(child);
     assert.deepEqual(new Set(threadStates(child.pid!)), new Set(["T"]));
@@ -19,8 +18,7 @@ test("suspend resolves only when every thread has stopped", async (t) => {
 });
 
 test("suspend resolves if the process exits", async () => {
-  const child = spawn(process.execPath, ["-e", "setInterval(() => {}, 1000)"], { stdio: "ignore" });
-  const exited = once(child, "exit");
+  const { child, exited } = launchNode(["-e", "setInterval(() => {}, 1000)"]);
   child.kill("SIGKILL");
   await suspend(child);
   await exited;

@@ -7,7 +7,7 @@ import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { type Client, connect } from "../../../sdk/index.ts";
-import { BackgroundProgram } from "../../compat/interop/background-program.ts";
+import { startBackground } from "../../compat/interop/background-program.ts";
 import { cacheFolder, firstMissing, run, sources } from "../../compat/interop/prepare.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -62,7 +62,7 @@ export async function runDiscovery(args: readonly string[]): Promise<number> {
       `skydns.local:${port} {\n  bind 127.0.0.1\n  etcd {\n    endpoint ${store.endpoint}\n  }\n${more}}\n`;
     const own = [quorateProgram, "discovery", `--endpoints=${store.endpoint}`, "--http-addr="];
     const pinned = (program: string, ...more: readonly string[]) =>
-      new BackgroundProgram({
+      startBackground({
         program: "taskset",
         args: ["--cpu-list", "0", program, ...more],
         env: { GOMAXPROCS: "1" },

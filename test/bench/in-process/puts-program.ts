@@ -4,6 +4,7 @@ import { performance } from "node:perf_hooks";
 import { WireReader } from "../../../server/lib/wire-reader.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
 import { decodePut } from "../../../server/state/request-codec.ts";
+import { sleep } from "../../support/wait.ts";
 import { Histogram } from "../lib/histogram.ts";
 import { digitsIn, keyChooser, keyText, putDigits, putMessage } from "../load/messages.ts";
 import { openReplica, type ReplicaHost } from "./replica-host.ts";
@@ -33,11 +34,11 @@ async function run({ folder, concurrency, warmUpMs, measureMs, keys }: PutsSpec)
   const host = await openReplica(folder);
   const load = new PutLoad(host, keys);
   const loops = Array.from({ length: concurrency }, () => load.loop());
-  await wait(warmUpMs);
+  await sleep(warmUpMs);
   const cpu = process.cpuUsage();
   const startMs = performance.now();
   load.latency = new Histogram();
-  await wait(measureMs);
+  await sleep(measureMs);
   const seconds = (performance.now() - startMs) / 1000;
   const { user, system } = process.cpuUsage(cpu);
   const { latency } = load;
@@ -53,8 +54,6 @@ async function run({ folder, concurrency, warmUpMs, measureMs, keys }: PutsSpec)
     refusal: load.refusal,
   };
 }
-
-const wait = (delayMs: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, delayMs));
 
 class PutLoad {
   readonly #host: ReplicaHost;
@@ -87,7 +86,7 @@ class PutLoad {
         this.refused += 1;
         this.refusal ??= error.code;
         // A refusal comes at once; trying again at once would leave no time for what is being waited for.
-        await wait(1);
+        await sleep(1);
       }
     }
   }

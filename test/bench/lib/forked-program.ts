@@ -1,6 +1,7 @@
 // A program of the bench's own in another process, which is told things and reports over the channel that Node gives a
 // forked process.
-import { type ChildProcess, fork } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
+import { launchNode } from "../../support/process.ts";
 
 /** What any such program says when it cannot go on. */
 export interface Failed {
@@ -25,7 +26,7 @@ export class ForkedProgram<Command extends object, Report extends { readonly kin
 
   /** @param file The compiled program. */
   constructor(file: string) {
-    this.#child = fork(file, { stdio: ["ignore", "inherit", "inherit", "ipc"], execArgv: [] });
+    this.#child = launchNode([file], { ipc: true, stdout: "inherit", stderr: "inherit" }).child;
     this.failure = new Promise((_, reject) => {
       this.#child.on("message", (report: Report | Failed) => {
         if (report.kind === "failed") reject(new Error(`the load failed: ${(report as Failed).message}`));

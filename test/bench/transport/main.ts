@@ -1,13 +1,14 @@
 // Compares this transport with @grpc/grpc-js, both behind a unary method that does nothing, under the same load from
 // h2load: `node dist/test/bench/transport/main.js [ROUNDS]`. Rounds alternate between the two, so that a noisy machine is
 // noisy for both; the table shows medians. Requests per second say little on another machine, ratios say more.
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { PutRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { grpcMessage } from "../../server/transport/support/wire.ts";
+import { launchNode, type TestProcess } from "../../support/process.ts";
 
 const servers = ["transport", "grpc-js"] as const;
 /** Connections, streams of each, and requests per round for either server. */
@@ -24,12 +25,11 @@ const body = join(folder, "put.bin");
 const request = PutRequest.fromPartial({ key: Buffer.alloc(22, "k"), value: Buffer.alloc(256, "v") });
 writeFileSync(body, grpcMessage(PutRequest.encode(request).finish()));
 
-function start(mode: string): Promise<{ readonly child: ChildProcess; readonly port: number }> {
+async function start(mode: string): Promise<{ readonly child: TestProcess; readonly port: number }> {
   const program = join(dirname(fileURLToPath(import.meta.url)), "do-nothing-server.js");
-  const child = spawn(process.execPath, [program, mode], { stdio: ["ignore", "pipe", "inherit"] });
-  return new Promise((resolve) => {
-    child.stdout!.once("data", (line: Buffer) => resolve({ child, port: Number(line.toString()) }));
-  });
+  const child = launchNode([program, mode], { stderr: "inherit" });
+  await child.waitForOutput("\n");
+  return { child, port: Number(child.stdout) };
 }
 
 /** Requests per second, as h2load counts them. */
@@ -64,6 +64,6 @@ try {
     console.log(cells.map((cell) => cell.padStart(12)).join(""));
   }
 } finally {
-  for (const { child } of running) child.kill("SIGTERM");
+  for (const { child } of running) child.signal("SIGTERM");
   rmSync(folder, { recursive: true, force: true });
 }

@@ -1,8 +1,8 @@
 // etcdctl 3.5 as a user runs it, against a real etcd and against our member: the same commands on fresh servers must print
 // the same, ids and sizes aside. What etcdctl prints is not recorded, so with one server alone only exit statuses count.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { test } from "node:test";
+import { launch } from "../../support/process.ts";
 import { type Command, script } from "./etcdctl-script.ts";
 import { findEtcd, findEtcdctl, findMember, type Program, startServer } from "./server-process.ts";
 
@@ -29,46 +29,24 @@ class Session {
 
   async run(command: Command): Promise<Printed[]> {
     const args = command.args.map((word) => word.replace(/\$(\w+)/, (_, name: string) => this.#leases.get(name) ?? ""));
-    const child = spawn(this.#etcdctl, ["--endpoints", this.#endpoint, ...args], { stdio: ["pipe", "pipe", "pipe"] });
-    const exit = new Promise<number | null>((resolve, reject) => {
-      child.once("error", reject);
-      child.once("close", (status) => resolve(status));
-    });
-    let out = "";
-    let errors = "";
-    let wake = (): void => {};
-    child.stdout.on("data", (chunk: Buffer) => {
-      out += chunk.toString();
-      wake();
-    });
-    child.stderr.on("data", (chunk: Buffer) => {
-      errors += chunk.toString();
-    });
-    // A command may end without reading what it was given.
-    child.stdin.on("error", () => {});
-    // `watch -i` ends with its input, so that stays open while lines are waited for.
-    if (command.lines === undefined) child.stdin.end(command.input ?? "");
-    else child.stdin.write(command.input ?? "");
+    const child = launch(this.#etcdctl, ["--endpoints", this.#endpoint, ...args], { stdin: "pipe" });
+    // `watch -i` exits at the end of its input, so stdin stays open while lines are expected.
+    if (command.lines === undefined) child.child.stdin!.end(command.input ?? "");
+    else child.child.stdin!.write(command.input ?? "");
 
-    const linesPrinted = async (count: number): Promise<void> => {
-      const deadline = Date.now() + patienceMs;
-      while (out.split("\n").length <= count && child.exitCode === null && Date.now() < deadline)
-        await new Promise<void>((resolve) => {
-          const timer = setTimeout(resolve, deadline - Date.now());
-          wake = () => {
-            clearTimeout(timer);
-            resolve();
-          };
-        });
-    };
+    // Missing lines are reported by the comparison of the output.
+    const linesPrinted = (count: number): Promise<void> =>
+      child.waitForOutput(() => child.stdout.split("\n").length > count, patienceMs).catch(() => undefined);
     const others: Printed[] = [];
     await linesPrinted(command.linesBefore ?? 0);
     for (const other of command.meanwhile ?? []) others.push(...(await this.run(other)));
     if (command.lines !== undefined) {
       await linesPrinted(command.lines);
-      child.kill("SIGKILL");
+      child.signal("SIGKILL");
     }
-    const status = await exit;
+    const [status] = await child.closed;
+    if (child.spawnError !== undefined) throw child.spawnError;
+    const { stdout: out, stderr: errors } = child;
     if (command.leaseAs !== undefined) this.#remember(command.leaseAs, out);
     const printed = this.#normal(out, args);
     // A command that was stopped may have been about to print another empty line.

@@ -8,7 +8,7 @@ import { type Client, connect, IndeterminateError } from "../../../sdk/index.ts"
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { BackgroundProgram } from "./background-program.ts";
+import { startBackground } from "./background-program.ts";
 import { whileEachIsAway } from "./dying-members.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
@@ -25,14 +25,14 @@ export async function tryCoreDns(program: string, members: readonly ServerUnderT
   );
   try {
     await using client = await connect(endpoints);
-    await using server = new BackgroundProgram({ program, args: ["-conf", configFile] });
+    await using server = startBackground({ program, args: ["-conf", configFile] });
     const resolver = new Resolver({ timeout: 5_000, tries: 3 });
     resolver.setServers([`127.0.0.1:${port}`]);
     await client.kv.put("/skydns/local/skydns/ready/1", JSON.stringify({ host: "127.0.0.1" }));
     await waitFor(
-      `CoreDNS answers\n${server.log}`,
+      `CoreDNS answers\n${server.output}`,
       async () => {
-        if (!server.isRunning) throw new Error(`CoreDNS ended: ${server.log}`);
+        if (!server.isRunning) throw new Error(`CoreDNS ended: ${server.output}`);
         return (await answerOf(() => resolver.resolve4("ready.skydns.local"))).length > 0;
       },
       patienceMs,

@@ -8,9 +8,10 @@ import { join } from "node:path";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { goValue, startDiscovery } from "../../server/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
+import type { TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { BackgroundProgram } from "./background-program.ts";
+import { startBackground } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 import { cacheFolder, firstMissing, run, sources } from "./prepare.ts";
 
@@ -19,7 +20,7 @@ const consulTemplate = "github.com/hashicorp/consul-template@v0.41.1";
 
 /** Somebody's program that runs. */
 interface Running {
-  readonly program: BackgroundProgram;
+  readonly program: TestProcess;
   /** Where it finds the service: `127.0.0.1:8080`. */
   found(): Promise<readonly string[]> | readonly string[];
 }
@@ -50,7 +51,7 @@ const prometheus: Reader = {
     };
     // JSON is YAML, too.
     writeFileSync(configFile, JSON.stringify({ scrape_configs: [job] }));
-    const program = new BackgroundProgram({
+    const program = startBackground({
       program: path,
       args: [
         `--config.file=${configFile}`,
@@ -78,9 +79,9 @@ const prometheusPackage: Reader = {
     return program;
   },
   async start(path, catalogue) {
-    const program = new BackgroundProgram({ program: path, args: [catalogue] });
+    const program = startBackground({ program: path, args: [catalogue] });
     const found = (): readonly string[] => {
-      const lines = program.log.split("\n").filter((line) => line.startsWith("{") && line.endsWith("}"));
+      const lines = program.output.split("\n").filter((line) => line.startsWith("{") && line.endsWith("}"));
       const groups = lines.map(
         (line) => JSON.parse(line) as { source: string; targets: readonly { __address__: string }[] },
       );
@@ -104,7 +105,7 @@ function traefik(isWatching: boolean): Reader {
     async start(path, catalogue) {
       const [port] = await freePorts(1);
       const provider = "--providers.consulcatalog";
-      const program = new BackgroundProgram({
+      const program = startBackground({
         program: path,
         args: [
           "--global.checknewversion=false",
@@ -138,7 +139,7 @@ const templates: Reader = {
     writeFileSync(template, '{{ range service "billing" }}{{ .Address }}:{{ .Port }}\n{{ end }}');
     // It ends by SIGINT otherwise, and by nothing else.
     const args = ["-kill-signal", "SIGTERM", "-consul-addr", catalogue, "-template", `${template}:${output}`];
-    const program = new BackgroundProgram({ program: path, args });
+    const program = startBackground({ program: path, args });
     const found = (): readonly string[] =>
       existsSync(output)
         ? readFileSync(output, "utf8")
@@ -178,9 +179,9 @@ async function tryReader(reader: Reader, path: string, client: Client): Promise<
     await using _ = program;
     const finds = (what: string, ...expected: readonly string[]): Promise<void> =>
       waitFor(
-        `${what}\n${program.log}`,
+        `${what}\n${program.output}`,
         async () => {
-          if (!program.isRunning) throw new Error(`it ended: ${program.log}`);
+          if (!program.isRunning) throw new Error(`it ended: ${program.output}`);
           return (await found()).join() === expected.join();
         },
         patienceMs,

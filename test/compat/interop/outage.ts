@@ -6,9 +6,10 @@ import Consul from "consul";
 import { ask } from "../../server/discovery/http-support.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import type { TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
-import { BackgroundProgram } from "./background-program.ts";
+import { startBackground } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
 const ttlSeconds = 5;
@@ -18,9 +19,9 @@ const aftermathMs = 4 * ttlSeconds * 1000;
 
 export async function tryOutage(members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
   const endpoints = `--endpoints=${members.map(({ endpoint }) => endpoint).join(",")}`;
-  const start = (...args: readonly string[]): BackgroundProgram =>
-    new BackgroundProgram({ program: process.execPath, args: [quorateProgram, ...args, endpoints] });
-  const register = (service: string, number: number): BackgroundProgram =>
+  const start = (...args: readonly string[]): TestProcess =>
+    startBackground({ program: process.execPath, args: [quorateProgram, ...args, endpoints] });
+  const register = (service: string, number: number): TestProcess =>
     start("service", "register", service, `--address=10.0.0.${number}:80`, `--ttl=${ttlSeconds}`);
   const [dnsPort, httpPort] = (await freePorts(2)) as [number, number];
   await using _discovery = start("discovery", `--dns-addr=127.0.0.1:${dnsPort}`, `--http-addr=127.0.0.1:${httpPort}`);
@@ -57,7 +58,7 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
   return [
     // How long that takes is for the reader to judge.
     await outcomeOf(`gone from every answer after a kill (TTL ${ttlSeconds} s)`, async () => {
-      await dying.stop("SIGKILL");
+      await dying.kill();
       await untilAllFind("web", 2);
     }),
     await outcomeOf("all members dead for a minute", () =>

@@ -1,6 +1,6 @@
 // Runs a program that prints what came of its cases, and shows that as a table.
-import { spawn } from "node:child_process";
 import { formatTable } from "../../bench/lib/text-table.ts";
+import { run } from "../../support/process.ts";
 
 /** What became of one case. */
 export interface Outcome {
@@ -39,22 +39,9 @@ export async function linesOf(
   { program, args, cwd, env }: Launch,
   timeoutMs: number,
 ): Promise<{ readonly lines: readonly string[]; readonly end: string }> {
-  const child = spawn(program, args, {
-    stdio: ["ignore", "pipe", "inherit"],
-    cwd,
-    env: { ...process.env, ...env },
-    timeout: timeoutMs,
-    killSignal: "SIGKILL",
-  });
-  let output = "";
-  child.stdout.setEncoding("utf8").on("data", (text: string) => {
-    output += text;
-  });
-  const end = await new Promise<string>((resolve, reject) => {
-    child.once("error", reject);
-    child.once("close", (status, signal) => resolve(String(signal ?? status)));
-  });
-  return { lines: output.split("\n").filter((line) => line !== ""), end };
+  const options = { cwd, env: { ...process.env, ...env }, stderr: "inherit", timeoutMs } as const;
+  const { stdout, status, signal } = await run(program, args, options);
+  return { lines: stdout.split("\n").filter((line) => line !== ""), end: String(signal ?? status) };
 }
 
 /** Runs one case of ours. */

@@ -1,6 +1,5 @@
 // Our recipes and those of other languages under one name: whoever holds, the other side waits, and both take turns.
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
 import {
   Barrier,
   Counter,
@@ -12,42 +11,35 @@ import {
   ReadWriteLock,
 } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
+import { launch, type TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type Launch, type Outcome, outcomeOf } from "./outcomes.ts";
 
 /** Somebody's program that uses its recipes as it is told. */
 class Peer implements AsyncDisposable {
-  readonly #child: ChildProcess;
+  readonly #process: TestProcess;
   readonly #answers = new Map<string, (line: string) => void>();
   #asked = 0;
 
   constructor({ program, args, env }: Launch) {
-    const child = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"], env: { ...process.env, ...env } });
-    let rest = "";
-    child.stdout.setEncoding("utf8").on("data", (text: string) => {
-      const lines = (rest + text).split("\n");
-      rest = lines.pop() ?? "";
-      for (const line of lines) this.#answers.get(line.split(" ")[0]!)?.(line);
-    });
-    this.#child = child;
+    this.#process = launch(program, args, { stdin: "pipe", stderr: "inherit", env: { ...process.env, ...env } });
+    this.#process.onLine("stdout", (line) => this.#answers.get(line.split(" ")[0]!)?.(line));
   }
 
   /** Resolves when it has done so, with what it says. */
   async ask(...command: readonly string[]): Promise<string> {
     const id = String(++this.#asked);
     const answer = new Promise<string>((resolve) => this.#answers.set(id, resolve));
-    this.#child.stdin?.write(`${id} ${command.join(" ")}\n`);
+    this.#process.child.stdin?.write(`${id} ${command.join(" ")}\n`);
     const [, status, ...words] = (await answer).split(" ");
     if (status !== "ok") throw new Error(words.join(" "));
     return words.join(" ");
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const ended = new Promise((resolve) => this.#child.once("exit", resolve));
-    this.#child.stdin?.end();
-    this.#child.kill("SIGTERM");
-    await ended;
+    this.#process.child.stdin?.end();
+    await this.#process.stop();
   }
 }
 

@@ -1,15 +1,15 @@
 // Patroni keeps one PostgreSQL leader with a cluster's help, over the JSON gateway: also while the cluster's
 // members die in turn, and it hands over when PostgreSQL's leader ends.
 import assert from "node:assert/strict";
-import { execFile, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import { freePorts } from "../../support/free-ports.ts";
+import { mustRun, type TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
-import { BackgroundProgram } from "./background-program.ts";
+import { startBackground } from "./background-program.ts";
 import { whileEachIsAway } from "./dying-members.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
@@ -38,7 +38,7 @@ export function canRunPostgres(): boolean {
 /** One PostgreSQL server with its Patroni. */
 interface Node {
   readonly name: string;
-  readonly patroni: BackgroundProgram;
+  readonly patroni: TestProcess;
   readonly restPort: number;
   readonly postgresPort: number;
 }
@@ -93,7 +93,7 @@ const queryWith =
   (psql: string): Query =>
   async ({ postgresPort }, sql) => {
     const address = `host=127.0.0.1 port=${postgresPort} user=postgres dbname=postgres`;
-    return (await promisify(execFile)(psql, ["-X", "-A", "-t", "-c", sql, address])).stdout.trim();
+    return (await mustRun(psql, ["-X", "-A", "-t", "-c", sql, address])).stdout.trim();
   };
 
 async function startNode(
@@ -130,7 +130,7 @@ async function startNode(
   const configurationFile = join(folder, `${name}.yml`);
   writeFileSync(configurationFile, JSON.stringify(configuration));
   const [program, ...args] = [...asOrdinaryUser, python, "-m", "patroni", configurationFile];
-  const patroni = new BackgroundProgram({ program: program!, args });
+  const patroni = startBackground({ program: program!, args });
   return { name, patroni, restPort, postgresPort };
 }
 
@@ -156,14 +156,14 @@ async function leadersOf(nodes: readonly Node[]): Promise<readonly Node[]> {
 async function untilSo(what: string, nodes: readonly Node[], condition: () => Promise<boolean>): Promise<void> {
   const check = async (): Promise<boolean> => {
     const ended = nodes.find(({ patroni }) => !patroni.isRunning);
-    if (ended !== undefined) throw new Error(`Patroni ended: ${ended.patroni.log}`);
+    if (ended !== undefined) throw new Error(`Patroni ended: ${ended.patroni.output}`);
     await sleep(100);
     return condition();
   };
   try {
     await waitFor(what, check, patienceMs);
   } catch (error) {
-    throw new Error([(error as Error).message, ...nodes.map(({ patroni }) => patroni.log.slice(-1_000))].join("\n"));
+    throw new Error([(error as Error).message, ...nodes.map(({ patroni }) => patroni.output.slice(-1_000))].join("\n"));
   }
 }
 
@@ -180,7 +180,7 @@ async function membersDie(nodes: readonly Node[], members: readonly ServerUnderT
       assert.deepEqual(
         (await leadersOf(nodes)).map(({ name }) => name),
         ["one"],
-        nodes[0]!.patroni.log.slice(-1_000),
+        nodes[0]!.patroni.output.slice(-1_000),
       );
       await query(nodes[0]!, `INSERT INTO events VALUES ('${writes++}')`);
       await sleep(200);

@@ -12,7 +12,7 @@ import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { BackgroundProgram } from "./background-program.ts";
+import { startBackground } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
 /** An address of this machine that few programs listen at; systemd-resolved has 127.0.0.53. */
@@ -36,7 +36,7 @@ export async function tryResolvers(
   const args = ["discovery", `--endpoints=${endpoints.join(",")}`, `--dns-addr=${host}:${port}`, "--http-addr="];
   try {
     await using client = await connect(endpoints);
-    await using server = new BackgroundProgram({ program: process.execPath, args: [quorateProgram, ...args] });
+    await using server = startBackground({ program: process.execPath, args: [quorateProgram, ...args] });
     for (let number = 1; number <= many; number++) {
       const Addr = `10.0.0.${number}:80`;
       await client.kv.put(`many/${Addr}`, JSON.stringify({ Op: 0, Addr }));
@@ -47,7 +47,7 @@ export async function tryResolvers(
     resolver.setServers([`${host}:${port}`]);
     const isThere = async (name: string): Promise<boolean> =>
       (await resolver.resolve4(`${name}.service.quorate`).catch(() => [])).length > 0;
-    await waitFor(`the services are found\n${server.log}`, () => isThere("one"));
+    await waitFor(`the services are found\n${server.output}`, () => isThere("one"));
 
     /** By the shell's own file system, in which the configuration is another. */
     const lookup = (program: string, name: string): number => {
@@ -111,10 +111,10 @@ async function tryUnbound(folder: string): Promise<void> {
       stub-addr: ${host}@${port}
     `,
   );
-  await using unbound = new BackgroundProgram({ program: "unbound", args: ["-dd", "-c", configFile] });
+  await using unbound = startBackground({ program: "unbound", args: ["-dd", "-c", configFile] });
   await waitFor("it serves", () => {
-    assert(unbound.isRunning, unbound.log);
-    return unbound.log.includes("start of service");
+    assert(unbound.isRunning, unbound.output);
+    return unbound.output.includes("start of service");
   });
   const resolver = new Resolver();
   resolver.setServers([`127.0.0.1:${ownPort}`]);

@@ -1,7 +1,6 @@
 // Client commands as processes: what only shows there. Streams and exact bytes, commands that go on until they are
 // interrupted, commands that run others, servers that cannot be reached.
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,7 +9,9 @@ import { bytes, type Client, connect } from "../../../sdk/index.ts";
 import { createSelfSigned } from "../../../server/transport/tls/self-signed.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { launch, type TestProcess } from "../../support/process.ts";
 import { findEtcdctl35, type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, patience, runProgram, runQuorate } from "./run-program.ts";
 
 const etcdctl = findEtcdctl35();
@@ -101,23 +102,23 @@ function commandsOn(target: Target): void {
     await client.kv.put("w/a", "1");
     await client.kv.put("w/a", "2");
     await client.kv.delete("w/a");
-    await watch.until("DELETE\nw/a\n2\nw/a\n\n");
-    watch.child.kill("SIGINT");
-    assert.deepEqual(await watch.ended, [null, "SIGINT"]);
-    assert(watch.output().endsWith("PUT\nw/a\n1\nPUT\nw/a\n1\nw/a\n2\nDELETE\nw/a\n2\nw/a\n\n"), watch.output());
+    await watch.waitForOutput("DELETE\nw/a\n2\nw/a\n\n");
+    watch.signal("SIGINT");
+    assert.deepEqual(await watch.closed, [null, "SIGINT"]);
+    assert(watch.stdout.endsWith("PUT\nw/a\n1\nPUT\nw/a\n1\nw/a\n2\nDELETE\nw/a\n2\nw/a\n\n"), watch.stdout);
   });
 
   on("watch runs a command for each event, with the event in its environment", async () => {
     const script = 'echo "$ETCD_WATCH_REVISION $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE"';
     const { revision } = await client.kv.put("x", 'a "b"');
     const watch = start(["watch", "x", `--rev=${revision}`, "--", "sh", "-c", script]);
-    await watch.until("PUT\nx\na");
+    await watch.waitForOutput("PUT\nx\na");
     await client.kv.delete("x");
     const last = `${revision + 1n} "DELETE" "x" ""\n`;
-    await watch.until(last);
-    watch.child.kill("SIGTERM");
-    await watch.ended;
-    assert.equal(watch.output(), `PUT\nx\na "b"\n${revision} "PUT" "x" "a \\"b\\""\nDELETE\nx\n\n${last}`);
+    await watch.waitForOutput(last);
+    watch.signal("SIGTERM");
+    await watch.closed;
+    assert.equal(watch.stdout, `PUT\nx\na "b"\n${revision} "PUT" "x" "a \\"b\\""\nDELETE\nx\n\n${last}`);
     const failing = await run(["watch", "x", `--rev=${revision}`, "--", "sh", "-c", "exit 3"]);
     assert.deepEqual([failing.status, failing.stderr], [1, 'command ["sh" "-c" "exit 3"] error (exit status 3)\n']);
   });
@@ -125,15 +126,15 @@ function commandsOn(target: Target): void {
   on("watch -i takes watches from standard input, and says what it does not understand", async () => {
     const { revision } = await client.kv.put("i/a", "1");
     await client.kv.put("j", "2");
-    const watch = start(["watch", "-i"], "pipe");
+    const watch = start(["watch", "-i"]);
     watch.child.stdin!.write(`watch i/ --prefix --rev=${revision}\nnonsense\n\n`);
-    await watch.until("PUT\ni/a\n1\n");
+    await watch.waitForOutput("PUT\ni/a\n1\n");
     watch.child.stdin!.write(`watch "j" --rev=${revision} -- echo hi\nwatch\n`);
-    await watch.until("PUT\nj\n2\nhi\n");
+    await watch.waitForOutput("PUT\nj\n2\nhi\n");
     watch.child.stdin!.end();
-    assert.deepEqual(await watch.ended, [3, null]);
-    assert.match(watch.errors(), /Invalid command nonsense[^\n]*\nInvalid command watch \(bad number of arguments\)\n/);
-    assert.match(watch.errors(), /Error: error reading watch request line: EOF\n$/);
+    assert.deepEqual(await watch.closed, [3, null]);
+    assert.match(watch.stderr, /Invalid command nonsense[^\n]*\nInvalid command watch \(bad number of arguments\)\n/);
+    assert.match(watch.stderr, /Error: error reading watch request line: EOF\n$/);
   });
 
   on("a watch that the server ends has status 5", async () => {
@@ -149,58 +150,58 @@ function commandsOn(target: Target): void {
     const { id } = await client.lease.grant({ ttl: "15s" });
     const hex = id.toString(16).padStart(16, "0");
     const kept = start(["lease", "keep-alive", hex]);
-    await kept.until(`lease ${hex} keepalived with TTL(15)\n`);
+    await kept.waitForOutput(`lease ${hex} keepalived with TTL(15)\n`);
     await client.lease.revoke(id);
-    assert.deepEqual(await kept.ended, [0, null]);
-    assert(kept.output().endsWith(`lease ${hex} expired or revoked.\n`), kept.output());
+    assert.deepEqual(await kept.closed, [0, null]);
+    assert(kept.stdout.endsWith(`lease ${hex} expired or revoked.\n`), kept.stdout);
   });
 
   on("lock holds while a command runs, hands over in order, and lets go when interrupted", async () => {
     const first = start(["lock", "l"]);
-    await first.until("\n");
-    assert.match(first.output(), /^l\/[0-9a-f]+\n/);
+    await first.waitForOutput("\n");
+    assert.match(first.stdout, /^l\/[0-9a-f]+\n/);
     const second = start(["lock", "l", "--", "sh", "-c", 'echo "have $ETCD_LOCK_KEY $ETCD_LOCK_REV"; exit 7']);
-    while ((await client.kv.count({ prefix: "l/" })) < 2) await pause();
-    assert.equal(second.output(), "");
-    first.child.kill("SIGINT");
-    assert.deepEqual(await first.ended, [0, null]);
-    assert.deepEqual(await second.ended, [7, null]);
-    assert.match(second.output(), /^have l\/[0-9a-f]+ \d+\n$/);
-    assert.equal(second.errors(), "Error: exit status 7\n");
+    await waitFor("the second command is queued", async () => (await client.kv.count({ prefix: "l/" })) >= 2);
+    assert.equal(second.stdout, "");
+    first.signal("SIGINT");
+    assert.deepEqual(await first.closed, [0, null]);
+    assert.deepEqual(await second.closed, [7, null]);
+    assert.match(second.stdout, /^have l\/[0-9a-f]+ \d+\n$/);
+    assert.equal(second.stderr, "Error: exit status 7\n");
     assert.equal(await client.kv.count({ prefix: "l/" }), 0);
   });
 
   on("lock ends the command when the lock is lost, and gives up waiting when interrupted", async () => {
     const holder = start(["lock", "m", "--", "sh", "-c", "echo running; exec sleep 1000"]);
-    await holder.until("running\n");
+    await holder.waitForOutput("running\n");
     const waiter = start(["lock", "m"]);
-    while ((await client.kv.count({ prefix: "m/" })) < 2) await pause();
-    waiter.child.kill("SIGTERM");
-    assert.deepEqual(await waiter.ended, [1, null]);
-    assert.equal(waiter.errors(), "Error: context canceled\n");
+    await waitFor("the second command is queued", async () => (await client.kv.count({ prefix: "m/" })) >= 2);
+    waiter.signal("SIGTERM");
+    assert.deepEqual(await waiter.closed, [1, null]);
+    assert.equal(waiter.stderr, "Error: context canceled\n");
     const [entry] = (await client.kv.list({ prefix: "m/" })).items;
     await client.lease.revoke(entry!.leaseId);
-    assert.deepEqual(await holder.ended, [1, null]);
-    assert.match(holder.errors(), /Error: .*lost/);
+    assert.deepEqual(await holder.closed, [1, null]);
+    assert.match(holder.stderr, /Error: .*lost/);
   });
 
   on("elect leads until it is interrupted, and -l shows who does", async () => {
     const listener = start(["elect", "-l", "e"]);
     const leader = start(["elect", "e", "one"]);
-    await leader.until("one\n");
-    await listener.until("one\n");
+    await leader.waitForOutput("one\n");
+    await listener.waitForOutput("one\n");
     const next = start(["elect", "e", "two"]);
-    while ((await client.kv.count({ prefix: "e/" })) < 2) await pause();
-    leader.child.kill("SIGTERM");
-    assert.deepEqual(await leader.ended, [0, null]);
-    await listener.until("two\n");
+    await waitFor("the second command is queued", async () => (await client.kv.count({ prefix: "e/" })) >= 2);
+    leader.signal("SIGTERM");
+    assert.deepEqual(await leader.closed, [0, null]);
+    await listener.waitForOutput("two\n");
     // The listener may hear of it before the winner does.
-    await next.until("two\n");
-    next.child.kill("SIGINT");
-    assert.deepEqual(await next.ended, [0, null]);
-    listener.child.kill("SIGINT");
-    assert.deepEqual(await listener.ended, [0, null]);
-    assert.match(listener.output(), /^e\/[0-9a-f]+\none\ne\/[0-9a-f]+\ntwo\n$/);
+    await next.waitForOutput("two\n");
+    next.signal("SIGINT");
+    assert.deepEqual(await next.closed, [0, null]);
+    listener.signal("SIGINT");
+    assert.deepEqual(await listener.closed, [0, null]);
+    assert.match(listener.stdout, /^e\/[0-9a-f]+\none\ne\/[0-9a-f]+\ntwo\n$/);
   });
 
   on("what a watch prints is what etcdctl prints, in every form", async () => {
@@ -220,67 +221,39 @@ function commandsOn(target: Target): void {
     const all = pairs.flatMap(({ ours, theirs }) => [ours, theirs]);
     // What went before comes in one piece, which must be there before more happens.
     const untilAll = async (text: string): Promise<void> => {
-      for (const one of all) await one.until(text, Buffer.from(text).toString("base64"));
+      const forms = [text, Buffer.from(text).toString("base64")];
+      for (const one of all) await one.waitForOutput(() => forms.some((form) => one.stdout.includes(form)));
     };
     await untilAll("s/a");
     for (const value of ["<&>", "live"]) {
       await client.kv.put("s/b", value);
       await untilAll(value);
     }
-    for (const { child } of all) child.kill("SIGKILL");
-    await Promise.all(all.map(({ ended }) => ended));
-    for (const { format, ours, theirs } of pairs) assert.equal(ours.output("latin1"), theirs.output("latin1"), format);
+    for (const one of all) one.signal("SIGKILL");
+    await Promise.all(all.map(({ closed }) => closed));
+    for (const { format, ours, theirs } of pairs)
+      assert.equal(ours.stdoutBytes.toString("latin1"), theirs.stdoutBytes.toString("latin1"), format);
   });
 
-  interface Started {
-    readonly child: ChildProcess;
-    readonly ended: Promise<readonly [number | null, NodeJS.Signals | null]>;
-    output(encoding?: BufferEncoding): string;
-    errors(): string;
-    /** Resolves once the output has one of these texts. */
-    until(...texts: readonly string[]): Promise<void>;
+  function start(args: readonly string[]): TestProcess {
+    return startProgram(process.execPath, [quorateProgram, "--endpoints", server.endpoint, ...args]);
   }
 
-  function start(args: readonly string[], input: "ignore" | "pipe" = "ignore"): Started {
-    return startProgram(process.execPath, [quorateProgram, "--endpoints", server.endpoint, ...args], input);
-  }
-
-  function startProgram(program: string, args: readonly string[], input: "ignore" | "pipe" = "ignore"): Started {
-    const child = spawn(program, args, { stdio: [input, "pipe", "pipe"], env: { ...cleanEnvironment(), ...patience } });
-    const [stdout, stderr]: [Buffer[], Buffer[]] = [[], []];
-    child.stdout!.on("data", (chunk: Buffer) => stdout.push(chunk));
-    child.stderr!.on("data", (chunk: Buffer) => stderr.push(chunk));
-    const ended = new Promise<readonly [number | null, NodeJS.Signals | null]>((resolve) => {
-      child.once("close", (status, signal) => resolve([status, signal]));
-    });
-    after(() => child.kill("SIGKILL"));
-    const output = (encoding: BufferEncoding = "utf8"): string => Buffer.concat(stdout).toString(encoding);
-    const errors = (): string => Buffer.concat(stderr).toString();
-    return {
-      child,
-      ended,
-      output,
-      errors,
-      async until(...texts) {
-        while (!texts.some((text) => output().includes(text))) {
-          if (child.exitCode !== null) assert.fail(`ended with ${child.exitCode}: ${output()}${errors()}`);
-          await pause();
-        }
-      },
-    };
+  function startProgram(program: string, args: readonly string[]): TestProcess {
+    const child = launch(program, args, { stdin: "pipe", env: { ...cleanEnvironment(), ...patience } });
+    after(() => child.kill());
+    return child;
   }
 
   /** Resolves once a watch of the prefix shows what happens now. */
-  async function settle(through: Client, prefix: string, watch: Started): Promise<void> {
-    for (let round = 0; !watch.output().includes(`${prefix}settled`); round++) {
+  async function settle(through: Client, prefix: string, watch: TestProcess): Promise<void> {
+    for (let round = 0; !watch.stdout.includes(`${prefix}settled`); round++) {
       await through.kv.put(`${prefix}settled`, String(round));
-      await pause();
+      await sleep(20);
     }
-    await pause();
+    await sleep(20);
   }
 }
-
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 20));
 
 test("TLS: an endpoint without a scheme follows the flags, and certificates are checked", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));

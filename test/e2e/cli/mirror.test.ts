@@ -62,7 +62,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
   const mirror = new Mirror(options);
   const running = mirror.run();
   await waitFor(
-    "the condition holds",
+    "the initial keys are copied",
     async () => (await contentOf(destination.client, "m/")) === "1=first 2=first 3=first other=foreign",
   );
   assert.equal(mirror.written, 2, "what is there already is not written again");
@@ -71,7 +71,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     await source.client.kv.delete("a1");
     for (let version = 0; version < 50; version++) await source.client.kv.put("a2", String(version));
     await waitFor(
-      "the condition holds",
+      "the changes are copied",
       async () => (await contentOf(destination.client, "m/")) === "2=49 3=first other=foreign",
     );
   });
@@ -79,13 +79,13 @@ test("a mirror copies, follows, and survives lost connections and compactions on
   await t.test("a destination that goes away is waited for", async () => {
     await destination.proxy.refuse();
     await source.client.kv.put("a4", "while away");
-    await waitFor("the condition holds", async () =>
+    await waitFor("the outage is reported", async () =>
       said.some((line) => line.startsWith("the destination does not answer")),
     );
     await source.client.kv.delete("a3");
     await destination.proxy.accept();
     await waitFor(
-      "the condition holds",
+      "the mirror catches up",
       async () => (await contentOf(destination.client, "m/")) === "2=49 4=while away other=foreign",
     );
   });
@@ -97,7 +97,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     await source.client.kv.compact(revision);
     await source.proxy.accept();
     await waitFor(
-      "the condition holds",
+      "the mirror resyncs",
       async () => (await contentOf(destination.client, "m/")) === "2=49 5=new other=foreign",
     );
   });
@@ -111,7 +111,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     const next = new Mirror({ ...options, startRevision: mirror.revision! + 1n, signal: again.signal });
     const following = next.run();
     await waitFor(
-      "the condition holds",
+      "the deletion is copied",
       async () => (await contentOf(destination.client, "m/")) === "2=49 other=foreign",
     );
     again.abort();
@@ -121,7 +121,10 @@ test("a mirror copies, follows, and survives lost connections and compactions on
   await t.test("with --delete, what only the destination has goes", async () => {
     const again = new AbortController();
     const cleaning = new Mirror({ ...options, deletesOthers: true, signal: again.signal }).run();
-    await waitFor("the condition holds", async () => (await contentOf(destination.client, "")) === "m/2=49 zz=foreign");
+    await waitFor(
+      "the whole keyspace matches",
+      async () => (await contentOf(destination.client, "")) === "m/2=49 zz=foreign",
+    );
     again.abort();
     await assert.rejects(cleaning);
   });

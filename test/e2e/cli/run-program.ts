@@ -1,8 +1,8 @@
 // Runs the `quorate` program, or another one, to its end and says what it wrote and how it ended.
-import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { Readable, Writable } from "node:stream";
 import { runClient } from "../../../server/cli/client/run.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { launch, type TestProcess } from "../../support/process.ts";
 
 export interface Ended {
   readonly status: number | null;
@@ -18,7 +18,7 @@ export interface RunOptions {
   /** After this long it is killed. Default: a minute. */
   readonly timeoutMs?: number;
   /** Called when it runs. */
-  readonly onStart?: (child: ChildProcess) => void;
+  readonly onStart?: (child: TestProcess) => void;
 }
 
 const timeoutMsDefault = 60_000;
@@ -33,28 +33,13 @@ export function cleanEnvironment(): { [name: string]: string | undefined } {
   );
 }
 
-export function runProgram(program: string, args: readonly string[], options: RunOptions = {}): Promise<Ended> {
+export async function runProgram(program: string, args: readonly string[], options: RunOptions = {}): Promise<Ended> {
   const { input = "", env = {}, cwd, timeoutMs = timeoutMsDefault, onStart } = options;
-  const spawnOptions: SpawnOptions = {
-    env: { ...cleanEnvironment(), ...patience, ...env },
-    ...(cwd === undefined ? {} : { cwd }),
-  };
-  return new Promise((resolve, reject) => {
-    const child = spawn(program, args, spawnOptions);
-    const timer = setTimeout(() => child.kill("SIGKILL"), timeoutMs);
-    const [stdout, stderr]: [Buffer[], Buffer[]] = [[], []];
-    child.stdout!.on("data", (chunk: Buffer) => stdout.push(chunk));
-    child.stderr!.on("data", (chunk: Buffer) => stderr.push(chunk));
-    child.once("error", reject);
-    child.once("close", (status, signal) => {
-      clearTimeout(timer);
-      resolve({ status, signal, stdout: Buffer.concat(stdout), stderr: Buffer.concat(stderr).toString() });
-    });
-    // A program that does not read its input closes it; that is no failure of the test.
-    child.stdin!.on("error", () => undefined);
-    child.stdin!.end(input);
-    onStart?.(child);
-  });
+  const child = launch(program, args, { input, cwd, timeoutMs, env: { ...cleanEnvironment(), ...patience, ...env } });
+  onStart?.(child);
+  const [status, signal] = await child.closed;
+  if (child.spawnError !== undefined) throw child.spawnError;
+  return { status, signal, stdout: child.stdoutBytes, stderr: child.stderr };
 }
 
 /** Runs a client command in this process, which takes a hundredth of the time. */

@@ -1,6 +1,5 @@
 // The member as a process: what it says, how it starts and refuses to start, how it ends, what it loads.
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
 import {
   appendFileSync,
   chmodSync,
@@ -29,11 +28,10 @@ import { type LogSettings, openLogOutputs } from "../../../server/cli/serve/log-
 import { createSystemLogger } from "../../../server/lib/system-logger.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
-import { suspend } from "../../support/suspend.ts";
-import { sleep } from "../../support/wait.ts";
+import { launchNode, type TestProcess } from "../../support/process.ts";
+import { readyText } from "../../support/server-under-test.ts";
+import { waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, type Ended, runQuorate } from "./run-program.ts";
-
-const readyText = "ready to serve client requests";
 
 function scratch(t: TestContext): string {
   const folder = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
@@ -54,7 +52,7 @@ async function memberFlags(dataDir: string): Promise<{ readonly flags: readonly 
 }
 
 interface Running {
-  readonly child: ChildProcess;
+  readonly child: TestProcess;
   readonly url: string;
   readonly flags: readonly string[];
   /** Everything on standard error so far. */
@@ -79,24 +77,16 @@ async function startWith(
   flags: readonly string[],
   env: { readonly [name: string]: string } = {},
 ): Promise<Running> {
-  const child = spawn(process.execPath, [quorateProgram, ...flags], {
-    stdio: ["ignore", "pipe", "pipe"],
-    env: { ...cleanEnvironment(), ...env },
-  });
-  t.after(() => child.kill("SIGKILL"));
-  let [stdout, stderr] = ["", ""];
-  child.stdout!.on("data", (chunk: Buffer) => (stdout += chunk));
-  const ended = new Promise<Ended>((resolve) => {
-    child.once("close", (status, signal) => resolve({ status, signal, stdout: Buffer.from(stdout), stderr }));
-  });
-  await new Promise<void>((resolve, reject) => {
-    child.stderr!.on("data", (chunk: Buffer) => {
-      stderr += chunk;
-      if (stderr.includes(readyText)) resolve();
-    });
-    void ended.then(({ status }) => reject(new Error(`ended with ${status} before it served:\n${stderr}`)));
-  });
-  return { child, url, flags, log: () => stderr, ended };
+  const child = launchNode([quorateProgram, ...flags], { env: { ...cleanEnvironment(), ...env } });
+  t.after(() => child.kill());
+  const ended = child.closed.then(([status, signal]) => ({
+    status,
+    signal,
+    stdout: child.stdoutBytes,
+    stderr: child.stderr,
+  }));
+  await child.waitForOutput(readyText);
+  return { child, url, flags, log: () => child.stderr, ended };
 }
 
 interface Line {
@@ -117,7 +107,7 @@ test("the log is JSON on standard error, and one line says that it serves when i
   const member = await startMember(t, join(scratch(t), "d"), ["--name=a"]);
   await using client = await connect(member.url);
   await client.kv.put("k", "v");
-  member.child.kill("SIGTERM");
+  member.child.signal("SIGTERM");
   const { stdout, stderr } = await member.ended;
   assert.equal(stdout.length, 0);
   const lines = linesOf(stderr);
@@ -142,7 +132,7 @@ test("SIGTERM and SIGINT stop it in order, and it ends by that signal", async (t
     const watch = client.watch("k");
     await watch.ready;
     const startMs = performance.now();
-    member.child.kill(signal);
+    member.child.signal(signal);
     const ended = await member.ended;
     t.diagnostic(`${signal}: ended after ${Math.round(performance.now() - startMs)} ms`);
     assert.deepEqual([ended.status, ended.signal], [null, signal]);
@@ -158,10 +148,10 @@ test("SIGTERM and SIGINT stop it in order, and it ends by that signal", async (t
 test("a second signal ends it at once", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"));
   // Stopped meanwhile, the process finds both when it goes on.
-  await suspend(member.child);
-  member.child.kill("SIGTERM");
-  member.child.kill("SIGINT");
-  member.child.kill("SIGCONT");
+  await member.child.suspend();
+  member.child.signal("SIGTERM");
+  member.child.signal("SIGINT");
+  member.child.signal("SIGCONT");
   const { signal, stderr } = await member.ended;
   assert(signal === "SIGTERM" || signal === "SIGINT");
   const said = linesOf(stderr).map(({ msg }) => msg);
@@ -176,7 +166,7 @@ test("a member that was killed starts again on its folder, with its data", async
     await using client = await connect(first.url);
     await client.kv.put("k", "v");
   }
-  first.child.kill("SIGKILL");
+  first.child.signal("SIGKILL");
   await first.ended;
   const second = await startWith(t, first.url, first.flags);
   await using client = await connect(second.url);
@@ -275,7 +265,7 @@ test("a damaged log is reported, not served", async (t) => {
     await using client = await connect(member.url);
     for (let index = 0; index < 50; index++) await client.kv.put(`k${index}`, "x".repeat(100));
   }
-  member.child.kill("SIGKILL");
+  member.child.signal("SIGKILL");
   await member.ended;
   const path = join(
     folder,
@@ -320,23 +310,11 @@ test("the log goes where it is told to, and a file is changed when it is full", 
   const folder = scratch(t);
   const path = join(folder, "quorate.log");
   const { flags, url } = await memberFlags(join(folder, "d"));
-  const child = spawn(
-    process.execPath,
-    [quorateProgram, ...flags, `--log-outputs=${path},stdout`, "--log-format=console"],
-    {
-      stdio: ["ignore", "pipe", "pipe"],
-      env: cleanEnvironment(),
-    },
-  );
-  t.after(() => child.kill("SIGKILL"));
-  let [stdout, stderr] = ["", ""];
-  child.stderr.on("data", (chunk: Buffer) => (stderr += chunk));
-  await new Promise<void>((resolve) => {
-    child.stdout.on("data", (chunk: Buffer) => {
-      stdout += chunk;
-      if (stdout.includes(readyText)) resolve();
-    });
-  });
+  const outputs = [`--log-outputs=${path},stdout`, "--log-format=console"];
+  const child = launchNode([quorateProgram, ...flags, ...outputs], { env: cleanEnvironment() });
+  t.after(() => child.kill());
+  await child.waitForOutput(readyText);
+  const { stdout, stderr } = child;
   assert.equal(readFileSync(path, "utf8"), stdout);
   assert.equal(stderr, "");
   assert.match(stdout, new RegExp(`^\\S+Z\\tinfo\\tcli/serve\\t${readyText}\\t\\{.*${url}`, "m"));
@@ -369,15 +347,13 @@ test("rotation puts full files aside and keeps as many as asked for", async (t) 
   compressing(`${"y".repeat(99)}\n`);
   compressing("the newest\n");
   const compressed = (): string | undefined => readdirSync(folder).find((name) => name.endsWith(".log.gz"));
-  while (compressed() === undefined || readdirSync(folder).length > 2) {
-    await sleep(5);
-  }
+  await waitFor("the rotated file is compressed", () => compressed() !== undefined && readdirSync(folder).length <= 2);
   assert.match(gunzipSync(readFileSync(join(folder, compressed()!))).toString(), /y{99}|line 39/);
 });
 
 test("npm start says where it listens and what to type next, wherever its output goes", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"), [], { npm_lifecycle_event: "start" });
-  member.child.kill("SIGTERM");
+  member.child.signal("SIGTERM");
   const { stdout, stderr } = await member.ended;
   assert(stdout.toString().includes(member.url));
   assert.match(stdout.toString(), / put greeting hello\n/);
@@ -427,9 +403,10 @@ test("systemd is told when the member serves", async (t) => {
   writeFileSync(program, `#!/bin/sh\necho "$@" "$NOTIFY_SOCKET" > ${join(folder, "told")}\n`, { mode: 0o755 });
   const env = { NOTIFY_SOCKET: join(folder, "socket"), PATH: `${folder}${delimiter}${process.env["PATH"]}` };
   const member = await startMember(t, join(folder, "d"), [], env);
-  while (!existsSync(join(folder, "told")) || readFileSync(join(folder, "told"), "utf8") === "") {
-    await sleep(10);
-  }
+  await waitFor(
+    "systemd is notified",
+    () => existsSync(join(folder, "told")) && readFileSync(join(folder, "told"), "utf8") !== "",
+  );
   assert.equal(readFileSync(join(folder, "told"), "utf8"), `--ready --pid=${member.child.pid} ${env.NOTIFY_SOCKET}\n`);
 });
 
@@ -447,8 +424,8 @@ async function modulesOf(args: readonly string[], folder: string, until?: string
     env: { NODE_OPTIONS: `--import=${pathToFileURL(register)}` },
     onStart: (child) => {
       if (until === undefined) return;
-      child.stderr!.on("data", (chunk: Buffer) => {
-        if (chunk.includes(until)) child.kill("SIGTERM");
+      child.onLine("stderr", (line) => {
+        if (line.includes(until)) child.signal("SIGTERM");
       });
     },
   });

@@ -1,6 +1,5 @@
 // `quorate service`: what it shows, and instances that are listed exactly while their program serves.
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,6 +9,7 @@ import { Registry, type Resolver } from "../../../recipes/index.ts";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { isAlive, launchNode, type TestProcess } from "../../support/process.ts";
 import { type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { cleanEnvironment, patience, runInProcess } from "./run-program.ts";
@@ -31,15 +31,6 @@ for (const name of ["SIGTERM", "SIGHUP"]) process.on(name, () => say(name));
 process.on("SIGINT", () => process.exit(7));
 `;
 
-const isAlive = (pid: number): boolean => {
-  try {
-    process.kill(pid, 0);
-    return true;
-  } catch {
-    return false;
-  }
-};
-
 for (const target of targets()) commandsOn(target);
 
 function commandsOn(target: Target): void {
@@ -58,26 +49,14 @@ function commandsOn(target: Target): void {
   const on = (name: string, body: () => Promise<void>): void => void test(`${name} (${target.name})`, body);
   const run = (...args: readonly string[]) => runInProcess(["--endpoints", server.endpoint, "service", ...args]);
 
-  interface Running {
-    readonly child: ChildProcess;
-    readonly ended: Promise<readonly [number | null, NodeJS.Signals | null]>;
-    errors(): string;
-  }
-
-  function start(...args: readonly string[]): Running {
-    const child = spawn(process.execPath, [quorateProgram, "--endpoints", server.endpoint, "service", ...args], {
-      stdio: ["ignore", "ignore", "pipe"],
-      env: { ...cleanEnvironment(), ...patience },
+  function start(...args: readonly string[]): TestProcess {
+    const env = { ...cleanEnvironment(), ...patience };
+    const child = launchNode([quorateProgram, "--endpoints", server.endpoint, "service", ...args], {
+      stdout: "ignore",
+      env,
     });
-    let errors = "";
-    child.stderr!.on("data", (chunk: Buffer) => {
-      errors += chunk.toString();
-    });
-    after(() => child.kill("SIGKILL"));
-    const ended = new Promise<readonly [number | null, NodeJS.Signals | null]>((resolve) => {
-      child.once("exit", (status, signal) => resolve([status, signal]));
-    });
-    return { child, ended, errors: () => errors };
+    after(() => child.kill());
+    return child;
   }
 
   /** Starts the program above under `service run`. */
@@ -95,7 +74,7 @@ function commandsOn(target: Target): void {
     const lines = (): string[] => readFileSync(log, "utf8").trim().split("\n");
     const setHealth = (status: number): void => writeFileSync(health, String(status));
     const pid = (): number => Number(lines()[0]!.split(" ")[1]);
-    return { ...running, address, lines, setHealth, pid };
+    return Object.assign(running, { address, lines, setHealth, programPid: pid });
   }
 
   const isListed = (resolver: Resolver): boolean => resolver.list.length === 1;
@@ -173,8 +152,8 @@ function commandsOn(target: Target): void {
     const running = start("register", "registered", "--address=10.0.0.1:80", "--zone=eu-1", '--metadata={"version":2}');
     await waitFor("it is listed", () => isListed(resolver));
     assert.deepEqual(resolver.list[0]!.metadata, { version: 2, zone: "eu-1" });
-    running.child.kill("SIGINT");
-    assert.deepEqual(await running.ended, [0, null], running.errors());
+    running.signal("SIGINT");
+    assert.deepEqual(await running.exited, [0, null], running.stderr);
     assert.equal((await registry.inspect("registered")).length, 0);
   });
 
@@ -186,30 +165,30 @@ function commandsOn(target: Target): void {
     running.setHealth(503);
     await waitFor("it is off the list", () => !isListed(resolver));
     await waitFor("it is told", () =>
-      /web at .* is off the list: its check fails: .* answers with 503/.test(running.errors()),
+      /web at .* is off the list: its check fails: .* answers with 503/.test(running.stderr),
     );
     running.setHealth(302);
     await waitFor("it is back", () => isListed(resolver));
-    running.child.kill("SIGHUP");
+    running.signal("SIGHUP");
     await waitFor("the program hears of what is for it", () => running.lines().includes("SIGHUP"));
-    running.child.kill("SIGTERM");
+    running.signal("SIGTERM");
     await waitFor("it leaves the list", () => !isListed(resolver));
     assert.equal(running.lines().includes("SIGTERM"), false, "clients have time to notice");
-    running.child.kill("SIGTERM");
+    running.signal("SIGTERM");
     await waitFor("a second signal hurries it up", () => running.lines().includes("SIGTERM"));
     // It takes its time, and is waited for.
-    assert(isAlive(running.pid()));
-    running.child.kill("SIGINT");
-    assert.deepEqual(await running.ended, [7, null], running.errors());
-    assert.equal(isAlive(running.pid()), false);
+    assert(isAlive(running.programPid()));
+    running.signal("SIGINT");
+    assert.deepEqual(await running.exited, [7, null], running.stderr);
+    assert.equal(isAlive(running.programPid()), false);
   });
 
   on("a program that ends by itself is off the list at once; its status is passed on", async () => {
     await using resolver = await resolve("short");
     const running = await startProgram("short", "--ttl=600");
     await waitFor("it is listed", () => isListed(resolver));
-    process.kill(running.pid(), "SIGKILL");
-    assert.deepEqual(await running.ended, [137, null], running.errors());
+    process.kill(running.programPid(), "SIGKILL");
+    assert.deepEqual(await running.exited, [137, null], running.stderr);
     await waitFor("it is off the list", () => !isListed(resolver));
     const { status } = await run("run", "s", "--address=a:1", "--", "sh", "-c", "exit 3");
     assert.equal(status, 3);
@@ -230,8 +209,8 @@ function commandsOn(target: Target): void {
     });
     const pids = readFileSync(log, "utf8").trim().split(" ").map(Number);
     assert.deepEqual(pids.map(isAlive), [true, true]);
-    running.child.kill("SIGKILL");
-    await running.ended;
+    running.signal("SIGKILL");
+    await running.exited;
     await waitFor("both are gone", () => !pids.some(isAlive));
   });
 
@@ -296,10 +275,10 @@ function commandsOn(target: Target): void {
           const running = start("register", `checked-${index}`, "--address=a:1", "--check-timeout=20s", flag);
           if (reason === undefined) await waitFor(flag, () => isListed(resolver));
           // A warning tells of whoever waits in vain.
-          else await waitFor(flag, () => reason.test(running.errors()));
+          else await waitFor(flag, () => reason.test(running.stderr));
           assert.equal(isListed(resolver), reason === undefined);
-          running.child.kill("SIGTERM");
-          assert.deepEqual(await running.ended, [0, null], running.errors());
+          running.signal("SIGTERM");
+          assert.deepEqual(await running.exited, [0, null], running.stderr);
         }),
       );
       await using resolver = await resolve("serving");
@@ -308,9 +287,9 @@ function commandsOn(target: Target): void {
       await waitFor("it serves", () => isListed(resolver));
       answer = 2;
       await waitFor("it does not", () => !isListed(resolver));
-      await waitFor("it is told", () => running.errors().includes("its check fails: it says NOT_SERVING"));
-      running.child.kill("SIGTERM");
-      await running.ended;
+      await waitFor("it is told", () => running.stderr.includes("its check fails: it says NOT_SERVING"));
+      running.signal("SIGTERM");
+      await running.exited;
     } finally {
       service.forceShutdown();
     }

@@ -1,12 +1,12 @@
 // What starting costs: CPU time of a member until it says that it serves, and of a whole client command.
 // `node dist/test/e2e/cli/start-cost.js [rounds]`.
-import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { cpuTimeOf } from "../../bench/lib/process-usage.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { launchNode } from "../../support/process.ts";
 import { cleanEnvironment, runQuorate } from "./run-program.ts";
 
 const rounds = Number(process.argv[2] ?? 7);
@@ -27,24 +27,14 @@ async function measure(dataDir: string): Promise<Cost> {
   const peerUrl = `http://127.0.0.1:${peerPort}`;
   const flags = ["--listen-client-urls", url, "--advertise-client-urls", url, "--data-dir", dataDir];
   const peerFlags = ["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl];
-  const child = spawn(process.execPath, [quorateProgram, ...flags, ...peerFlags], {
-    stdio: ["ignore", "ignore", "pipe"],
-    env: cleanEnvironment(),
-  });
-  const startMs = await new Promise<number>((resolve) => {
-    let log = "";
-    child.stderr.on("data", (chunk: Buffer) => {
-      log += chunk;
-      if (!log.includes("ready to serve client requests")) return;
-      const { user, system } = cpuTimeOf(child.pid!);
-      resolve((user + system) * 1000);
-    });
-  });
+  const child = launchNode([quorateProgram, ...flags, ...peerFlags], { env: cleanEnvironment() });
+  await child.waitForOutput("ready to serve client requests");
+  const { user, system } = cpuTimeOf(child.pid);
+  const startMs = (user + system) * 1000;
   const { stderr } = await runQuorate(["--endpoints", url, "get", "a"], {
     env: { NODE_OPTIONS: `--import=${tellCost}` },
   });
-  child.kill("SIGKILL");
-  await new Promise((resolve) => child.once("close", resolve));
+  await child.kill();
   return { startMs, getMs: Number(/cpu (\d+)/.exec(stderr)?.[1]) / 1000 };
 }
 

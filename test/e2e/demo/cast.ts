@@ -1,7 +1,7 @@
 // The processes of the story: started, listened to, and ended by their own process ids, however the story ends.
-import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { suspend } from "../../support/suspend.ts";
+import { launchNode, type TestProcess } from "../../support/process.ts";
+import { waitFor } from "../../support/wait.ts";
 import { type Order, type Report, type ReportOf, shortTtl } from "./messages.ts";
 
 export type Role = "greeter" | "worker" | "candidate";
@@ -12,31 +12,18 @@ const patienceMs = 60_000;
 /** One process. */
 export class Actor {
   readonly name: string;
-  readonly #child: ChildProcess;
-  readonly #exited: Promise<void>;
+  readonly #process: TestProcess;
   readonly #reports: Report[] = [];
-  readonly #listeners = new Set<() => void>();
-  #isGone = false;
 
   constructor(role: Role, name: string, endpoint: string, ttl: string) {
     this.name = name;
     const program = fileURLToPath(new URL(`./${role}.js`, import.meta.url));
-    this.#child = fork(program, [endpoint, name, ttl], { stdio: ["ignore", "ignore", "inherit", "ipc"] });
-    this.#child.on("message", (message) => {
-      this.#reports.push(message as Report);
-      this.#notify();
-    });
-    this.#exited = new Promise((resolve) => {
-      this.#child.once("exit", () => {
-        this.#isGone = true;
-        this.#notify();
-        resolve();
-      });
-    });
+    this.#process = launchNode([program, endpoint, name, ttl], { ipc: true, stdout: "ignore", stderr: "inherit" });
+    this.#process.child.on("message", (message) => this.#reports.push(message as Report));
   }
 
   get pid(): number {
-    return this.#child.pid ?? 0;
+    return this.#process.pid;
   }
 
   /** How many reports of a kind have come so far. */
@@ -47,63 +34,37 @@ export class Actor {
   /** The report of a kind with this number, waiting for it if it has not come yet. */
   async hears<K extends Report["kind"]>(kind: K, index = 0): Promise<ReportOf<K>> {
     const find = (): Report | undefined => this.#reports.filter((message) => message.kind === kind)[index];
-    const endMs = performance.now() + patienceMs;
-    for (;;) {
-      const found = find();
-      if (found !== undefined) return found as ReportOf<K>;
-      if (this.#isGone) throw new Error(`${this.name} ended before it said "${kind}"`);
-      const leftMs = endMs - performance.now();
-      if (leftMs <= 0) throw new Error(`${this.name} did not say "${kind}" within ${patienceMs} ms`);
-      await this.#news(leftMs);
-    }
+    // The IPC channel closes only after every message has been delivered.
+    const isOver = (): boolean => find() !== undefined || !this.#process.child.connected;
+    await waitFor(`${this.name} reports "${kind}"`, isOver, patienceMs, 1);
+    if (find() === undefined) throw new Error(`${this.name} exited before reporting "${kind}"`);
+    return find() as ReportOf<K>;
   }
 
   tell(order: Order): void {
-    this.#child.send(order);
+    this.#process.child.send(order);
   }
 
   /** Ends it without a word. */
   async kill(): Promise<void> {
-    this.#child.kill("SIGKILL");
-    await this.#exited;
+    await this.#process.kill();
   }
 
   /** Stops it from running, as a long pause of the machine does. */
   freeze(): Promise<void> {
-    return suspend(this.#child);
+    return this.#process.suspend();
   }
 
   thaw(): void {
-    this.#child.kill("SIGCONT");
+    this.#process.resume();
   }
 
   /** Has it leave as it should; true if it did. */
   async leaves(): Promise<boolean> {
     this.tell({ kind: "leave" });
     await this.hears("left");
-    await this.#exited;
-    return this.#child.exitCode === 0;
-  }
-
-  /** For the process's own end, when nothing can be waited for. */
-  killNow(): void {
-    if (!this.#isGone) this.#child.kill("SIGKILL");
-  }
-
-  #notify(): void {
-    for (const listener of [...this.#listeners]) listener();
-  }
-
-  #news(limitMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const done = (): void => {
-        clearTimeout(timer);
-        this.#listeners.delete(done);
-        resolve();
-      };
-      const timer = setTimeout(done, limitMs);
-      this.#listeners.add(done);
-    });
+    const [status] = await this.#process.exited;
+    return status === 0;
   }
 }
 
@@ -111,14 +72,10 @@ export class Actor {
 export class Cast implements AsyncDisposable {
   readonly #endpoint: string;
   readonly #actors: Actor[] = [];
-  readonly #killAll = (): void => {
-    for (const actor of this.#actors) actor.killNow();
-  };
 
   /** @param endpoint Several with commas between. */
   constructor(endpoint: string) {
     this.#endpoint = endpoint;
-    process.on("exit", this.#killAll);
   }
 
   /** @param ttl Of its leases. Default: as short as the story is told best with. */
@@ -130,6 +87,5 @@ export class Cast implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.#actors.map((actor) => actor.kill()));
-    process.removeListener("exit", this.#killAll);
   }
 }

@@ -1,15 +1,15 @@
 // The members that the story plays on: the program that users run, on free ports of this machine, with data directories
 // that go away with them.
-import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { launchNode, type TestProcess } from "../../support/process.ts";
+import { readyText } from "../../support/server-under-test.ts";
 
-const readyText = "ready to serve client requests";
 const startLimitMs = 60_000;
-const stopLimitMs = 5000;
+const stopTimeoutMs = 5000;
 const startAttempts = 3;
 
 interface Plan {
@@ -28,12 +28,7 @@ export class Member implements AsyncDisposable {
   readonly endpoint: string;
   readonly #dataDir = mkdtempSync(join(tmpdir(), "quorate-demo-"));
   readonly #flags: readonly string[];
-  #child: ChildProcess;
-  #exited: Promise<void>;
-  readonly #killNow = (): void => {
-    this.#child.kill("SIGKILL");
-  };
-  #log = "";
+  #process: TestProcess;
 
   private constructor({ name, endpoint, peerUrl }: Plan, initialCluster: string) {
     this.name = name;
@@ -44,13 +39,11 @@ export class Member implements AsyncDisposable {
       ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
       ...["--initial-cluster", initialCluster],
     ];
-    this.#child = this.#spawn();
-    this.#exited = exitOf(this.#child);
-    process.on("exit", this.#killNow);
+    this.#process = this.#launch();
   }
 
-  #spawn(): ChildProcess {
-    return spawn(process.execPath, [quorateProgram, ...this.#flags], { stdio: ["ignore", "ignore", "pipe"] });
+  #launch(): TestProcess {
+    return launchNode([quorateProgram, ...this.#flags], { stopTimeoutMs, maxOutputBytes: 8192 });
   }
 
   /** Starts one and resolves once it serves. */
@@ -70,7 +63,7 @@ export class Member implements AsyncDisposable {
       } catch (error) {
         await Promise.all(members.map((member) => member[Symbol.asyncDispose]()));
         // Another process may have taken the port since it was found free.
-        const isPortTaken = members.some((member) => /EADDRINUSE|address already in use/.test(member.#log));
+        const isPortTaken = members.some((member) => /EADDRINUSE|address already in use/.test(member.#process.output));
         if (attempt === startAttempts || !isPortTaken) throw error;
       }
     }
@@ -78,54 +71,25 @@ export class Member implements AsyncDisposable {
 
   /** Ends it without a word. */
   async kill(): Promise<void> {
-    this.#child.kill("SIGKILL");
-    await this.#exited;
+    await this.#process.kill();
   }
 
   /** Starts it again after its end, with the data that it had. */
   async restart(): Promise<void> {
-    this.#log = "";
-    this.#child = this.#spawn();
-    this.#exited = exitOf(this.#child);
+    this.#process = this.#launch();
     await this.#untilReady();
   }
 
   get pid(): number {
-    return this.#child.pid ?? 0;
+    return this.#process.pid;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const force = setTimeout(this.#killNow, stopLimitMs);
-    this.#child.kill("SIGTERM");
-    await this.#exited;
-    clearTimeout(force);
-    process.removeListener("exit", this.#killNow);
+    await this.#process.stop();
     rmSync(this.#dataDir, { recursive: true, force: true });
   }
 
-  async #untilReady(): Promise<void> {
-    await new Promise<void>((resolve, reject) => {
-      const fail = (why: string): void => reject(new Error(`the member ${why}\n${this.#log}`));
-      const timer = setTimeout(() => fail(`was not ready within ${startLimitMs} ms`), startLimitMs);
-      this.#child.once("error", (error) => fail(`could not be started: ${error.message}`));
-      this.#child.once("exit", (code) => {
-        clearTimeout(timer);
-        fail(`ended with status ${code} before it was ready`);
-      });
-      this.#child.stderr?.setEncoding("utf8").on("data", (text: string) => {
-        // Enough to look back over lines that come in pieces, and to show when something goes wrong.
-        this.#log = (this.#log + text).slice(-8192);
-        if (!this.#log.includes(readyText)) return;
-        clearTimeout(timer);
-        resolve();
-      });
-    });
+  #untilReady(): Promise<void> {
+    return this.#process.waitForOutput(readyText, startLimitMs);
   }
-}
-
-function exitOf(child: ChildProcess): Promise<void> {
-  return new Promise((resolve) => {
-    child.once("error", () => resolve());
-    child.once("exit", () => resolve());
-  });
 }

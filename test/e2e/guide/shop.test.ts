@@ -1,11 +1,10 @@
 // The example system of the guide, as a user starts it: it sells, goes on without the processes that die, and ends in order.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { repositoryRoot } from "../../support/paths.ts";
+import { launchNode } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 
 const program = join(repositoryRoot, "dist", "recipes", "examples", "main.js");
@@ -17,13 +16,9 @@ interface Instance {
 }
 
 test("the shop sells, survives the death of processes, follows its configuration, and ends in order", async () => {
-  const main = spawn(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
-  let output = "";
-  main.stdout.setEncoding("utf8").on("data", (text: string) => {
-    output += text;
-  });
+  const main = launchNode([program], { stderr: "inherit", cleanupSignal: "SIGTERM" });
   const instances = (): readonly Instance[] =>
-    [...output.matchAll(/(\w+) serves at (\S+) \(process (\d+)\)/g)].map(([, service = "", url = "", pid]) => ({
+    [...main.output.matchAll(/(\w+) serves at (\S+) \(process (\d+)\)/g)].map(([, service = "", url = "", pid]) => ({
       service,
       url,
       pid: Number(pid),
@@ -45,7 +40,7 @@ test("the shop sells, survives the death of processes, follows its configuration
     assert.deepEqual(await order(shops[1]!), { number: 3, price: 102 });
     assert.deepEqual(await order(shops[1]!), { number: 4, price: 103 });
 
-    await using client = await connect(/the store is at (\S+)/.exec(output)![1]!);
+    await using client = await connect(/the store is at (\S+)/.exec(main.output)![1]!);
     await client.kv.put("config/shop/discountPercent", "50");
     await waitFor("the discount is given", async () => (await order(shops[1]!)).price < 100);
     await waitFor("everything sold is shipped and counted", async () => {
@@ -54,11 +49,10 @@ test("the shop sells, survives the death of processes, follows its configuration
     });
     await client.close();
 
-    const ended = once(main, "exit");
-    main.kill("SIGTERM");
-    assert.deepEqual(await ended, [0, null]);
-    assert.match(output, /everything has ended\n$/);
+    main.signal("SIGTERM");
+    assert.deepEqual(await main.closed, [0, null]);
+    assert.match(main.output, /everything has ended\n$/);
   } finally {
-    main.kill("SIGTERM");
+    await main.stop();
   }
 });

@@ -1,8 +1,8 @@
 // A program as somebody sees it who started it in a terminal: all that it writes, in one stream, and how it ended.
-import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, openSync, readFileSync } from "node:fs";
+import { launch, type TestProcess } from "../../support/process.ts";
 
-const stopLimitMs = 30_000;
+const stopTimeoutMs = 30_000;
 
 /** A pattern for text in which `…` stands for anything within a line. */
 function patternOf(text: string): RegExp {
@@ -12,8 +12,7 @@ function patternOf(text: string): RegExp {
 
 export class Terminal {
   readonly #output: string;
-  readonly #child: ChildProcess;
-  readonly #ended: Promise<void>;
+  readonly #child: TestProcess;
   /** Characters of the output that have been accounted for. */
   #seen = 0;
 
@@ -22,16 +21,12 @@ export class Terminal {
     this.#output = output;
     const file = openSync(output, "w");
     // A process group of its own, so that what a shell has started ends with it.
-    this.#child = spawn(command, args, { stdio: ["ignore", file, file], env, cwd, detached: true });
+    this.#child = launch(command, args, { stdout: file, stderr: file, env, cwd, detached: true, stopTimeoutMs });
     closeSync(file);
-    this.#ended = new Promise((resolve, reject) => {
-      this.#child.once("exit", () => resolve());
-      this.#child.once("error", reject);
-    });
   }
 
   get isRunning(): boolean {
-    return this.#child.exitCode === null && this.#child.signalCode === null;
+    return this.#child.isRunning;
   }
 
   /** What it wrote and nobody has accounted for yet. */
@@ -54,16 +49,9 @@ export class Terminal {
   /** Ends it as a service manager does, unless it has ended. Resolves with what is wrong with its end, if something is. */
   async stop(): Promise<string | undefined> {
     const isAsked = this.isRunning;
-    if (isAsked) this.#kill("SIGTERM");
-    const timer = setTimeout(() => this.#kill("SIGKILL"), stopLimitMs);
-    await this.#ended;
-    clearTimeout(timer);
-    const { exitCode, signalCode } = this.#child;
+    const [exitCode, signalCode] = await this.#child.stop();
+    if (this.#child.spawnError !== undefined) throw this.#child.spawnError;
     if (exitCode === 0 || (isAsked && signalCode === "SIGTERM")) return undefined;
     return `ended with ${signalCode ?? `status ${exitCode}`}`;
-  }
-
-  #kill(signal: NodeJS.Signals): void {
-    if (this.#child.pid !== undefined && this.isRunning) process.kill(-this.#child.pid, signal);
   }
 }

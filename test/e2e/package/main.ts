@@ -1,10 +1,10 @@
 // `npm run test:package`: both packages, as they would be published, with the runtimes, test runners and compilers that people
 // have. Takes some 400 MB from the registry, so it is no part of the tests. Words choose projects: `-- deno jest`.
-import { spawn } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
+import { launch } from "../../support/process.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { endpointVariable } from "./programs.ts";
 import { type Project, projects } from "./projects.ts";
@@ -19,26 +19,14 @@ interface Ran {
 
 async function run(folder: string, command: readonly string[], environment: NodeJS.ProcessEnv = {}): Promise<Ran> {
   const [program = "", ...args] = command;
-  const child = spawn(program, args, {
+  const child = launch(program, args, {
     cwd: folder,
-    timeout: runMsMax,
+    timeoutMs: runMsMax,
     shell: process.platform === "win32",
     env: { ...process.env, ...environment },
   });
-  let output = "";
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding("utf8").on("data", (text: string) => {
-      output += text;
-    });
-  }
-  const status = await new Promise((resolve) => {
-    child.once("error", (error) => {
-      output += error.message;
-      resolve(undefined);
-    });
-    child.once("close", resolve);
-  });
-  return { isGood: status === 0, output };
+  const [status] = await child.closed;
+  return { isGood: status === 0, output: child.output };
 }
 
 async function mustRun(folder: string, command: readonly string[]): Promise<string> {

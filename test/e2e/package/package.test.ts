@@ -1,12 +1,13 @@
 // The packages as programs meet them: CommonJS with and without Node's require(esm), modules, and TypeScript's ways to
 // resolve. `npm run test:package` tries more runtimes, runners and compilers, with what it takes from the registry.
 import assert from "node:assert/strict";
-import { type SpawnSyncReturns, spawn, spawnSync } from "node:child_process";
+import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { repositoryRoot } from "../../support/paths.ts";
+import { launchNode } from "../../support/process.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import {
   endpointVariable,
@@ -41,17 +42,12 @@ after(async () => {
 
 async function run(file: string, text: string, flags: readonly string[] = []): Promise<void> {
   writeFileSync(join(scratch, file), text);
-  const child = spawn(process.execPath, [...flags, file], {
+  const child = launchNode([...flags, file], {
     cwd: scratch,
     env: { ...process.env, [endpointVariable]: server.endpoint },
   });
-  let output = "";
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding("utf8").on("data", (part: string) => {
-      output += part;
-    });
-  }
-  const status = await new Promise((resolve) => child.once("close", resolve));
+  const [status] = await child.closed;
+  const { output } = child;
   // Nothing else: neither an error nor a warning about how the package is loaded.
   assert.deepEqual({ status, output }, { status: 0, output: "done\n" });
 }

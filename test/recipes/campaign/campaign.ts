@@ -1,9 +1,9 @@
 // A campaign: workers that fight over a few locks while everything is done to them and to the server, and a referee who
 // counts what was lost. Faults are drawn from a seed; what they meet is not, so a seed repeats the weather, not the run.
-import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
+import { launchNode, type TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest, Target } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
@@ -73,8 +73,7 @@ class Worker {
   readonly #order: Omit<WorkerOrder, "endpoint">;
   readonly #onMessage: (message: FromWorker, worker: Worker) => void;
   readonly proxy: TcpProxy;
-  #child: ChildProcess | undefined;
-  #exited: Promise<void> = Promise.resolve();
+  #process: TestProcess | undefined;
   isStopped = false;
 
   constructor(
@@ -90,39 +89,27 @@ class Worker {
   start(seed: number): void {
     const order: WorkerOrder = { ...this.#order, endpoint: this.proxy.endpoint, seed };
     const program = fileURLToPath(new URL("./worker.js", import.meta.url));
-    const child = fork(program, [JSON.stringify(order)], { stdio: ["ignore", "ignore", "inherit", "ipc"] });
-    this.#child = child;
-    child.on("message", (message) => this.#onMessage(message as FromWorker, this));
-    const killWithUs = (): void => {
-      child.kill("SIGKILL");
-    };
-    process.on("exit", killWithUs);
-    this.#exited = new Promise((resolve) => {
-      child.once("exit", () => {
-        process.removeListener("exit", killWithUs);
-        resolve();
-      });
-    });
+    this.#process = launchNode([program, JSON.stringify(order)], { ipc: true, stdout: "ignore", stderr: "inherit" });
+    this.#process.child.on("message", (message) => this.#onMessage(message as FromWorker, this));
   }
 
   send(message: ToWorker): void {
     // One that has just been killed hears nothing, and that is as it should be.
-    if (this.#child?.connected) this.#child.send(message, () => undefined);
+    if (this.#process?.child.connected) this.#process.child.send(message, () => undefined);
   }
 
   stop(): void {
     this.isStopped = true;
-    this.#child?.kill("SIGSTOP");
+    this.#process?.signal("SIGSTOP");
   }
 
   continue(): void {
     this.isStopped = false;
-    this.#child?.kill("SIGCONT");
+    this.#process?.signal("SIGCONT");
   }
 
   async kill(): Promise<void> {
-    this.#child?.kill("SIGKILL");
-    await this.#exited;
+    await this.#process?.kill();
   }
 
   /** Has it end; by force if it takes too long. */
@@ -130,9 +117,7 @@ class Worker {
     this.continue();
     this.proxy.heal();
     this.send({ kind: "end" });
-    const force = setTimeout(() => this.#child?.kill("SIGKILL"), 8000);
-    await this.#exited;
-    clearTimeout(force);
+    await this.#process?.waitForExit(8000);
   }
 }
 

@@ -1,6 +1,5 @@
 // Real members on full and hanging disks: they say so, give up leadership, can be backed up, and recover.
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { existsSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -9,6 +8,7 @@ import { openState, restoreInto } from "../../server/backup/restored.ts";
 import { fill } from "../../support/fill.ts";
 import { isLongRun } from "../../support/iterations.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { type RunResult, run } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 import { DataVolume } from "./cluster/data-volume.ts";
@@ -36,13 +36,9 @@ async function prepare(cluster: Cluster): Promise<ClusterMember> {
 const connectTo = (...members: ClusterMember[]): Promise<Client> =>
   connect({ endpoints: members.map(({ endpoint }) => endpoint), credentials, requestTimeout: "30s" });
 
-function quorate({ endpoint }: ClusterMember, ...args: string[]): Promise<{ status: unknown; output: string }> {
+function quorate({ endpoint }: ClusterMember, ...args: string[]): Promise<RunResult> {
   const flags = [`--endpoints=${endpoint}`, "--user=root:secret", "--command-timeout=60s", "--dial-timeout=30s"];
-  return new Promise((resolve) => {
-    execFile(process.execPath, [quorateProgram, ...args, ...flags], (error, stdout, stderr) =>
-      resolve({ status: error === null ? 0 : error.code, output: stdout + stderr }),
-    );
-  });
+  return run(process.execPath, [quorateProgram, ...args, ...flags]);
 }
 
 async function get({ endpoint }: ClusterMember, path: string): Promise<string> {

@@ -95,7 +95,7 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
   const answer = createClient(MaintenanceDefinition, channel).defragment({});
   answer.catch(() => undefined);
   await waitFor("new files are there, whole or not", () => readdirSync(store).some((name) => name.startsWith("gen-2")));
-  killed.child.kill("SIGKILL");
+  killed.child.signal("SIGKILL");
   await killed.ended;
   channel.close();
 

@@ -34,7 +34,7 @@ test("idle connections, more than the process may have files open, cost the memb
   await wire.kv.compact({ revision: header!.revision, physical: true });
   assert.equal((await wire.kv.range({ key: Buffer.from("before") })).count, 1n);
   wire.close();
-  assert.equal(member.child.exitCode, null, member.log());
+  assert(member.child.isRunning, member.log());
 });
 
 test("every port has a share, and the member a reserve", () => {

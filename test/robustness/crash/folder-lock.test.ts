@@ -1,12 +1,12 @@
 // One process has a data directory at a time, wherever the others run, and the next one gets it as soon as it is dead.
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
-import { once } from "node:events";
+import { spawnSync } from "node:child_process";
 import { lstatSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { FolderLockedError, lockFolder, type Surroundings } from "../../../server/datadir/dir-lock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
+import { launch, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
@@ -24,7 +24,7 @@ const program = `
 `;
 
 interface Contender {
-  readonly child: ChildProcess;
+  readonly child: TestProcess;
   /** "has it", or why not. */
   readonly word: string;
 }
@@ -32,15 +32,15 @@ interface Contender {
 /** Another process that wants the folder, and keeps it until it is killed. */
 async function contend(t: TestContext, folder: string, around: readonly string[] = []): Promise<Contender> {
   const command = [...around, process.execPath, "--input-type=module", "-e", program, folder];
-  const child = spawn(command[0]!, command.slice(1), { stdio: ["ignore", "pipe", "inherit"] });
-  t.after(() => child.kill("SIGKILL"));
-  const [chunk] = await once(child.stdout!.setEncoding("utf8"), "data");
-  return { child, word: String(chunk).trim() };
+  const child = launch(command[0]!, command.slice(1), { stderr: "inherit" });
+  t.after(() => child.kill());
+  await child.waitForOutput("\n");
+  return { child, word: child.stdout.trim() };
 }
 
 async function kill({ child }: Contender): Promise<void> {
-  child.kill("SIGKILL");
-  await once(child, "close");
+  child.signal("SIGKILL");
+  await child.closed;
 }
 
 test("a folder is one process's until that one is dead, and then at once the next one's", async (t) => {

@@ -105,11 +105,11 @@ test("a full disk: writes are refused, reads and deletes go on, nothing is lost,
   await assertHolds(wire, keys);
 
   // A crash meanwhile, and a start without room.
-  member.child.kill("SIGKILL");
+  member.child.signal("SIGKILL");
   await member.ended;
   wire.close();
   member = await startProcess(t, dataDir);
-  assert.equal(member.child.exitCode, null, member.log());
+  assert(member.child.isRunning, member.log());
   wire = openWire(member.url);
   await assertHolds(wire, keys);
   for (const key of await putUntilRefused(wire, "again ")) keys.add(key);
@@ -121,7 +121,7 @@ test("a full disk: writes are refused, reads and deletes go on, nothing is lost,
   for (let i = 0; i < 20; i++) await wire.kv.put({ key: bytes(`later ${i}`), value: contentFor(`later ${i}`) });
   await assertHolds(wire, keys);
   wire.close();
-  member.child.kill("SIGTERM");
+  member.child.signal("SIGTERM");
   assert.equal((await member.ended).signal, "SIGTERM");
 
   member = await startProcess(t, dataDir);

@@ -8,7 +8,6 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { contentOf, startLocalMember } from "../../support/local-member.ts";
-import { suspend } from "../../support/suspend.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { sleep } from "../../support/wait.ts";
 import { openWire } from "../../support/wire.ts";
@@ -90,13 +89,13 @@ test("a data directory that is in use is refused with status 1, and its holder d
   const dataDir = join(tempDir(t), "d");
   const holder = await startProcess(t, dataDir);
   // It must not change anything by itself meanwhile; its lock holds while it stands still.
-  await suspend(holder.child);
+  await holder.child.suspend();
   const before = contentOf(dataDir);
   const second = await endOf(await startProcess(t, dataDir));
   assert.deepEqual([second.status, second.signal], [1, null]);
   assert.match(linesOf(second.log).at(-1)?.msg ?? "", new RegExp(`in use by process ${holder.child.pid}`));
   assert.equal(contentOf(dataDir), before);
-  holder.child.kill("SIGCONT");
+  holder.child.signal("SIGCONT");
   const wire = openWire(holder.url);
   await wire.kv.put({ key: bytes("a"), value: bytes("x") });
   wire.close();

@@ -1,8 +1,9 @@
 // A member as a process of its own, of which the test wants to see how it ends and what it says.
-import { type ChildProcess, spawn } from "node:child_process";
 import type { TestContext } from "node:test";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { launch, type TestProcess } from "../../support/process.ts";
+import { readyText } from "../../support/server-under-test.ts";
 
 export interface Ended {
   readonly status: number | null;
@@ -12,14 +13,12 @@ export interface Ended {
 }
 
 export interface ProcessMember {
-  readonly child: ChildProcess;
+  readonly child: TestProcess;
   readonly url: string;
   readonly peerUrl: string;
   readonly ended: Promise<Ended>;
   log(): string;
 }
-
-const readyText = "ready to serve client requests";
 
 /**
  * Starts a member and resolves once it serves, or has ended.
@@ -35,20 +34,11 @@ export async function startProcess(t: TestContext, dataDir: string, openFilesMax
   ];
   const limit = openFilesMax === undefined ? "" : `ulimit -n ${openFilesMax} && `;
   const command = [process.execPath, quorateProgram, ...flags];
-  const child = spawn("sh", ["-c", `${limit}exec "$@"`, "sh", ...command], { stdio: ["ignore", "ignore", "pipe"] });
-  t.after(() => child.kill("SIGKILL"));
-  let log = "";
-  const ended = new Promise<Ended>((resolve) => {
-    child.once("close", (status, signal) => resolve({ status, signal, log }));
-  });
-  const ready = new Promise<void>((resolve) => {
-    child.stderr!.setEncoding("utf8").on("data", (chunk: string) => {
-      log += chunk;
-      if (log.includes(readyText)) resolve();
-    });
-  });
-  await Promise.race([ready, ended]);
-  return { child, url, peerUrl, ended, log: () => log };
+  const child = launch("sh", ["-c", `${limit}exec "$@"`, "sh", ...command]);
+  t.after(() => child.kill());
+  const ended = child.closed.then(([status, signal]) => ({ status, signal, log: child.stderr }));
+  await child.waitForOutput(() => child.stderr.includes(readyText) || !child.isRunning);
+  return { child, url, peerUrl, ended, log: () => child.stderr };
 }
 
 /** The lines of a log, without those that a runtime may write between them. */

@@ -1,11 +1,10 @@
 // Bugs in the recipes are found by the tests that are there for them anyway. Each run draws a few; `npm run test:long` hunts all.
-import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { copyFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { describe, test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
 import { isLongRun, iterations } from "../../support/iterations.ts";
+import { launchNode } from "../../support/process.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { mutateEach } from "./mutate.ts";
 import { recipeMutants } from "./recipes.ts";
@@ -31,22 +30,14 @@ describe(`planted bugs in recipes, seed ${seed}`, { concurrency: 2 }, () => {
       copyFileSync(new URL(`../../../${path}`, import.meta.url), planted);
       const args = ["--test-reporter=tap", `--test-name-pattern=${name}`, planted.pathname];
       // A group of its own, so that its servers end with it however it ends.
-      const child = spawn(process.execPath, args, { env, detached: true, stdio: ["ignore", "pipe", "inherit"] });
-      const end = (): void => {
-        if (child.exitCode === null && child.signalCode === null) process.kill(-(child.pid ?? 0), "SIGKILL");
-      };
-      process.once("exit", end);
-      let output = "";
-      // By its name: a file that could not be run has found nothing.
-      const found = new RegExp(`not ok \\d+ - ${name}`);
-      child.stdout.setEncoding("utf8").on("data", (text: string) => {
-        output += text;
-        // What a failed test leaves behind may keep its process alive.
-        if (found.test(output)) end();
-      });
-      await new Promise((resolve) => child.once("exit", resolve));
-      process.removeListener("exit", end);
-      assert.match(output, found);
+      const child = launchNode(args, { env, detached: true, stderr: "inherit" });
+      try {
+        // Match the title: a test file that fails to load does not kill the mutant.
+        await child.waitForOutput(new RegExp(`not ok \\d+ - ${name}`), 600_000);
+      } finally {
+        // A failed test may leak handles that keep its process alive.
+        await child.kill();
+      }
     });
   }
 });

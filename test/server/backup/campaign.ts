@@ -16,6 +16,7 @@ import { Histogram } from "../../bench/lib/histogram.ts";
 import { Progress } from "../../bench/lib/progress.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
+import { sleep } from "../../support/wait.ts";
 import { fileOf, writtenFile } from "../bbolt/memory-file.ts";
 import { assertSame, findBothSides, run, save, startFrom } from "./move.ts";
 import { withDigest } from "./restored.ts";
@@ -142,7 +143,7 @@ interface FullServer {
 /** Saves a snapshot of a full store while others write, and says what they noticed. */
 async function saveUnderWrites({ name, server, client, saver }: FullServer, path: string): Promise<Disturbance> {
   const pid = server.pid as number;
-  const pause = () => new Promise((resolve) => setTimeout(resolve, steadySeconds * 1000));
+  const pause = () => sleep(steadySeconds * 1000);
   const alone = await underWrites(client, pause);
   console.log(`${name}: puts without a snapshot: ${describe(alone.latencies)} (half, 99 of 100, all)`);
   const before = memoryOf(pid);

@@ -1,9 +1,9 @@
 // Moves data between members of ours and genuine etcd servers, by the commands that a person would type.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { join } from "node:path";
 import type { Client } from "../../../sdk/index.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { describeExit, launch } from "../../support/process.ts";
 import { findEtcd, type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
 
 /** Both programs and etcd's two tools; undefined, and said so, where there is no etcd. */
@@ -31,23 +31,15 @@ export function findBothSides(): BothSides | undefined {
 }
 
 /** Runs a program to its end, which must be a good one. Returns what it wrote to standard output. */
-export function run(command: readonly string[], onStart: (pid: number) => void = () => undefined): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const child = spawn(command[0] as string, command.slice(1));
-    onStart(child.pid ?? 0);
-    let [stdout, stderr] = ["", ""];
-    child.stdout.on("data", (chunk: Buffer) => {
-      stdout += chunk.toString();
-    });
-    child.stderr.on("data", (chunk: Buffer) => {
-      stderr += chunk.toString();
-    });
-    child.once("error", reject);
-    child.once("close", (status) => {
-      if (status === 0) resolve(stdout);
-      else reject(new Error(`${command.join(" ")} ended with ${status}: ${stderr}`));
-    });
-  });
+export async function run(
+  command: readonly string[],
+  onStart: (pid: number) => void = () => undefined,
+): Promise<string> {
+  const child = launch(command[0] as string, command.slice(1));
+  onStart(child.pid);
+  const exit = await child.closed;
+  if (exit[0] !== 0) throw new Error(`${command.join(" ")} exited with ${describeExit(exit)}: ${child.stderr}`);
+  return child.stdout;
 }
 
 /** Saves a snapshot of a running server with one side's tools. */

@@ -1,11 +1,10 @@
 // Threads of a member that runs inside a program which was typed on the command line.
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { promisify } from "node:util";
+import { mustRun } from "../../support/process.ts";
 
 const program = `
   const { LmdbStore } = await import(process.env.SERVER + "storage/lmdb-store.js");
@@ -22,7 +21,7 @@ test("a store in a typed program is written", async () => {
   try {
     const env = { ...process.env, FOLDER: folder, SERVER: new URL("../../../server/", import.meta.url).href };
     const words = ["--input-type=module", "--eval", program];
-    const { stdout } = await promisify(execFile)(process.execPath, words, { env });
+    const { stdout } = await mustRun(process.execPath, words, { env });
     assert.match(stdout, /^stored$/m);
   } finally {
     rmSync(folder, { recursive: true, force: true });

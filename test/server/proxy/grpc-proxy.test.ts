@@ -71,7 +71,7 @@ test("many watches of a range are one at the member, and each gets everything fr
   const expected = await read(direct.watch(keys, { ...options, startRevision: first }), 21);
   for (const watch of live) assert.deepEqual(await read(watch, 20), expected.slice(1));
   for (const watch of late) assert.deepEqual(await read(watch, 21), expected);
-  await waitFor("the condition holds", async () => (await watchers()) <= 2); // One is the test's own.
+  await waitFor("the watches are coalesced", async () => (await watchers()) <= 2); // One is the test's own.
   await direct.kv.delete("a/1");
   for (const watch of [...live, ...late]) assert.deepEqual(await read(watch, 1), [`delete a/1 ${first + 21n}`]);
   assert((await metric(proxy.url, "/proxy/metrics", "etcd_grpc_proxy_events_coalescing_total")) >= 180);
@@ -181,7 +181,7 @@ test("a client that does not read holds up nobody, and gets all of it later", as
     assert.equal((await read(other, 1)).length, 1);
   }
   call.resume();
-  await waitFor("the condition holds", async () => seen.length >= expected.length);
+  await waitFor("all events arrive", async () => seen.length >= expected.length);
   assert.deepEqual(seen, expected);
   call.cancel();
 });
@@ -195,7 +195,7 @@ test("proxies tell clients of one another, and answer for the cluster's health",
       resolver: { prefix: "proxies", ttlSeconds: 10 },
     });
   const [one] = [await start("one:1"), await start("two:2")];
-  await waitFor("the condition holds", async () => (await direct.kv.count({ prefix: "proxies/" })) === 2);
+  await waitFor("both proxies are registered", async () => (await direct.kv.count({ prefix: "proxies/" })) === 2);
   const { members } = await (await connectTo(t, one.url)).cluster.list();
   assert.deepEqual(
     members.map(({ name, clientUrls }) => [name, ...clientUrls]),

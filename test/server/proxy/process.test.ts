@@ -1,12 +1,12 @@
 // `gateway start` and `grpc-proxy start` as processes: what they say when they serve, that they serve, and how they end.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { cleanEnvironment, runInProcess } from "../../e2e/cli/run-program.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { quorateProgram } from "../../support/paths.ts";
+import { launchNode } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
 async function serves(
@@ -28,25 +28,17 @@ async function serves(
     address,
     ...flags,
   ];
-  const child = spawn(process.execPath, args, { env: cleanEnvironment(), stdio: ["ignore", "ignore", "pipe"] });
-  t.after(() => child.kill("SIGKILL"));
-  const ended = new Promise((resolve) => child.once("exit", (status, signal) => resolve(status ?? signal)));
-  let log = "";
-  await new Promise<void>((resolve, reject) => {
-    child.stderr.setEncoding("utf8").on("data", (text: string) => {
-      log += text;
-      if (log.includes(readyText)) resolve();
-    });
-    void ended.then((how) => reject(new Error(`ended with ${how}: ${log}`)));
-  });
+  await using child = launchNode(args, { env: cleanEnvironment() });
+  await child.waitForOutput(readyText);
   {
     await using client = await connect(`http://${address}`);
     await client.kv.put("a", "1");
     assert.equal((await client.kv.get("a"))?.value, "1");
   }
-  child.kill("SIGTERM");
-  assert.equal(await ended, "SIGTERM");
-  for (const line of log.trim().split("\n")) assert.notEqual((JSON.parse(line) as { level: string }).level, "error");
+  child.signal("SIGTERM");
+  assert.deepEqual(await child.closed, [null, "SIGTERM"]);
+  for (const line of child.stderr.trim().split("\n"))
+    assert.notEqual((JSON.parse(line) as { level: string }).level, "error");
 }
 
 test("gateway start", (t) => serves(t, "gateway", "ready to proxy client requests"));

@@ -9,6 +9,7 @@ import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
 import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
+import { sleep } from "../../support/wait.ts";
 import { NaiveTables, textOf } from "./naive-tables.ts";
 import { type StoreKind, type StorePlace, storeKinds } from "./stores.ts";
 
@@ -222,7 +223,7 @@ for (const kind of storeKinds) {
             await undefined;
             assert.equal(countAll(), rows);
           }
-          await new Promise((resolve) => setTimeout(resolve));
+          await sleep(1);
           // The writer thread goes on while this one stands still: it may be done before anybody here knows.
           if (round % 4 === 0) standStill(20);
           assert.equal(countAll(), rows);

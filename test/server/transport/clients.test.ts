@@ -1,15 +1,15 @@
 // Clients that others wrote, against this transport: etcdctl (Go), @grpc/grpc-js, npm's etcd3, curl, h2load and h2spec.
 // Programs that are not installed are left out, and the test says so.
 import assert from "node:assert/strict";
-import { execFile, spawn, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { promisify } from "node:util";
 import { Client, credentials, Metadata, status } from "@grpc/grpc-js";
 import { Etcd3 } from "etcd3";
-import { sleep } from "../../support/wait.ts";
+import { launch, mustRun } from "../../support/process.ts";
+import { waitFor } from "../../support/wait.ts";
 import { checkMember } from "./h2spec/check-member.ts";
 import { findH2spec } from "./h2spec/find-h2spec.ts";
 import { TestPki } from "./support/certificates.ts";
@@ -18,8 +18,6 @@ import { findProgram } from "./support/member.ts";
 import { createTestMux } from "./support/test-mux.ts";
 import { addTinyKv } from "./support/tiny-kv.ts";
 import { grpcMessage } from "./support/wire.ts";
-
-const run = promisify(execFile);
 
 /** Whether a program is there; if not, says that the test was left out. */
 function isInstalled(t: TestContext, program: string, argument: string): boolean {
@@ -43,7 +41,7 @@ test("clients: etcdctl puts, gets, watches and keeps leases alive, with TLS and 
   const env = { ...process.env, ETCDCTL_API: "3" };
   for (const globals of [[`--endpoints=${plain.url}`], [`--endpoints=${secure.url}`, ...tls]]) {
     const etcdctl = async (...args: string[]): Promise<string> =>
-      (await run(program, [...globals, ...args], { env })).stdout;
+      (await mustRun(program, [...globals, ...args], { env })).stdout;
     assert.equal(await etcdctl("put", "a/key", "a value"), "OK\n");
     assert.equal(await etcdctl("get", "a/key"), "a/key\na value\n");
     assert.equal((await etcdctl("put", "large", "v".repeat(100_000))).trim(), "OK");
@@ -51,14 +49,9 @@ test("clients: etcdctl puts, gets, watches and keeps leases alive, with TLS and 
     await assert.rejects(etcdctl("del", "a/key"), /unknown method DeleteRange for service etcdserverpb\.KV/);
     assert.match(await etcdctl("lease", "grant", "60"), /granted with TTL\(60s\)/);
     assert.match(await etcdctl("lease", "keep-alive", "--once", "4d"), /keepalived with TTL\(10\)/);
-    const watch = spawn(program, [...globals, "watch", "a/key"], { env });
-    let seen = "";
-    watch.stdout.on("data", (chunk: Buffer) => {
-      seen += chunk.toString();
-    });
-    for (let i = 0; !seen.includes("a/key\n"); i++) await etcdctl("put", "a/key", `value ${i}`);
-    watch.kill();
-    assert.match(seen, /^PUT\na\/key\nvalue \d+\n/);
+    await using watch = launch(program, [...globals, "watch", "a/key"], { env });
+    for (let i = 0; !watch.stdout.includes("a/key\n"); i++) await etcdctl("put", "a/key", `value ${i}`);
+    assert.match(watch.stdout, /^PUT\na\/key\nvalue \d+\n/);
   }
 });
 
@@ -139,7 +132,7 @@ test("clients: @grpc/grpc-js with large messages, deadlines and a thousand strea
   }
   assert.equal((await client.unary({ text: "still there" })).text, "still there");
   const ended = () => open.journal.events.filter((event) => event === "chat ended").length;
-  while (ended() < 1_000) await sleep(5);
+  await waitFor("all calls have finished", () => ended() >= 1_000);
   client.close();
 });
 
@@ -148,9 +141,9 @@ test("clients: curl over HTTP/1.1 and HTTP/2", async (t) => {
   await using open = createTestMux();
   const { url } = await open.listen("http://127.0.0.1:0");
   for (const option of ["--http1.1", "--http2-prior-knowledge", "--http2"]) {
-    const { stdout } = await run("curl", ["-sS", option, "-d", "body", "-w", " %{http_code}", `${url}/echo`]);
+    const { stdout } = await mustRun("curl", ["-sS", option, "-d", "body", "-w", " %{http_code}", `${url}/echo`]);
     assert.match(stdout, /"method":"POST".*"body":"body"} 200$/, option);
-    const large = await run("curl", ["-sS", option, `${url}/large`], { maxBuffer: 1e8 });
+    const large = await mustRun("curl", ["-sS", option, `${url}/large`]);
     assert.equal(large.stdout.length, 3_000_000, option);
   }
 });
@@ -170,7 +163,7 @@ test("clients: h2load, with many connections and streams", async (t) => {
     ] as const) {
       const headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"];
       const shape = ["-n", "4000", "-c", String(connections), "-m", String(streams)];
-      const { stdout } = await run("h2load", [...shape, "-d", body, ...headers, `${url}/test.Echo/Unary`]);
+      const { stdout } = await mustRun("h2load", [...shape, "-d", body, ...headers, `${url}/test.Echo/Unary`]);
       assert.match(stdout, /4000 succeeded, 0 failed, 0 errored/);
     }
   } finally {

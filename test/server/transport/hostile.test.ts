@@ -8,7 +8,7 @@ import { runInNewContext } from "node:vm";
 import { createChannel, createClient } from "nice-grpc";
 import { errorCode, frameFlag, frameType } from "../../../server/transport/http2-constants.ts";
 import type { TransportLimits } from "../../../server/transport/limits.ts";
-import { sleep } from "../../support/wait.ts";
+import { sleep, waitFor } from "../../support/wait.ts";
 import { type Attack, attacksOn } from "./support/attacks.ts";
 import { createEchoService, createJournal, EchoDefinition } from "./support/echo-service.ts";
 import { MemoryLink } from "./support/memory-link.ts";
@@ -294,7 +294,7 @@ test("hostile: all attacks at once, over and over, and honest clients do not not
   isOver = true;
   await Promise.all(attackers);
   channel.close();
-  while (mux.mux.connectionCount > 0) await sleep(10);
+  await waitFor("all connections are closed", () => mux.mux.connectionCount === 0);
   await sleep(50);
   const grown = memoryBytes() - before;
   assert(grown < 150 * 1024 * 1024, `${Math.round(grown / 1024 / 1024)} MiB more than before the attacks`);

@@ -9,13 +9,13 @@ import { connect as connectTls } from "node:tls";
 import { ClientError, connect } from "../../../sdk/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
+import { readyText } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type CertificateFiles, TestPki } from "./support/certificates.ts";
 import { logLines, planMember, startCluster, startMember } from "./support/member.ts";
 
 const names = ["m1", "m2", "m3"] as const;
 const hosts = ["127.0.0.1"];
-const readyText = "ready to serve client requests";
 
 /** What each member has under a key, without asking the others. */
 async function valuesOf(members: readonly ServerUnderTest[], key: string): Promise<readonly (string | undefined)[]> {

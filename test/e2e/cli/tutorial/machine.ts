@@ -1,8 +1,8 @@
 // A member as a tutorial runs it: from a configuration file, with its data, its log and its words in files of its own.
-import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { sleep } from "../../../support/wait.ts";
+import { launch, type TestProcess } from "../../../support/process.ts";
+import { waitFor } from "../../../support/wait.ts";
 import { cleanEnvironment } from "../run-program.ts";
 
 /** What differs between our server and etcd. */
@@ -31,8 +31,7 @@ export class Machine {
   readonly options: MachineOptions;
   readonly #program: ServerProgram;
   readonly #logFile: string;
-  #child: ChildProcess | undefined;
-  #ended: Promise<void> = Promise.resolve();
+  #child: TestProcess | undefined;
 
   constructor(program: ServerProgram, options: MachineOptions) {
     this.#program = program;
@@ -46,43 +45,21 @@ export class Machine {
     const file = join(folder, `${name}.yaml`);
     writeFileSync(file, this.#config());
     const { command, env } = this.#program;
-    const child = spawn(command[0], [...command.slice(1), "--config-file", file], {
-      stdio: ["ignore", "ignore", "pipe"],
-      env: { ...cleanEnvironment(), ...env },
-    });
+    const args = [...command.slice(1), "--config-file", file];
+    const child = launch(command[0], args, { env: { ...cleanEnvironment(), ...env }, stopTimeoutMs });
     this.#child = child;
-    let words = "";
-    child.stderr!.on("data", (chunk: Buffer) => {
-      words += chunk.toString();
-    });
-    const killWithUs = (): boolean => child.kill("SIGKILL");
-    process.on("exit", killWithUs);
-    let hasEnded = false;
-    this.#ended = new Promise((resolve) => {
-      child.once("close", () => {
-        hasEnded = true;
-        process.removeListener("exit", killWithUs);
-        resolve();
-      });
-    });
-    const deadline = performance.now() + startTimeoutMs;
-    while (!this.#log().includes("ready to serve client requests")) {
-      if (hasEnded || performance.now() > deadline) throw new Error(`${name} does not serve: ${words}${this.#log()}`);
-      await sleep(20);
-    }
+    const isReady = (): boolean => this.#log().includes("ready to serve client requests");
+    await waitFor(`${name} serves or exits`, () => isReady() || !child.isRunning, startTimeoutMs, 20);
+    if (!isReady()) throw new Error(`failed to start ${name}: ${child.output}${this.#log()}`);
   }
 
   async stop(): Promise<void> {
-    this.#child?.kill("SIGTERM");
-    const timer = setTimeout(() => this.#child?.kill("SIGKILL"), stopTimeoutMs);
-    await this.#ended;
-    clearTimeout(timer);
+    await this.#child?.stop();
   }
 
   /** Ends it at once; nothing in its data matters any more. */
   async kill(): Promise<void> {
-    this.#child?.kill("SIGKILL");
-    await this.#ended;
+    await this.#child?.kill();
   }
 
   #log(): string {

@@ -1,12 +1,11 @@
 // Types the lines of session.txt, either with quorate or with etcd's programs, and says what each of them answered.
-import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { splitWords } from "../../../../server/cli/client/txn-words.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram, repositoryRoot } from "../../../support/paths.ts";
-import { sleep } from "../../../support/wait.ts";
+import { launch, type TestProcess } from "../../../support/process.ts";
 import { type Answered, answeredBy } from "../etcdctl-rows.ts";
 import { cleanEnvironment, type Ended, patience, runInProcess, runProgram, runQuorate } from "../run-program.ts";
 import { curl } from "./curl.ts";
@@ -171,7 +170,7 @@ export class Session implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#background?.child.kill("SIGKILL");
+    await this.#background?.child.kill();
     await Promise.all([...this.#machines.values()].map((machine) => machine.kill()));
     rmSync(this.#folder, { recursive: true, force: true });
   }
@@ -179,32 +178,21 @@ export class Session implements AsyncDisposable {
 
 /** A program that goes on until it is interrupted. */
 class Running {
-  readonly child: ChildProcess;
-  #stdout = "";
-  #stderr = "";
+  readonly child: TestProcess;
 
   constructor([program, ...before]: readonly string[], args: readonly string[]) {
-    this.child = spawn(program!, [...before, ...args], { env: { ...cleanEnvironment(), ...patience } });
-    this.child.stdout!.setEncoding("utf8").on("data", (chunk: string) => {
-      this.#stdout += chunk;
-    });
-    this.child.stderr!.setEncoding("utf8").on("data", (chunk: string) => {
-      this.#stderr += chunk;
-    });
+    this.child = launch(program!, [...before, ...args], { env: { ...cleanEnvironment(), ...patience } });
   }
 
   /** Interrupts it when it has written that much, or after a minute. */
   async lines(count: number): Promise<Omit<Ended, "signal">> {
-    const deadline = performance.now() + 60_000;
-    const isRunning = (): boolean => this.child.exitCode === null && this.child.signalCode === null;
-    while (this.#stdout.split("\n").length <= count && isRunning() && performance.now() < deadline) await sleep(10);
-    if (isRunning()) {
-      const ended = new Promise((resolve) => this.child.once("close", resolve));
-      this.child.kill("SIGINT");
-      await ended;
-    }
-    const shown = this.#stdout.split("\n").slice(0, count).join("\n");
-    return { status: 0, stdout: Buffer.from(shown), stderr: this.#stderr };
+    const { child } = this;
+    // Missing lines are reported by the comparison of the output.
+    await child.waitForOutput(() => child.stdout.split("\n").length > count).catch(() => undefined);
+    child.signal("SIGINT");
+    await child.closed;
+    const shown = child.stdout.split("\n").slice(0, count).join("\n");
+    return { status: 0, stdout: Buffer.from(shown), stderr: child.stderr };
   }
 }
 

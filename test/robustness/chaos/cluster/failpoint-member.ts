@@ -3,12 +3,13 @@
 // clock jumps by an hour, forth and back.
 import type { DiskFile } from "../../../../server/lib/disk.ts";
 import { systemDisk } from "../../../../server/lib/system-disk.ts";
+import { sleep } from "../../../support/wait.ts";
 
 const blockMs = 2000;
 const slowMs = 500;
 let isSlow = false;
 
-const delay = (): Promise<void> => (isSlow ? new Promise((resolve) => setTimeout(resolve, slowMs)) : Promise.resolve());
+const delay = (): Promise<void> => (isSlow ? sleep(slowMs) : Promise.resolve());
 
 class SlowFile implements DiskFile {
   readonly #file: DiskFile;

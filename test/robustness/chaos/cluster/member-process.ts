@@ -1,8 +1,8 @@
 // One member as a user runs it: a process of its own, its data directory and its log on disk. Knows nothing of clusters.
-import { type ChildProcess, spawn } from "node:child_process";
 import { appendFileSync, closeSync, openSync, readFileSync } from "node:fs";
 import { quorateProgram } from "../../../support/paths.ts";
-import { suspend } from "../../../support/suspend.ts";
+import { describeExit, launchNode, type TestProcess } from "../../../support/process.ts";
+import { readyText } from "../../../support/server-under-test.ts";
 import { sleep } from "../../../support/wait.ts";
 
 export type ProcessState = "down" | "running" | "frozen";
@@ -14,25 +14,18 @@ export interface UnexpectedEnd {
   readonly logTail: string;
 }
 
-const readyText = "ready to serve client requests";
-const pollMs = 20;
-const stopMsMax = 10_000;
-
 export class MemberProcess {
   readonly name: string;
   readonly #args: readonly string[];
   readonly #logFile: string;
   readonly #program: readonly string[];
-  #child: ChildProcess | undefined;
+  #child: TestProcess | undefined;
   #exited: Promise<number | undefined> = Promise.resolve(undefined);
   #state: ProcessState = "down";
   #isEndExpected = true;
   #lives = 0;
   #isReady = false;
   readonly #onUnexpectedEnd: (end: UnexpectedEnd) => void;
-  readonly #killNow = (): void => {
-    this.#child?.kill("SIGKILL");
-  };
 
   /** @param program What node runs; by default what users run. */
   constructor(options: {
@@ -93,30 +86,21 @@ export class MemberProcess {
     this.#state = "running";
     appendFileSync(this.#logFile, `--- life ${this.#lives} ---\n`);
     const log = openSync(this.#logFile, "a");
-    const child = spawn(process.execPath, [...this.#program, ...this.#args, ...more], {
-      stdio: ["ignore", log, "pipe"],
-    });
+    const child = launchNode([...this.#program, ...this.#args, ...more], { stdout: log, maxOutputBytes: 4096 });
+    closeSync(log);
     this.#child = child;
-    process.on("exit", this.#killNow);
-    let rest = "";
-    child.stderr!.setEncoding("utf8").on("data", (text: string) => {
-      appendFileSync(this.#logFile, text);
-      rest = (rest + text).slice(-4096);
-      if (rest.includes(readyText)) this.#isReady = true;
+    child.onLine("stderr", (line) => {
+      appendFileSync(this.#logFile, `${line}\n`);
+      if (line.includes(readyText)) this.#isReady = true;
     });
-    this.#exited = new Promise((resolve) => {
-      child.once("error", () => resolve(undefined));
-      child.once("exit", (code, signal) => {
-        closeSync(log);
-        process.removeListener("exit", this.#killNow);
-        this.#state = "down";
-        if (!this.#isEndExpected) {
-          const how = signal === null ? `status ${code}` : signal;
-          // What it wrote last is still on its way through the pipe.
-          setTimeout(() => this.#onUnexpectedEnd({ name: this.name, how, logTail: this.logTail }), 100);
-        }
-        resolve(code ?? undefined);
-      });
+    this.#exited = child.exited.then((exit) => {
+      this.#state = "down";
+      if (!this.#isEndExpected) {
+        void child.closed.then(() =>
+          this.#onUnexpectedEnd({ name: this.name, how: describeExit(exit), logTail: this.logTail }),
+        );
+      }
+      return exit[0] ?? undefined;
     });
   }
 
@@ -131,7 +115,7 @@ export class MemberProcess {
     const life = this.#lives;
     while (!this.#isReady) {
       if (this.#state === "down" || this.#lives !== life || performance.now() > endMs) return false;
-      await sleep(pollMs);
+      await sleep(20);
     }
     return true;
   }
@@ -139,7 +123,7 @@ export class MemberProcess {
   /** SIGKILL: no time for anything. */
   async kill(): Promise<void> {
     this.#isEndExpected = true;
-    this.#child?.kill("SIGKILL");
+    this.#child?.signal("SIGKILL");
     await this.#exited;
   }
 
@@ -147,23 +131,20 @@ export class MemberProcess {
   async stop(): Promise<void> {
     if (this.#state === "down") return;
     this.#isEndExpected = true;
-    this.#child?.kill("SIGCONT");
-    this.#child?.kill("SIGTERM");
-    const timer = setTimeout(this.#killNow, stopMsMax);
+    await this.#child?.stop();
     await this.#exited;
-    clearTimeout(timer);
   }
 
   /** Suspends the process and resolves when all its threads have stopped. Connections to it stay open. */
   async freeze(): Promise<void> {
     if (this.#state !== "running") return;
     this.#state = "frozen";
-    await suspend(this.#child);
+    await this.#child?.suspend();
   }
 
   thaw(): void {
     if (this.#state !== "frozen") return;
-    this.#child?.kill("SIGCONT");
+    this.#child?.resume();
     this.#state = "running";
   }
 }

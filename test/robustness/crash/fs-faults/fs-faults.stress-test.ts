@@ -1,21 +1,20 @@
 // Whichever file-system call of a storage operation fails, the member restarts with every acknowledged write.
 // Conversion needs an older build and is in test/robustness/upgrade.
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { promisify } from "node:util";
 import { isSegmentName, segmentName } from "../../../../server/wal/segment.ts";
 import { createMember, type MemberSpec, planMembers } from "../../../support/members.ts";
 import { quorateProgram } from "../../../support/paths.ts";
+import { mustRun } from "../../../support/process.ts";
 import { waitFor } from "../../../support/wait.ts";
 import type { Wire } from "../../../support/wire.ts";
 import { type Scenario, sweepFaults } from "./sweep.ts";
 import { AcknowledgedWrites, shortWalRetention as args, withWire } from "./writes.ts";
 
 const cli = (cliArgs: readonly string[], env = {}) =>
-  promisify(execFile)(process.execPath, [quorateProgram, ...cliArgs], { env: { ...process.env, ...env } });
+  mustRun(process.execPath, [quorateProgram, ...cliArgs], { env: { ...process.env, ...env } });
 
 async function restartAndVerify(spec: MemberSpec, writes: AcknowledgedWrites): Promise<void> {
   await using member = createMember(spec);

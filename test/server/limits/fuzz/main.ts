@@ -5,8 +5,8 @@
 // request takes more than 50 ms or the member exceeds its budget. Linux only.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { setTimeout } from "node:timers/promises";
 import { createRandom } from "../../../../server/lib/random.ts";
+import { sleep } from "../../../support/wait.ts";
 import { budgetBytes, enableAuth, startLimited } from "../limited-member.ts";
 import { anonymousRssBytes, eventLoopCpuMs, mebibyte, peakAnonymousRssBytes } from "../process-usage.ts";
 import { RawGrpc } from "../raw-grpc.ts";
@@ -44,7 +44,7 @@ async function measure(plan: Plan, { path, headers, body }: FuzzRequest): Promis
   // The member may still be working on a request that it has not responded to.
   for (let previousMs = beforeMs; !stream.readableEnded && eventLoopCpuMs(pid) - previousMs > 2; ) {
     previousMs = eventLoopCpuMs(pid);
-    await setTimeout(idleMs);
+    await sleep(idleMs);
   }
   return { plan, cpuMs: eventLoopCpuMs(pid) - beforeMs, grownBytes: anonymousRssBytes(pid) - beforeBytes };
 }

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
-import { sleep } from "../../../support/wait.ts";
+import { waitFor } from "../../../support/wait.ts";
 
 const base64 = (text: string): string => Buffer.from(text).toString("base64");
 
@@ -67,7 +67,7 @@ test("a member's gateway", async (t) => {
     await put("many", "heard");
     await Promise.all(streams.map(({ has }) => has(`"value":"${base64("heard")}"`)));
     for (const { socket } of streams) socket.destroy();
-    while ((await watchers()) !== "0") await sleep(20);
+    await waitFor("the watcher is removed", async () => (await watchers()) === "0");
   });
 
   await t.test("a long list comes whole, a long request is refused", async () => {

@@ -1,10 +1,11 @@
 // A runDos: every attack at once against a real member, and honest clients that put, get and watch all along, by plain
 // HTTP/2, TLS and a unix socket. Says how they fared and how much memory the member took.
-import { spawn, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type Client, connect } from "../../../../sdk/index.ts";
 import { freePorts } from "../../../support/free-ports.ts";
+import { launchNode } from "../../../support/process.ts";
 import type { ServerUnderTest } from "../../../support/server-under-test.ts";
 import { waitFor } from "../../../support/wait.ts";
 import { TestPki } from "../support/certificates.ts";
@@ -157,21 +158,16 @@ async function startAttackers(
   plainPort: number,
   tlsPort: number,
 ): Promise<{ stop(): Promise<ReadonlyMap<string, number>> }> {
-  const child = spawn(process.execPath, [attackersProgram, String(plainPort), String(tlsPort)], {
-    stdio: ["ignore", "pipe", "inherit"],
-  });
-  let output = "";
-  child.stdout.setEncoding("utf8").on("data", (text: string) => {
-    output += text;
-  });
-  const ended = new Promise((resolve) => child.once("close", resolve));
+  const child = launchNode([attackersProgram, String(plainPort), String(tlsPort)], { stderr: "inherit" });
   // Before that, the signal that ends them would find nobody who answers it.
-  await waitFor("the attackers are ready", () => output.startsWith(readyLine));
+  await child.waitForOutput(readyLine);
   return {
     async stop() {
-      child.kill("SIGTERM");
-      await ended;
-      return new Map(Object.entries(JSON.parse(output.slice(readyLine.length)) as { readonly [name: string]: number }));
+      child.signal("SIGTERM");
+      await child.closed;
+      return new Map(
+        Object.entries(JSON.parse(child.stdout.slice(readyLine.length)) as { readonly [name: string]: number }),
+      );
     },
   };
 }

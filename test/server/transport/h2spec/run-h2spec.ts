@@ -1,8 +1,8 @@
 // One run of h2spec, as figures: what it found, section by section, read from its JUnit report.
-import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { run } from "../../../support/process.ts";
 
 export interface Section {
   /** `http2/6.9.1`. */
@@ -26,7 +26,8 @@ export async function runH2spec(program: string, port: number, isTls: boolean, p
     const report = join(folder, "report.xml");
     const shape = ["--strict", "--host", "127.0.0.1", "--port", String(port), "--path", path];
     const tls = isTls ? ["--tls", "--insecure"] : [];
-    const output = await run(program, [...shape, ...tls, "--junit-report", report]);
+    // The exit status only indicates whether a case failed, which the report also contains.
+    const { output } = await run(program, [...shape, ...tls, "--junit-report", report]);
     try {
       return readReport(readFileSync(report, "utf8"));
     } catch (cause) {
@@ -35,13 +36,6 @@ export async function runH2spec(program: string, port: number, isTls: boolean, p
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
-}
-
-/** Its status says only whether a case failed, and so does the report. */
-function run(program: string, args: readonly string[]): Promise<string> {
-  return new Promise((resolve) => {
-    execFile(program, args, { maxBuffer: 10_000_000 }, (_, stdout, stderr) => resolve(stdout + stderr));
-  });
 }
 
 function readReport(xml: string): H2specReport {
