@@ -11,7 +11,10 @@ const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const isLong = process.argv.includes("--long");
 const isBrowser = process.argv.includes("--browser");
 const isStress = process.argv.includes("--stress");
-const endings = isBrowser ? [".browser-test.js"] : isStress ? [".stress-test.js"] : [".test.js"];
+// --external runs the comparisons with the reference data in $QUORATE_EXTERNAL_DATA.
+const isExternal = process.argv.includes("--external");
+const kind = isBrowser ? "browser-" : isStress ? "stress-" : isExternal ? "external-" : "";
+const endings = [`.${kind}test.js`];
 if (isLong) endings.push(".stress-test.js");
 const words = process.argv.slice(2).filter((word) => !word.startsWith("--"));
 if (isBrowser) {

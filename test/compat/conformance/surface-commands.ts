@@ -146,7 +146,7 @@ export const commandRows: readonly Row[] = [
     "UT1",
     "snapshot status",
     tutorial,
-    inFile("server/bbolt/file-reader")("sums of genuine files are those that etcd's own tools"),
+    inFile("server/bbolt/file-reader", "external-test")("hashes of etcd's snapshots match"),
   ),
   row("UT2", "snapshot restore", tutorial, operators),
   row(

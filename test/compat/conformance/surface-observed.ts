@@ -97,7 +97,7 @@ export const observedRows: readonly Row[] = [
     "O15",
     "snapshots are saved, looked at and restored, and damage is found",
     tutorial,
-    inFile("server/bbolt/file-reader")("sums of genuine files are those that etcd's own tools"),
+    inFile("server/bbolt/file-reader", "external-test")("hashes of etcd's snapshots match"),
     inFile("server/backup/damage")("a snapshot is refused whichever of its bytes has a changed bit"),
     inFile("server/backup/migration")("a member starts from a genuine etcd's snapshot, and etcd from a member's"),
   ),

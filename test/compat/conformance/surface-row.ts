@@ -23,5 +23,5 @@ export const otherwise = (reason: string): Shown => ({ kind: "otherwise", reason
 export const notShown = (reason: string): Shown => ({ kind: "not shown", reason });
 /** Tests of one file: `inFile("e2e/cli/serve")("systemd is told")`. */
 export const inFile =
-  (name: string, ending: "test" | "stress-test" = "test") =>
+  (name: string, ending: "test" | "external-test" | "stress-test" = "test") =>
   (test: string): Shown => ({ kind: "test", file: `${name}.${ending}.ts`, test });

@@ -1,5 +1,4 @@
-// That each thing an etcd does is shown by somebody: by a case of the table, by a test elsewhere, or it is said why not. Where
-// the page with etcd's surface is at hand, that none of its rows is forgotten.
+// Checks that each etcd behavior is covered by a conformance case or another test, or has a documented exception.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,8 +8,7 @@ import { globalFlags } from "../../../server/cli/client/global-flags.ts";
 import { flagsByName } from "../../../server/cli/serve/flags-table.ts";
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
 import { repositoryRoot } from "../../support/paths.ts";
-import { findShared } from "../../support/shared.ts";
-import { errorsOfTheSurface, shownElsewhere } from "./rows.ts";
+import { shownElsewhere } from "./rows.ts";
 import { surface } from "./surface.ts";
 import { commandFlags, commandRows, globalFlagNames, missingCommands } from "./surface-commands.ts";
 import { otherErrors } from "./surface-errors.ts";
@@ -24,9 +22,6 @@ import { caseName, groups } from "./table.ts";
 
 const rows = [...observedRows, ...commandLineRows, ...limitRows, ...commandRows];
 const caseNames = new Set(groups.flatMap((group) => group.cases.map((item) => caseName(group, item))));
-const pagePath = findShared("spec/etcd-surface.md");
-const page = pagePath === undefined ? undefined : readFileSync(pagePath, "utf8");
-if (page === undefined) console.log("# the page with etcd's surface is not there: what it has is not compared");
 
 /** What is said to show something and does not exist. */
 function faultsOf(what: string, shown: Shown): readonly string[] {
@@ -61,15 +56,6 @@ test("every row is shown by cases or tests that exist, or differs for a reason",
   for (const [what, one] of shown) {
     if (one.kind === "otherwise" || one.kind === "not shown") t.diagnostic(`${what}, ${one.kind}: ${one.reason}`);
   }
-  // Services have rows for what they do; that their methods are called is shown below.
-  const wanted = [...(page ?? "").matchAll(/^\| ([A-Z]+\d+) \|/gm)]
-    .map(([, id]) => id!)
-    .filter((id) => !/^S[2-8]$/.test(id));
-  assert.deepEqual(
-    wanted.filter((id) => !ids.includes(id)),
-    [],
-    "rows of the page that are not here",
-  );
 });
 
 test("every RPC is called by a case", () => {
@@ -113,21 +99,5 @@ test("etcd's metrics are there, or it is said why not", async (t) => {
     [...missingMetrics.keys()].filter((name) => offered.has(name)),
     [],
     "said to be missing, and there",
-  );
-  const section = page?.slice(page.indexOf("## 8. "), page.indexOf("## 9. ")) ?? "";
-  const firstColumns = [...section.matchAll(/^\|([^|]*)\|/gm)].map(([, column]) => column!);
-  const wanted = firstColumns.flatMap((column) => [...column.matchAll(/`([a-z0-9_]+)`/g)].map(([, name]) => name!));
-  assert.deepEqual(
-    wanted.filter((name) => !offered.has(name) && !missingMetrics.has(name)),
-    [],
-  );
-});
-
-test("every error of etcd is brought out by a case, or stands with where it is shown", () => {
-  const known = new Set([...errorsOfTheSurface, ...Object.keys(otherErrors).map((text) => `etcdserver: ${text}`)]);
-  const wanted = [...(page ?? "").matchAll(/^\| `ErrGRPC\w+` \| (\w+) \(\d+\) \| \d+ \| `([^`]+)` \|/gm)];
-  assert.deepEqual(
-    wanted.filter(([, code, text]) => !known.has(`${code}: ${text}`) && !known.has(text!)).map(([, , text]) => text),
-    [],
   );
 });

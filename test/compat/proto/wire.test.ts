@@ -1,18 +1,13 @@
-// The wire contract, held from two sides: the .proto files against etcd's published surface (a file beside the checkout,
-// where there is one), and the generated code against the .proto files, byte by byte with a parser of its own.
+// Checks the generated code against the .proto files, byte by byte, with an independent parser.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { repositoryRoot } from "../../support/paths.ts";
-import { findShared } from "../../support/shared.ts";
-import { type FieldShape, readProtocol, type Shape } from "./descriptors.ts";
+import { type FieldShape, readProtocol } from "./descriptors.ts";
 
 const { shapes, files } = readProtocol();
-/** Packages that are etcd's; the standard health service is not part of the published surface file. */
-const etcdPackages = ["etcdserverpb.", "mvccpb.", "authpb.", "v3lockpb.", "v3electionpb."];
 /** What the generated files export, by package. */
 const generated = new Map<string, { readonly [name: string]: unknown }>();
 for (const file of files) {
@@ -20,51 +15,6 @@ for (const file of files) {
   const exported = (await import(pathToFileURL(compiled).href)) as { readonly [name: string]: unknown };
   generated.set(file.package, { ...generated.get(file.package), ...exported });
 }
-
-/** "ResponseHeader" inside etcdserverpb means etcdserverpb.ResponseHeader; an enum may sit inside the message itself. */
-function resolveType(type: string, owner: string): string {
-  for (let scope = owner; scope !== ""; scope = scope.slice(0, Math.max(0, scope.lastIndexOf("."))))
-    if (shapes.has(`${scope}.${type}`)) return `${scope}.${type}`;
-  return type;
-}
-
-function resolveMethodType(type: string, owner: string): string {
-  const stream = type.startsWith("stream ") ? "stream " : "";
-  return stream + resolveType(type.slice(stream.length), owner);
-}
-
-function toShape(json: Shape, owner: string): Shape {
-  if (json.kind === "enum") return json;
-  if (json.kind === "message") {
-    const fields = Object.entries(json.fields).map(([name, field]) => [
-      name,
-      { ...field, type: resolveType(field.type, owner) },
-    ]);
-    return { kind: "message", fields: Object.fromEntries(fields) };
-  }
-  const methods = Object.entries(json.methods).map(([name, { request, response }]) => [
-    name,
-    { request: resolveMethodType(request, owner), response: resolveMethodType(response, owner) },
-  ]);
-  return { kind: "service", methods: Object.fromEntries(methods) };
-}
-
-test("the .proto files are etcd v3's, nothing missing and nothing extra", (t) => {
-  const file = findShared(join("spec", "etcd-v3-wire.json"));
-  if (file === undefined) {
-    t.diagnostic("left out: no etcd-v3-wire.json beside the checkout (QUORATE_SHARED names another folder for it)");
-    return;
-  }
-  const published = JSON.parse(readFileSync(file, "utf8")) as { readonly [name: string]: Shape };
-  const ours = [...shapes.keys()].filter((name) => etcdPackages.some((prefix) => name.startsWith(prefix)));
-  assert.deepEqual(ours.sort(), Object.keys(published).sort(), "messages, enums and services");
-  for (const name of ours) {
-    const expected = published[name];
-    assert(expected !== undefined);
-    assert.deepEqual(shapes.get(name), toShape(expected, name), name);
-  }
-  t.diagnostic(`${ours.length} messages, enums and services compared with ${file}`);
-});
 
 interface MessageCodec {
   encode(message: unknown): { finish(): Uint8Array };

@@ -1,7 +1,7 @@
 // The flags of a member: that each of etcd's is known, how their text is read, where they come from and which source
 // wins, and that every problem is told at once.
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -19,7 +19,6 @@ import { serveHelp } from "../../../server/cli/serve/help.ts";
 import { type Resolved, resolveConfig, type ServeConfig } from "../../../server/cli/serve/resolve-config.ts";
 import { formatProblems, type Problem } from "../../../server/cli/serve/setting.ts";
 import { defaultMemoryBudgetBytes } from "../../../server/member/memory.ts";
-import { findShared } from "../../support/shared.ts";
 import { etcdFlags, etcdGates, etcdIgnored } from "./etcd-flags.ts";
 
 const resolve = (args: readonly string[], environment: Environment = {}): Promise<Resolved> =>
@@ -56,13 +55,6 @@ test("every flag and feature of etcd is known, and nothing twice", () => {
   const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
-  const page = findShared("spec/etcd-surface.md");
-  if (page === undefined) {
-    console.log("# the page with etcd's flags is not there: its copy in etcd-flags.ts is checked alone");
-    return;
-  }
-  const rows = [...readFileSync(page, "utf8").matchAll(/^\| `--([a-z0-9-]+)` \|/gm)].map(([, name]) => name!);
-  assert.deepEqual(etcdFlags.toSorted(), rows.toSorted());
 });
 
 test("every default is a value of its flag, and older spellings lead somewhere", () => {

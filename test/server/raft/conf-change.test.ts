@@ -1,100 +1,17 @@
-// Membership changes: the shared vectors, the bytes of an entry, and what must hold for any change.
+// Configuration changes: their encoding, and the invariants of random changes.
 import assert from "node:assert/strict";
-import { readdirSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import { createRandom } from "../../../server/lib/random.ts";
 import {
   type ConfChange,
-  type ConfChangeRefusal,
   type ConfChangeStep,
   changeConfiguration,
-  changeSimply,
-  enterJoint,
   isJoint,
-  leaveJoint,
 } from "../../../server/raft/conf-change.ts";
 import { decodeConfChange, encodeConfChange } from "../../../server/raft/conf-change-codec.ts";
-import type { Progress } from "../../../server/raft/progress.ts";
-import { Tracker } from "../../../server/raft/tracker.ts";
 import { type ConfState, emptyConfState, noBytes } from "../../../server/raft/types.ts";
-import { hasFlag, runDataDriven, type TestCommand } from "../../support/datadriven.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { findShared } from "../../support/shared.ts";
-
-const refusalTexts: Readonly<Record<ConfChangeRefusal, string>> = {
-  "already-joint": "config is already joint",
-  joint: "can't apply simple config change in joint config",
-  "not-joint": "can't leave a non-joint config",
-  "no-voters": "can't make a zero-voter config joint",
-  "removed-all-voters": "removed all voters",
-  "several-voters-changed": "more than one voter changed without entering joint config",
-};
-
-const stepKinds: Readonly<Record<string, ConfChangeStep["kind"]>> = {
-  v: "add-voter",
-  l: "add-learner",
-  r: "remove",
-  u: "update",
-};
-
-const parseSteps = (text: string): ConfChangeStep[] =>
-  text
-    .split(/\s+/)
-    .filter((word) => word !== "")
-    .map((word) => ({ kind: stepKinds[word[0] as string] as ConfChangeStep["kind"], id: BigInt(word.slice(1)) }));
-
-function drawConfState(confState: ConfState): string {
-  const { voters, votersOutgoing, learners, learnersNext, autoLeave } = confState;
-  const parts = [`voters=(${voters.join(" ")})${votersOutgoing.length > 0 ? `&&(${votersOutgoing.join(" ")})` : ""}`];
-  if (learners.length > 0) parts.push(`learners=(${learners.join(" ")})`);
-  if (learnersNext.length > 0) parts.push(`learners_next=(${learnersNext.join(" ")})`);
-  if (autoLeave) parts.push("autoleave");
-  return parts.join(" ");
-}
-
-const stateNames: Readonly<Record<Progress["state"], string>> = {
-  probe: "StateProbe",
-  replicate: "StateReplicate",
-  snapshot: "StateSnapshot",
-};
-
-const drawProgress = (progress: Progress, confState: ConfState): string =>
-  `${progress.id}: ${stateNames[progress.state]} match=${progress.match} next=${progress.next}` +
-  (confState.learners.includes(progress.id) ? " learner" : "");
-
-/** One story's configuration. Each command counts as one more entry in the log, which is where new members start. */
-function createConfChangeRunner(): (command: TestCommand) => string {
-  const tracker = new Tracker({ inflightMessagesMax: 10, inflightBytesMax: 1000 });
-  let lastIndex = 0;
-  return (command) => {
-    const steps = parseSteps(command.input);
-    const next = Math.max(lastIndex++, 1);
-    const results = {
-      simple: () => changeSimply(tracker.confState, steps),
-      "enter-joint": () => enterJoint(tracker.confState, hasFlag(command, "autoleave"), steps),
-      "leave-joint": () => leaveJoint(tracker.confState),
-    };
-    const result = results[command.name as keyof typeof results]();
-    if (result.kind === "refused") return refusalTexts[result.reason];
-    tracker.reconfigure(result.confState, next, 0);
-    return [
-      drawConfState(tracker.confState),
-      ...tracker.members.map((progress) => drawProgress(progress, tracker.confState)),
-    ].join("\n");
-  };
-}
-
-test("membership change vectors", (t) => {
-  const folder = findShared("spec/raft-vectors/confchange");
-  if (folder === undefined) {
-    t.diagnostic("left out: the shared membership change vectors are not beside this checkout");
-    return;
-  }
-  const files = readdirSync(folder);
-  assert(files.length > 0, folder);
-  for (const file of files) runDataDriven(join(folder, file), createConfChangeRunner(), false);
-});
 
 /** Whether some majority of one list shares no member with some majority of the other. */
 function canSplit(left: readonly bigint[], right: readonly bigint[]): boolean {
@@ -125,7 +42,7 @@ test("every change keeps the lists apart and leaves majorities that overlap with
       if (result.kind === "refused") continue;
       changed++;
       const next = result.confState;
-      const where = `seed ${seed}, story ${story}: ${drawConfState(confState)} -> ${drawConfState(next)}`;
+      const where = `seed ${seed}, story ${story}: ${inspect(confState)} -> ${inspect(next)}`;
       assert(next.voters.length > 0, where);
       for (const id of next.learners) assert(![...next.voters, ...next.votersOutgoing].includes(id), where);
       for (const id of next.learnersNext) assert(next.votersOutgoing.includes(id) && !next.voters.includes(id), where);

@@ -79,7 +79,8 @@ export async function sweepFaults(t: TestContext, prepare: (dir: string) => Prom
           return true;
         } catch (error) {
           // A member may fail or stop, but not hang.
-          if (!trace().includes("injected") || /was not ready within/.test(String(error))) throw error;
+          if (!trace().includes("injected") || /timed out after \d+ ms before printing/.test(String(error)))
+            throw error;
           return false;
         }
       },

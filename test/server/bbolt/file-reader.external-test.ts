@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { BboltReader } from "../../../server/bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../../server/bbolt/hashes.ts";
-import { findShared } from "../../support/shared.ts";
+import { externalPath } from "../../support/external-data.ts";
 import { fileOf } from "./memory-file.ts";
 
 interface Listing {
@@ -14,13 +14,9 @@ interface Listing {
   readonly revision: number;
 }
 
-const samples = findShared("data/etcd-snapshots");
+const samples = externalPath("data/etcd-snapshots");
 
-test("sums of genuine files are those that etcd's own tools and servers give", (t) => {
-  if (samples === undefined) {
-    t.diagnostic("left out: there are no genuine files beside this checkout");
-    return;
-  }
+test("hashes of etcd's snapshots match those reported by etcd and etcdutl", () => {
   const names = readdirSync(samples).filter((name) => name.endsWith(".snap"));
   assert(names.length > 0);
   for (const name of names) {

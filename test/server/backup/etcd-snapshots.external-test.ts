@@ -11,8 +11,8 @@ import { textOfName } from "../../../server/state/auth/user-role-codec.ts";
 import { rangeEndOf } from "../../../server/state/key-range.ts";
 import { decodeKeyValue, type KeyValue } from "../../../server/state/mvcc/key-value.ts";
 import type { StateMachine } from "../../../server/state/state-machine.ts";
+import { externalPath } from "../../support/external-data.ts";
 import { startLocalMember } from "../../support/local-member.ts";
-import { findShared } from "../../support/shared.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf } from "../bbolt/memory-file.ts";
 import { openState, packState, restoreInto } from "./restored.ts";
@@ -42,7 +42,7 @@ interface Listing {
   readonly auth_enabled?: boolean;
 }
 
-const samples = findShared("data/etcd-snapshots");
+const samples = externalPath("data/etcd-snapshots");
 
 function matches(listed: ListedBytes = "", bytes: Uint8Array): boolean {
   if (typeof listed === "string") return Buffer.from(listed).equals(bytes);
@@ -120,10 +120,6 @@ const listedEnd = (end: string): ListedBytes => (end === "\0" ? { base64: "AA=="
 const hashOf = (path: string) => keyValueHashOf(new BboltReader(fileOf(readFileSync(path))));
 
 test("a genuine etcd's snapshots, and copies of its database, give the state that it had", async (t) => {
-  if (samples === undefined) {
-    t.diagnostic("left out: there are no genuine files beside this checkout");
-    return;
-  }
   const folder = tempDir(t);
   for (const name of readdirSync(samples).filter((file) => file.endsWith(".snap"))) {
     const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
@@ -157,10 +153,6 @@ test("a genuine etcd's snapshots, and copies of its database, give the state tha
 });
 
 test("accounts of a genuine etcd stay in force: strangers stay outside, passwords and permissions count", async (t) => {
-  if (samples === undefined) {
-    t.diagnostic("left out: there are no genuine files beside this checkout");
-    return;
-  }
   const dataDir = tempDir(t);
   await restoreInto(dataDir, join(samples, "etcd-3.5.30-mixed.snap"));
   await using member = await startLocalMember(dataDir);

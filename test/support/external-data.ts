@@ -1,0 +1,16 @@
+// Reference data that is not part of this repository. Only `*.external-test.ts` files may use it; run them with
+// `QUORATE_EXTERNAL_DATA=DIR npm run test:external`.
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
+
+/**
+ * Resolves a path below `$QUORATE_EXTERNAL_DATA`.
+ * @throws Error if the variable is not set or the path does not exist.
+ */
+export function externalPath(path: string): string {
+  const root = process.env["QUORATE_EXTERNAL_DATA"];
+  if (!root) throw new Error(`failed to find ${path}: set QUORATE_EXTERNAL_DATA to the directory that contains it`);
+  const found = resolve(root, path);
+  if (!existsSync(found)) throw new Error(`failed to find external data: ${found} does not exist`);
+  return found;
+}
