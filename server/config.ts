@@ -1,116 +1,123 @@
-// What a member is started with, once flags, environment and file have been read and checked (cli/). Everything here
-// is resolved: no defaults are left to fill in, no text to parse.
+// The configuration of a member. cli/ builds it from flags, environment variables and the configuration file.
 import type { AutoCompaction } from "./replica/maintenance/auto-compactor.ts";
-import type { UpkeepTimes } from "./replica/maintenance/maintenance-intervals.ts";
+import type { MaintenanceIntervals } from "./replica/maintenance/maintenance-intervals.ts";
 import type { TokenSettings } from "./services/auth/token-settings.ts";
 import type { HttpAccess } from "./services/http/http-access.ts";
 import type { KeepaliveOptions } from "./transport/http2/keepalive.ts";
 import type { TlsOptions, TlsRules } from "./transport/tls/tls-context.ts";
 
+/** A fully resolved configuration. The documented defaults are those of the `quorate start` flags. */
 export interface MemberConfig {
+  /** Human-readable name of this member. `--name`, default "default". */
   readonly name: string;
-  /** Everything the member keeps is below this folder, but for the log if it has one of its own. */
+  /** Path of the data directory. `--data-dir`, default `<name>.quorate`. */
   readonly dataDir: string;
-  /** The log's folder, for a disk of its own; undefined: below `dataDir`. */
+  /** Path of a dedicated WAL directory, or undefined to keep the WAL in `dataDir`. `--wal-dir`. */
   readonly walDir: string | undefined;
-  /** URLs of the client listeners: `http://127.0.0.1:2379`, ... Port 0 takes a free one. */
+  /** URLs to listen on for clients; port 0 binds a free port. Default `http://localhost:2379`. */
   readonly listenClientUrls: readonly string[];
-  /** URLs that serve plain HTTP to clients. When there are any, `listenClientUrls` serve gRPC and nothing else. */
+  /** URLs that serve only HTTP. If any are set, `listenClientUrls` serve only gRPC. Default: none. */
   readonly listenClientHttpUrls: readonly string[];
-  /** URLs that clients are told of. */
+  /** Client URLs published in the member list. If empty, the bound client URLs are published. */
   readonly advertiseClientUrls: readonly string[];
-  /** URLs that answer /metrics and the health checks and nothing else. */
+  /** Additional URLs that serve only `/metrics` and the health endpoints. Default: none. */
   readonly listenMetricsUrls: readonly string[];
+  /** URLs to listen on for peers. Default `http://localhost:2380`. */
   readonly listenPeerUrls: readonly string[];
-  /** Listen on ports that other processes listen on too, if they allow it as well (`SO_REUSEPORT`). */
-  readonly reusesPorts: boolean;
+  /** Sets `SO_REUSEPORT` on the listeners. `--socket-reuse-port`, default false. */
+  readonly reusePort: boolean;
+  /** Peer URLs at which other members reach this one. Used only at the first start. */
   readonly initialAdvertisePeerUrls: readonly string[];
-  /** The cluster's members when this one starts for the very first time, by name. Not read again after that. */
+  /** The initial members, including this one. Used only at the first start. */
   readonly initialCluster: readonly { readonly name: string; readonly peerUrls: readonly string[] }[];
-  /** Whether the cluster begins with this member, or had it added while running. */
+  /** Whether the first start bootstraps a cluster or joins a running one. Default "new". */
   readonly initialClusterState: "new" | "existing";
+  /** Distinguishes clusters: the member and cluster IDs are derived from it at bootstrap. */
   readonly initialClusterToken: string;
-  /** Make a new cluster of this member alone, with the data that it has. */
+  /** Turns this member's data into a new single-member cluster. Default false. */
   readonly forceNewCluster: boolean;
-  /** Refuse changes of membership that could cost the quorum. */
+  /** Rejects membership changes that could cause a loss of quorum. Default true. */
   readonly strictReconfigCheck: boolean;
-  readonly learnersMax: number;
-  /** Holds the cluster feature version at or below this, to keep a rollback possible. Default: the highest of this build. */
+  /** Maximum number of learners in the cluster. Default 1. */
+  readonly maxLearners: number;
+  /** Caps the cluster feature version, to keep a rollback possible. Default: the highest of this build. */
   readonly maxFeatureVersion?: number;
-  /** Ask whether an election can be won before starting one. */
+  /** Enables Raft's Pre-Vote, which keeps a rejoining member from disrupting the leader. Default true. */
   readonly preVote: boolean;
-  /** Entries kept in the log for members that fall behind. */
+  /** Number of applied entries that the WAL retains for lagging followers. Default 5000. */
   readonly snapshotCatchUpEntries: number;
-  /** How clients and the member find out that the other one is gone. */
+  /** HTTP/2 keepalive settings for client connections. Omitted fields have etcd's defaults. */
   readonly keepalive: Partial<KeepaliveOptions>;
-  /** Calls that a client may have under way on one connection. */
-  readonly streamsMax: number;
+  /** Maximum number of concurrent calls per client connection. Default 10,000. */
+  readonly maxConcurrentStreams: number;
+  /** Raft heartbeat interval, in milliseconds. Default 100. */
   readonly heartbeatIntervalMs: number;
+  /** Raft election timeout, in milliseconds. Default 1000. */
   readonly electionTimeoutMs: number;
-  /** Comparisons and operations that a list of a txn may have. */
-  readonly txnOperationsMax: number;
-  /** Largest request, in bytes. */
-  readonly requestBytesMax: number;
-  /** Unary calls that take this long are logged. */
+  /** Maximum number of comparisons or operations in each list of a transaction. Default 128. */
+  readonly maxTxnOps: number;
+  /** Maximum size of a client request, in bytes. Default 1.5 MiB. */
+  readonly maxRequestBytes: number;
+  /** Unary calls that take this many milliseconds are logged. `--warning-unary-request-duration`, default 300. */
   readonly slowCallMs: number;
-  /** Commands that take this long to apply are logged. */
+  /** Applies that take this many milliseconds are logged. `--warning-apply-duration`, default 100. */
   readonly slowApplyMs: number;
-  /** The store is defragmented before serving when so much of its file is free; 0 for never. */
+  /** Defragments at startup if this many MiB of the store file are free. Default 0: never. */
   readonly defragmentThresholdMegabytes: number;
-  /** Bytes that the store may use; 0 for no limit. */
+  /** Store size, in bytes, at which NOSPACE is raised; 0 for no limit. `--quota-backend-bytes`, default 2 GiB. */
   readonly quotaBytes: number;
-  /** Anonymous memory that the member aims to stay within; at least 128 MiB. See docs/operations/memory.md. */
+  /** Target memory use, in bytes; at least 128 MiB. Default: 75% of the cgroup limit, or half the RAM. */
   readonly memoryBudgetBytes: number;
+  /** Interval of watch progress notifications, in milliseconds. Default: 10 minutes. */
   readonly watchProgressIntervalMs: number;
-  /** History that the cluster's leader gives up by itself; undefined: none. */
+  /** History retention of auto-compaction. Default undefined: disabled. */
   readonly autoCompaction: AutoCompaction | undefined;
-  /** Serve JSON over HTTP on the client URLs. */
-  readonly hasGateway: boolean;
-  /** Serve etcd's first API, `/v2/`, on the client URLs. */
-  readonly hasV2: boolean;
-  /** Who may call the client URLs by plain HTTP. */
+  /** Serves the JSON gateway on the client URLs. Default true. */
+  readonly enableGrpcGateway: boolean;
+  /** Serves etcd's v2 API (`/v2/`) on the client URLs. Default true. */
+  readonly enableV2: boolean;
+  /** Allowed CORS origins and host names of HTTP requests. `--cors` and `--host-whitelist`, default `*`. */
   readonly httpAccess: HttpAccess;
-  /** When the store is compared with the others' and looked through. */
-  readonly upkeepTimes: UpkeepTimes;
-  /** Compare this member's data with the others' before it serves anybody, and not only soon after. */
-  readonly comparesBeforeServing: boolean;
-  /** What users get for their passwords. */
+  /** Intervals of the corruption checks and of scrubbing. */
+  readonly maintenanceIntervals: MaintenanceIntervals;
+  /** Compares this member's data with its peers' before serving. Default false. */
+  readonly initialCorruptCheck: boolean;
+  /** Type and settings of auth tokens. `--auth-token`, default simple tokens. */
   readonly authToken: TokenSettings;
-  /** Rounds of bcrypt for new passwords, as a power of two. */
+  /** bcrypt cost factor for new passwords, from 4 to 31. Default 10. */
   readonly bcryptCost: number;
-  /** How long a login counts after its last use, where tokens are simple ones. */
+  /** How long a simple token stays valid after its last use, in milliseconds. Default: 5 minutes. */
   readonly authTokenTtlMs: number;
-  /** For `https` and `unixs` client URLs. */
+  /** TLS settings for `https` and `unixs` client URLs. Default undefined: no TLS. */
   readonly clientTls: TlsConfig | AutoTls | undefined;
-  /** For `https` peer URLs, both ways. */
+  /** TLS settings for incoming and outgoing `https` peer connections. Default undefined: no TLS. */
   readonly peerTls: TlsConfig | AutoTls | undefined;
-  /** Whether a member whose certificate names hosts must call from one of them. */
-  readonly checksPeerAddresses: boolean;
-  /** Serve profiles of the process to clients. */
-  readonly servesProfiles: boolean;
-  /** What is said where etcd would say its version. */
+  /** Requires a peer to connect from a host that its certificate names. Default true. */
+  readonly verifyPeerAddresses: boolean;
+  /** Serves the profiling endpoints on the client URLs. Default false. */
+  readonly enablePprof: boolean;
+  /** The etcd version reported to clients. Default {@link defaultApiVersion}. */
   readonly apiVersion: string;
 }
 
-/**
- * The member makes a certificate for itself at its first start. It encrypts, and proves nothing. The rules are for the
- * client port only.
- */
+/** Generates a self-signed certificate at the first start. The `TlsRules` apply only to client URLs. */
 export interface AutoTls extends TlsRules {
+  /** Validity of the certificate, in years. `--self-signed-cert-validity`, default 1. */
   readonly validYears: number;
 }
 
-/** Certificates of one side of a member, its client port or its peer port. Named as etcd's flags are. */
+/** TLS settings of the client or the peer listener, named after etcd's flags. */
 export interface TlsConfig extends TlsOptions {
-  /** A certificate to show when calling other members, if not the one above. */
+  /** Certificate for outgoing peer connections. Default: `certFile`. */
   readonly clientCertFile?: string;
+  /** Private key of `clientCertFile`. */
   readonly clientKeyFile?: string;
-  /** The certificate was made by the member itself, so nobody can vouch for it: it encrypts and proves nothing. */
+  /** Whether the member generated the certificate. It then provides encryption but no authentication. */
   readonly isSelfSigned?: boolean;
 }
 
-/** The version of etcd's API that is offered, unless a test suite says otherwise. */
-export const apiVersionDefault = "3.6.0";
+/** The etcd version that is reported to clients by default. */
+export const defaultApiVersion = "3.6.0";
 
-/** etcd's default quota. */
-export const quotaBytesDefault = 2 * 1024 * 1024 * 1024;
+/** The default storage quota: 2 GiB, as in etcd. */
+export const defaultQuotaBytes = 2 * 1024 * 1024 * 1024;

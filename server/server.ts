@@ -1,12 +1,17 @@
-// The composition root: builds a member from its parts, bottom up, starts it, and stops it in the opposite order.
-// Everything is wired here and nowhere else.
+// The composition root: builds a member from its components, starts it, and stops them in reverse order.
 import { randomBytes, randomInt } from "node:crypto";
 import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
-import { overtakenSettings } from "./bootstrap/ignored-bootstrap-flags.ts";
+import { ignoredBootstrapFlags } from "./bootstrap/ignored-bootstrap-flags.ts";
 import { publish } from "./bootstrap/publish.ts";
 import type { MemberConfig, TlsConfig } from "./config.ts";
-import { emptiedError, type Identity, loadIdentity, recordFeatureVersion, StartError } from "./datadir/identity.ts";
+import {
+  dataDirMismatchError,
+  type Identity,
+  loadIdentity,
+  recordFeatureVersion,
+  StartError,
+} from "./datadir/identity.ts";
 import { onBrokenInvariant } from "./lib/assert.ts";
 import type { Clock } from "./lib/clock.ts";
 import { createDeferred } from "./lib/deferred.ts";
@@ -17,19 +22,19 @@ import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, descriptorsMax } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
 import { certificatesOf } from "./member/certificates.ts";
-import { createClientSite } from "./member/client-http-handler.ts";
-import { shareConnections } from "./member/connection-limits.ts";
+import { createClientHttpHandler } from "./member/client-http-handler.ts";
+import { connectionLimits } from "./member/connection-limits.ts";
 import { type MemberCore, openMemberCore } from "./member/core.ts";
-import { OpenParts } from "./member/disposable-stack.ts";
-import type { Ground } from "./member/env.ts";
+import { DisposableStack } from "./member/disposable-stack.ts";
+import type { Env } from "./member/env.ts";
 import { FeatureVersionMonitor } from "./member/feature-version-monitor.ts";
 import { MemberMemory } from "./member/memory.ts";
 import { describeMember, describeMemory } from "./member/metrics.ts";
-import { askCluster } from "./peers/ask-cluster.ts";
+import { fetchCluster } from "./peers/fetch-cluster.ts";
 import { PeerListener, type PeerListenerOptions } from "./peers/peer-listener.ts";
 import { peerClientTls } from "./peers/peer-tls.ts";
 import { PeerTransport } from "./peers/peer-transport.ts";
-import { EmptiedError } from "./peers/peer-verifier.ts";
+import { DataDirMismatchError } from "./peers/peer-verifier.ts";
 import { PeerVersions } from "./peers/peer-versions.ts";
 import type { RoleState } from "./raft/types.ts";
 import { ReplicaError } from "./replica/errors.ts";
@@ -53,68 +58,77 @@ import { reportSlowCalls } from "./transport/grpc/slow-calls.ts";
 import { GrpcServer } from "./transport/grpc-server.ts";
 import { TlsContext } from "./transport/tls/tls-context.ts";
 
+/** Options of {@link startMember}. */
 export interface StartOptions {
+  /** Receives all log output. Pass `silentLogger` to discard it. */
   readonly logger: Logger;
-  /** Lets whoever is at the member's machine change how much is logged. Default: nobody can. */
+  /** Allows changing the log level at runtime from the member's machine. Default: changes have no effect. */
   readonly logLevel?: MutableLogLevel;
   /**
-   * Called once when the member cannot go on, or when a start that failed cannot be undone. What it holds on disk is
-   * safe. The process should end at once, without waiting for anything: a thread of it may never end by itself.
+   * Called once on a fatal error, or if cleanup after a failed start times out. The data on disk is safe. The process
+   * should exit immediately without awaiting anything, because a worker thread may be stuck.
    */
   readonly onFailed: (error: unknown) => void;
-  /** Called once when this member was removed from its cluster while it ran: it should be closed, and cannot come back. */
+  /** Called once if the running member is removed from its cluster. It should be closed and cannot rejoin. */
   readonly onRemoved?: () => void;
 }
 
+/** A running member. */
 export interface Member {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** Where it listens for clients, with the ports that were taken. */
+  /** URLs of the client listeners, with the ports that were bound. */
   readonly clientUrls: readonly string[];
-  /** Where it serves plain HTTP to clients, if that is apart. */
+  /** URLs of the HTTP-only client listeners; empty unless `listenClientHttpUrls` is set. */
   readonly httpUrls: readonly string[];
   readonly metricsUrls: readonly string[];
-  /** Ends calls under way, puts the state on disk and stops. Twice is fine. */
+  /** Shuts down gracefully: transfers leadership, drains in-flight calls and flushes the store. Idempotent. */
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** A member as whoever started it in the same program has it: what it is made of is within reach. */
+/** A member with access to its replica, for in-process use. */
 export interface OpenMember extends Member {
   readonly replica: Replica;
 }
 
 /**
- * When the member stops: how long calls that wait may take to leave their queues, how long others that are under way may
- * take, and how long clients without calls may stay.
+ * Graceful shutdown timeouts: for blocked lock and election calls to leave their queues, for other in-flight calls to
+ * finish, and for idle connections to close.
  */
 const drainMs = { queues: 2_000, calls: 5_000, idle: 700 } as const;
-/** How long it may take to undo a start that failed. */
+/** Time limit for cleanup after a failed start. */
 const undoMsMax = 10_000;
-/** Deadlines and pings are counted on both ends of a connection, and clients have no other clock. */
+/** Deadlines and pings are timed on both ends of a connection, and clients always use the system clock. */
 const callClock = systemClock;
 
-/** What a member needs that takes the place of another. Without the second it would take that one's id. */
+/** Flags for a replacement member. Without the second, it would reuse the old member's ID. */
 const freshStart = "an empty --data-dir and --initial-cluster-state existing";
-const removedText = "this member was removed from its cluster for good, and cannot come back under its id";
+const removedText = "this member was permanently removed from its cluster and cannot rejoin with the same ID";
 
 /**
- * Starts a member and resolves once it serves.
- * @throws StartError FeatureVersionError FolderLockedError LogError StorageError Nothing is left running then.
+ * Starts a member in this process. Resolves once it serves client requests, which requires a quorum.
+ *
+ * If the start fails, everything that was opened is closed again.
+ *
+ * @throws StartError if the configuration or the data directory is unusable.
+ * @throws DataDirLockedError if another member is using the data directory or the WAL directory.
+ * @throws FeatureVersionError if the cluster or the data requires a newer build.
+ * @throws WalError or StorageError if the WAL or the store is corrupt or cannot be read.
  */
 export async function startMember(config: MemberConfig, options: StartOptions): Promise<Member> {
-  // Only now: on another ground there is no use for LMDB.
-  const { machineGround } = await import("./member/system-env.ts");
-  return startMemberOn(machineGround, config, options);
+  // Imported lazily, because other environments do not need LMDB.
+  const { systemEnv } = await import("./member/system-env.ts");
+  return startMemberOn(systemEnv, config, options);
 }
 
-/** The same on any ground. */
-export async function startMemberOn(ground: Ground, config: MemberConfig, options: StartOptions): Promise<OpenMember> {
-  const parts = new OpenParts();
-  // Until the member is there, a failure is the start's: nobody may be left waiting for a leader that cannot come.
+/** Like {@link startMember}, with the given environment. */
+export async function startMemberOn(env: Env, config: MemberConfig, options: StartOptions): Promise<OpenMember> {
+  const parts = new DisposableStack();
+  // A fatal error during startup rejects the start, which would otherwise wait forever for a leader.
   const failed = createDeferred<never>();
   failed.promise.catch(() => undefined);
-  // One that joins asks others before it opens anything, and may have to wait for them.
+  // A joining member may wait for its peers before it has opened anything that keeps the process alive.
   const endWait = keepProcessAlive();
   let isStarted = false;
   let wasRemoved = false;
@@ -123,14 +137,14 @@ export async function startMemberOn(ground: Ground, config: MemberConfig, option
     else failed.reject(error);
   };
   const onRemoved = (): void => {
-    // Every other member says so, whenever it is called.
+    // Every peer reports the removal on every connection attempt.
     if (wasRemoved) return;
     wasRemoved = true;
     if (isStarted) options.onRemoved?.();
     else failed.reject(new StartError(`${removedText}. Add a new member and start it with ${freshStart}.`));
   };
   const logLevel = new MutableLogLevel("info");
-  const building = buildMember(ground, config, { logLevel, ...options, onFailed, onRemoved }, parts).then((member) => {
+  const building = buildMember(env, config, { logLevel, ...options, onFailed, onRemoved }, parts).then((member) => {
     isStarted = true;
     return member;
   });
@@ -138,7 +152,7 @@ export async function startMemberOn(ground: Ground, config: MemberConfig, option
     return await Promise.race([building, failed.promise]);
   } catch (error) {
     const late = systemClock.setTimer(undoMsMax, () => options.onFailed(error));
-    // The start's failure is the one to be told.
+    // Report the startup error, not a cleanup error.
     await parts.close().catch(() => undefined);
     late.cancel();
     throw error;
@@ -148,25 +162,25 @@ export async function startMemberOn(ground: Ground, config: MemberConfig, option
 }
 
 async function buildMember(
-  ground: Ground,
+  env: Env,
   config: MemberConfig,
   { logger: everyLine, logLevel, onFailed, onRemoved }: Required<StartOptions>,
-  parts: OpenParts,
+  parts: DisposableStack,
 ): Promise<OpenMember> {
-  const { clock, disk } = ground;
+  const { clock, disk } = env;
   const logger = createSampledLogger(everyLine, clock);
   const random = createRandom(randomInt(2 ** 32));
-  const metrics = new PrometheusMetrics({ hasOwnProcess: ground.hasOwnProcess });
+  const metrics = new PrometheusMetrics({ hasOwnProcess: env.hasOwnProcess });
   parts.add(() => metrics.close());
 
   const onOpened = (close: () => Promise<void> | void): void => parts.add(close);
-  const folders = await ground.openFolders(config, { onLost: onFailed, onOpened });
-  const { folder } = folders;
-  const peerTls = certificatesOf(config.peerTls, folder, "peer", config.listenPeerUrls, clock);
+  const dirs = await env.openDirs(config, { onLost: onFailed, onOpened });
+  const { dir } = dirs;
+  const peerTls = certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
   const callTls = peerTls === undefined ? {} : { tls: () => peerClientTls(peerTls) };
   const ask = (urls: readonly string[]) =>
-    askCluster(urls, { clock, logger: logger.child("peers/ask-cluster"), ...callTls });
-  const identity = await loadIdentity(disk, folder, config, ask);
+    fetchCluster(urls, { clock, logger: logger.child("peers/fetch-cluster"), ...callTls });
+  const identity = await loadIdentity(disk, dir, config, ask);
 
   const openTls = (certificates: TlsConfig | undefined): { readonly tls?: TlsContext } => {
     if (certificates === undefined) return {};
@@ -175,12 +189,12 @@ async function buildMember(
     return { tls };
   };
 
-  const store = await ground.openStore(folder, metrics, logger.child("storage"));
+  const store = await env.openStore(dir, metrics, logger.child("storage"));
   parts.add(() => store.close());
 
-  const memory = new MemberMemory(config.memoryBudgetBytes, config.requestBytesMax + grpcOverheadBytes);
+  const memory = new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes + grpcOverheadBytes);
   describeMemory(metrics, memory);
-  if (ground.hasOwnProcess) parts.add(limitGarbage(memory.total.bytesMax * 0.75));
+  if (env.hasOwnProcess) parts.add(limitGarbage(memory.total.bytesMax * 0.75));
   const events = metrics.counter("etcd_debugging_mvcc_events_total");
   for (const name of ["etcd_server_has_leader", "etcd_server_is_leader"]) metrics.gauge(name).set(0);
   const ready = createDeferred<void>();
@@ -195,9 +209,9 @@ async function buildMember(
   });
   const core: MemberCore = await openMemberCore({
     ...config,
-    ...ground,
-    ...folders,
-    askMembers: async (peers) => (await ask(peers.flatMap(({ peerUrls }) => peerUrls)))?.members,
+    ...env,
+    ...dirs,
+    fetchMembers: async (peers) => (await ask(peers.flatMap(({ peerUrls }) => peerUrls)))?.members,
     catchUpEntries: config.snapshotCatchUpEntries,
     identity,
     store,
@@ -205,8 +219,8 @@ async function buildMember(
     random,
     logger,
     metrics,
-    drawId,
-    createTransport: (peerHandler, gatekeeper) => {
+    randomId,
+    createTransport: (peerHandler, peerVerifier) => {
       transport = new PeerTransport({
         clusterId: identity.clusterId,
         ownId: identity.memberId,
@@ -216,7 +230,7 @@ async function buildMember(
         metrics,
         ...callTls,
         ownPeerUrls,
-        gatekeeper,
+        peerVerifier,
         versions,
         onUnreachable: (id) => peerHandler().onUnreachable(id),
         onConnected: (id) => peerHandler().onConnected(id),
@@ -234,18 +248,18 @@ async function buildMember(
     onOpened,
   });
   parts.add(onBrokenInvariant((error) => core.replica.fail(error)));
-  await ground.removeObsoleteStores?.(folder, logger.child("storage"));
+  await env.removeObsoleteStores?.(dir, logger.child("storage"));
   const { replica, backend, hub } = core;
   const { members } = replica.machine;
-  for (const sentence of overtakenSettings(config, members.get(identity.memberId), members.list()))
+  for (const sentence of ignoredBootstrapFlags(config, members.get(identity.memberId), members.list()))
     logger.log("warn", sentence, { "local-member-id": identity.memberId.toString(16) });
   await defragmentAtStart({
     sizeBytes: backend.sizeBytes(),
     thresholdMegabytes: config.defragmentThresholdMegabytes,
-    defragment: () => replica.upkeep.defragment(),
-    logger: logger.child("defragmentation"),
+    defragment: () => replica.maintenance.defragment(),
+    logger: logger.child("bootstrap/defragmentation"),
   });
-  const connections = shareConnections({ max: descriptorsMax(), inUse: descriptorsInUse() });
+  const connections = connectionLimits({ max: descriptorsMax(), inUse: descriptorsInUse() });
   const listenerTls = openTls(peerTls);
   if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
   const listener = await openPeerListener(config, identity, core, {
@@ -261,7 +275,7 @@ async function buildMember(
 
   const snapshots = new Snapshots({
     openDump: (tables) => replica.snapshotter.openDump(tables),
-    dir: folders.spoolFolder,
+    dir: dirs.spoolDir,
     clock,
     logger: logger.child("backup/snapshots"),
   });
@@ -277,7 +291,7 @@ async function buildMember(
     clusterId: identity.clusterId,
     replica,
     storeSizeBytes: () => backend.sizeBytes(),
-    hasDivergedPeer: () => core.gatekeeper.meetsOtherHistory,
+    hasDivergedPeer: () => core.peerVerifier.meetsOtherHistory,
     snapshots,
     authComponents: accounts,
     hub,
@@ -291,7 +305,7 @@ async function buildMember(
   let isStarting = true;
   const pageOptions = { replica, metrics, isStarting: () => isStarting };
   const pages = createHttpRoutes({ ...pageOptions, apiVersion: config.apiVersion });
-  const profiles = config.servesProfiles ? new Profiles(clock) : undefined;
+  const profiles = config.enablePprof ? new Profiles(clock) : undefined;
   if (profiles !== undefined) parts.add(() => profiles.close());
   const debug = createDebugHandler({ variables: () => debugVariables(replica), profiles, logLevel });
   const received = metrics.counter("etcd_network_client_grpc_received_bytes_total");
@@ -299,7 +313,7 @@ async function buildMember(
   const callMetrics = createCallMetrics(metrics);
   metrics.beforeScrape(callMetrics.initializeSeries);
   const observer = reportSlowCalls(callMetrics, config.slowCallMs, logger.child("transport/slow-calls"));
-  const site = createClientSite({
+  const site = createClientHttpHandler({
     config,
     memory,
     access: accounts.access,
@@ -320,8 +334,8 @@ async function buildMember(
       limits: {
         ...memory.transportLimits,
         maxConnections: Math.min(connectionsMax, memory.transportLimits.maxConnections),
-        maxReceiveMessageBytes: config.requestBytesMax + grpcOverheadBytes,
-        maxStreams: config.streamsMax,
+        maxReceiveMessageBytes: config.maxRequestBytes + grpcOverheadBytes,
+        maxStreams: config.maxConcurrentStreams,
       },
       keepalive: config.keepalive,
       ...(hasHttpUrls ? {} : { http: site }),
@@ -338,14 +352,14 @@ async function buildMember(
   describeMember(metrics, config, identity, replica, backend, hub);
 
   const listenUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
-  const clientTls = openTls(certificatesOf(config.clientTls, folder, "client", listenUrls, clock));
-  const { reusesPorts } = config;
+  const clientTls = openTls(certificatesOf(config.clientTls, dir, "client", listenUrls, clock));
+  const { reusePort } = config;
   const clientDoor = new ConnectionMux({
     grpc,
     http: site,
     logger,
     clock: callClock,
-    reusesPorts,
+    reusePort,
     isStarting,
     ...clientTls,
   });
@@ -354,7 +368,7 @@ async function buildMember(
     http: createHttpRoutes({ ...pageOptions, apiVersion: undefined }),
     logger,
     clock: callClock,
-    reusesPorts,
+    reusePort,
     ...clientTls,
   });
   parts.add(async () => {
@@ -372,18 +386,18 @@ async function buildMember(
   const metricsUrls: string[] = [];
   for (const url of config.listenMetricsUrls) metricsUrls.push((await metricsDoor.listen(url, "http")).url);
 
-  // The ports are open first, so that probes and monitoring can tell a member without a quorum from a dead one.
+  // The listeners are opened first, so that probes and monitoring can tell a member without a quorum from a dead one.
   await core.start().catch((error: unknown) => {
-    throw error instanceof EmptiedError ? emptiedError(identity, config, error) : error;
+    throw error instanceof DataDirMismatchError ? dataDirMismatchError(identity, config, error) : error;
   });
   await ready.promise;
   await untilCurrent(replica, clock);
-  if (config.comparesBeforeServing) await compareBeforeServing(replica);
+  if (config.initialCorruptCheck) await compareBeforeServing(replica);
   const versionMonitor = new FeatureVersionMonitor({
     replica,
     maxVersion: supported.max,
     maxVersionOf: (id) => transport?.maxFeatureVersionOf(id),
-    record: (version) => recordFeatureVersion(disk, folder, version),
+    record: (version) => recordFeatureVersion(disk, dir, version),
     clock,
     logger: logger.child("feature-version"),
     onFailed,
@@ -408,9 +422,9 @@ async function buildMember(
 
   const advertised = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : clientUrls;
   const { memberId: id } = identity;
-  const { directoryId } = core.gatekeeper.greeting;
+  const { directoryId } = core.peerVerifier.greeting;
   const attributes = { id, name: config.name, clientUrls: advertised, directoryId };
-  await publish(replica, attributes, { drawId, clock, logger });
+  await publish(replica, attributes, { randomId, clock, logger });
   return {
     memberId: identity.memberId,
     clusterId: identity.clusterId,
@@ -423,24 +437,24 @@ async function buildMember(
   };
 }
 
-const drawId = (): bigint => randomBytes(8).readBigUInt64BE();
+const randomId = (): bigint => randomBytes(8).readBigUInt64BE();
 
 async function openAccountsOf(config: MemberConfig, replica: Replica, clock: Clock): Promise<AuthComponents> {
   try {
     return await createAuthComponents({ ...config, replica, clock });
   } catch (cause) {
-    throw new StartError(`cannot use the keys of --auth-token: ${(cause as Error).message}`, { cause });
+    throw new StartError(`failed to load the keys in --auth-token: ${(cause as Error).message}`, { cause });
   }
 }
 
-/** Resolves once this member's state was current once: until then it must not answer anybody. */
+/** Resolves after the first successful linearizable read. The member must not serve clients before that. */
 async function untilCurrent(replica: Replica, clock: Clock): Promise<void> {
   for (;;) {
     try {
       await replica.readBarrier();
       return;
     } catch (error) {
-      // Without a quorum there is nothing to do but wait for one.
+      // Keep retrying until there is a quorum.
       if (!(error instanceof ReplicaError) || !["timed-out", "stalled", "other-history"].includes(error.code))
         throw error;
       await new Promise<void>((resolve) => clock.setTimer(100, resolve));
@@ -448,20 +462,22 @@ async function untilCurrent(replica: Replica, clock: Clock): Promise<void> {
   }
 }
 
-/** @throws StartError when this member holds something else than a majority, or nobody can tell who is right. */
+/**
+ * @throws StartError if this member's hash differs from the majority's, or if hashes differ and there is no majority.
+ */
 async function compareBeforeServing(replica: Replica): Promise<void> {
-  const { differing, revision } = await replica.upkeep.checks.examine();
+  const { differing, revision } = await replica.maintenance.checks.examine();
   if (!differing.includes(replica.memberId) && !differing.includes(0n)) return;
   throw new StartError(
-    `this member's data differ from the other members' at revision ${revision}. Remove it from the cluster, add it ` +
-      `again, and start it with ${freshStart}; or start it without the feature InitialCorruptCheck.`,
+    `initial corruption check failed: this member's data differs from its peers' at revision ${revision}. Remove it, add it ` +
+      `again and start it with ${freshStart}, or disable the InitialCorruptCheck feature gate.`,
   );
 }
 
 async function openPeerListener(
   config: MemberConfig,
   identity: Identity,
-  { replica, peerHandler, gatekeeper }: MemberCore,
+  { replica, peerHandler, peerVerifier }: MemberCore,
   {
     logger,
     ...doors
@@ -471,12 +487,12 @@ async function openPeerListener(
   const listener = new PeerListener({
     clusterId: identity.clusterId,
     ownId: identity.memberId,
-    reusesPorts: config.reusesPorts,
-    checksAddresses: config.checksPeerAddresses,
+    reusePort: config.reusePort,
+    checksAddresses: config.verifyPeerAddresses,
     ...doors,
     logger: logger.child("peers/peer-listener"),
     handler: peerHandler,
-    gatekeeper,
+    peerVerifier,
     members: () => members.list(),
   });
   for (const url of config.listenPeerUrls) await listener.listen(url);

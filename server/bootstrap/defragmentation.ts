@@ -1,4 +1,4 @@
-// --bootstrap-defrag-threshold-megabytes: the store's file is made smaller before a member serves, where that is worth it.
+// Implements `--bootstrap-defrag-threshold-megabytes`: defragments the store before the member starts serving.
 import type { Logger } from "../lib/logger.ts";
 import { ReplicaError } from "../replica/errors.ts";
 
@@ -6,13 +6,13 @@ const mebibyte = 1024 * 1024;
 
 export interface StartDefragmentationOptions {
   readonly sizeBytes: { readonly total: number; readonly inUse: number };
-  /** What must be free in the file to make it worth the time; 0: nobody asked. */
+  /** Minimum free space in the store file that triggers defragmentation. 0 disables it. */
   readonly thresholdMegabytes: number;
   readonly defragment: () => Promise<void>;
   readonly logger: Logger;
 }
 
-/** A disk without room for it is no reason not to serve: free pages are used again before the file grows. */
+/** Defragments if the threshold is met. A lack of disk space does not fail the start: the store reuses free pages. */
 export async function defragmentAtStart(options: StartDefragmentationOptions): Promise<void> {
   const { sizeBytes, thresholdMegabytes, defragment, logger } = options;
   if (thresholdMegabytes <= 0) return;
@@ -29,6 +29,6 @@ export async function defragmentAtStart(options: StartDefragmentationOptions): P
     await defragment();
   } catch (error) {
     if (!(error instanceof ReplicaError && ["no-room", "defragment-failed"].includes(error.code))) throw error;
-    logger.log("warn", "the store was not defragmented", { error: error.message });
+    logger.log("warn", "failed to defragment the store at startup", { error: error.message });
   }
 }

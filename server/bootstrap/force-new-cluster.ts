@@ -1,6 +1,6 @@
-// The way back when a majority is gone for good: one member's data become a new cluster of that member alone. Its log gets
-// entries that remove everybody else, and these, with all that stand before them, count as committed: a write that was
-// acknowledged may be among those that this member had not heard the end of.
+// Implements `--force-new-cluster`, the recovery from a permanent loss of quorum. Appends entries that remove all other
+// members and marks the whole WAL as committed: an acknowledged write may be among the entries that this member did not
+// yet know to be committed.
 import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { KnownDirectories } from "../peers/known-directories.ts";
@@ -12,30 +12,33 @@ import { systemUser } from "../state/auth/auth-command.ts";
 import type { MembershipCommand } from "../state/command.ts";
 import { decodeEnvelope, encodeInternalCommand } from "../state/command-codec.ts";
 import type { StateMachine } from "../state/state-machine.ts";
-import type { LogStore } from "../wal/log-store.ts";
-import type { IntroductionOptions } from "./register-data-dir.ts";
+import type { Wal } from "../wal/wal.ts";
+import type { RegistrationOptions } from "./register-data-dir.ts";
 
 export interface ForceOptions {
   readonly identity: Identity;
-  readonly log: LogStore;
+  readonly log: Wal;
   readonly machine: StateMachine;
-  /** The membership as of the applied index. */
+  /** Raft configuration at the applied index. */
   readonly confState: ConfState;
   readonly directories: KnownDirectories;
   readonly historyId: bigint;
-  readonly askMembers: IntroductionOptions["askMembers"];
+  readonly fetchMembers: RegistrationOptions["fetchMembers"];
   readonly logger: Logger;
 }
 
 const scanBytes = 1024 * 1024;
-/** Nobody waits for these proposals. */
-const nobody = { proposer: 0, sequence: 0 };
+/** Proposal ID of entries that no client waits for. */
+const noProposal = { proposer: 0, sequence: 0 };
 
 /**
- * Makes a new cluster of this member's data. Call it only before the log is used. If the previous start was forced too and
- * another member is running, the flag was left on by mistake: forcing would discard writes that only the others have.
- * @returns Whether a new cluster was made.
- * @throws StartError when there is nothing to make one of.
+ * Turns this member's data into a new single-member cluster. Must be called before the first write to the WAL.
+ *
+ * If the previous start was forced too and another member is running, the flag was left on by mistake and is ignored:
+ * forcing would discard writes that only the other members have.
+ *
+ * @returns Whether a new cluster was created.
+ * @throws StartError if the data directory is new or the member was removed.
  */
 export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   const { identity, log, machine, directories, logger } = options;
@@ -46,14 +49,18 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
     return false;
   }
   if (!directories.isIntroduced) {
-    throw new StartError("--force-new-cluster needs the data of a member, and this --data-dir has none");
+    throw new StartError(
+      "failed to force a new cluster: --force-new-cluster requires existing member data in --data-dir",
+    );
   }
   if (machine.members.wasRemoved(identity.memberId)) {
-    throw new StartError("--force-new-cluster: this member was removed from its cluster; use one that belongs to it");
+    throw new StartError(
+      "failed to force a new cluster: this member was removed from its cluster; use the data of a current member",
+    );
   }
   const others = othersIn(options);
   const commands: MembershipCommand[] = [
-    // Void for one that has a vote.
+    // Has no effect if this member is already a voter.
     { kind: "member-promote", id: identity.memberId },
     ...others.map((id) => ({ kind: "member-remove", id }) as const),
   ];
@@ -61,18 +68,18 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   const term = lastTerm + 1;
   const first = log.lastIndex() + 1;
   const entries = commands.map((command, at): Entry => {
-    const context = encodeInternalCommand(nobody, systemUser, command);
+    const context = encodeInternalCommand(noProposal, systemUser, command);
     const data = encodeConfChange({ transition: "auto", steps: stepsOf(command), context });
     return { index: first + at, term, kind: "conf-change", data };
   });
   const begin = { kind: "history-begin", historyId: options.historyId, isForced: true } as const;
-  const data = encodeInternalCommand(nobody, systemUser, begin);
+  const data = encodeInternalCommand(noProposal, systemUser, begin);
   await log.appendCommitted([...entries, { index: first + entries.length, term, kind: "normal", data }]);
   await directories.setForced(true);
-  logger.log("warn", "made a new cluster of this member alone; the others must not come back with their data", {
+  logger.log("warn", "forced a new single-member cluster; do not restart the former members with their old data", {
     removed: others.map((id) => id.toString(16)),
     advice:
-      "Remove --force-new-cluster before adding members: a start with it removes all others unless one is running.",
+      "Remove --force-new-cluster before adding members: a restart with the flag removes them unless one is running.",
   });
   return true;
 }
@@ -87,7 +94,7 @@ function othersIn(options: ForceOptions): readonly bigint[] {
 }
 
 async function isAnotherMemberRunning(options: ForceOptions): Promise<boolean> {
-  const { identity, machine, askMembers } = options;
+  const { identity, machine, fetchMembers } = options;
   const peers = new Map<bigint, InitialPeer>(machine.members.list().map((member) => [member.id, member]));
   for (const { context } of unappliedConfChanges(options)) {
     const command = context.length === 0 ? undefined : decodeEnvelope(context).command;
@@ -95,14 +102,15 @@ async function isAnotherMemberRunning(options: ForceOptions): Promise<boolean> {
     if (command?.kind === "member-remove") peers.delete(command.id);
   }
   peers.delete(identity.memberId);
-  return (await askMembers([...peers.values()]))?.some(({ id }) => id === identity.memberId) ?? false;
+  return (await fetchMembers([...peers.values()]))?.some(({ id }) => id === identity.memberId) ?? false;
 }
 
 function* unappliedConfChanges({ log, machine }: ForceOptions): Generator<ConfChange> {
-  // A snapshot that is still to be installed stands for what comes before the log.
+  // Entries before `firstIndex` are covered by a snapshot that has yet to be installed.
   for (let index = Math.max(machine.appliedIndex + 1, log.firstIndex()); index <= log.lastIndex(); ) {
     const entries = log.entries(index, log.lastIndex() + 1, scanBytes);
-    if (typeof entries === "string") throw new StartError(`the log has no entry ${index} any more`);
+    if (typeof entries === "string")
+      throw new StartError(`failed to force a new cluster: entry ${index} is missing from the WAL`);
     for (const { kind, data } of entries) {
       const change = kind === "conf-change" ? decodeConfChange(data) : undefined;
       if (change !== undefined) yield change;

@@ -1,5 +1,5 @@
-// What a member tells the cluster once it serves: its name, where clients find it, which data directory it keeps. The
-// first to do so gives the cluster's history its name.
+// Publishes the member's name, client URLs and data directory ID to the cluster. The first member to publish also
+// assigns the cluster's history ID.
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { ReplicaError } from "../replica/errors.ts";
@@ -11,14 +11,15 @@ import type { MemberAttributes } from "../state/command.ts";
 const retryMs = 200;
 
 /**
- * Resolves when the cluster knows it, however long that takes.
- * @param drawId Draws 64 bits that nobody else draws.
+ * Resolves once the attributes are applied. Retries without a time limit.
+ *
+ * @param randomId Returns a unique 64-bit ID.
  * @throws ReplicaError `stopped`, `stopped-waiting`
  */
 export async function publish(
   replica: Replica,
   member: MemberAttributes,
-  { drawId, clock, logger }: { readonly drawId: () => bigint; readonly clock: Clock; readonly logger: Logger },
+  { randomId, clock, logger }: { readonly randomId: () => bigint; readonly clock: Clock; readonly logger: Logger },
 ): Promise<void> {
   const propose = async (command: InternalCommand): Promise<void> => {
     for (;;) {
@@ -27,13 +28,13 @@ export async function publish(
         return;
       } catch (error) {
         if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
-        logger.log("warn", "what this member says of itself was not heard; trying again", { error: error.code });
+        logger.log("warn", "failed to publish member attributes; retrying", { error: error.code });
         await new Promise<void>((resolve) => clock.setTimer(retryMs, resolve));
       }
     }
   };
   if (replica.machine.historyId === 0n) {
-    await propose({ kind: "history-begin", historyId: drawId(), isForced: false });
+    await propose({ kind: "history-begin", historyId: randomId(), isForced: false });
   }
   await propose({ kind: "member-publish", member });
 }

@@ -1,81 +1,82 @@
-// What comes before a member takes part: its data directory has an id of its own, the others have written it down, and
-// until then raft hears of nobody. What it is good for: peers/peer-verifier.ts.
+// Before a new member takes part in Raft, a majority of the other voters must record its data directory ID. Until then,
+// Raft receives no messages. peers/peer-verifier.ts explains why.
 import { join } from "node:path";
 import { type Identity, type InitialPeer, StartError } from "../datadir/identity.ts";
-import { hasUsualLog } from "../datadir/wal-dir.ts";
+import { hasDefaultWal } from "../datadir/wal-dir.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import { KnownDirectories } from "../peers/known-directories.ts";
-import { Gatekeeper, type GatekeeperOptions } from "../peers/peer-verifier.ts";
+import { PeerVerifier, type PeerVerifierOptions } from "../peers/peer-verifier.ts";
 import type { ConfState } from "../raft/types.ts";
 import type { Transport } from "../replica/transport.ts";
 
-/** How long a member waits before it says for whom, and how often it says so then. */
-const patienceMs = { first: 3000, later: 60_000 } as const;
-/** How often a member that joins asks who belongs to the cluster, while it waits. */
+/** Delay before the first warning about missing members, and the interval between later ones. */
+const reminderMs = { first: 3000, later: 60_000 } as const;
+/** How often a joining member refreshes the member list while it waits. */
 const askAgainMs = 5000;
 
 /**
- * Reads whom this data directory knows, or begins to remember. To be called before the log is opened: a directory that
- * has one in the usual place and remembers nobody was made by an older version.
+ * Opens `directories.json`, creating it if necessary. Must be called before the WAL is opened: a data directory that
+ * has a WAL in the default location but no such file was created by an older version, and counts as registered.
+ *
  * @throws StartError
  */
-export async function openDirectories(disk: Disk, folder: string, drawId: () => bigint): Promise<KnownDirectories> {
-  const isIntroduced = hasUsualLog(disk, folder);
+export async function openDirectories(disk: Disk, dir: string, randomId: () => bigint): Promise<KnownDirectories> {
+  const isIntroduced = hasDefaultWal(disk, dir);
   try {
-    return await KnownDirectories.open(disk, folder, { drawId, isIntroduced });
+    return await KnownDirectories.open(disk, dir, { randomId, isIntroduced });
   } catch (cause) {
-    throw new StartError(`${join(folder, "directories.json")} cannot be used: ${(cause as Error).message}`, { cause });
+    throw new StartError(`failed to open ${join(dir, "directories.json")}: ${(cause as Error).message}`, { cause });
   }
 }
 
-export function createGatekeeper(
+export function createPeerVerifier(
   { memberId, initialPeers }: Identity,
   confState: ConfState,
-  parts: Omit<GatekeeperOptions, "memberId" | "otherVoters">,
-): Gatekeeper {
-  // One that joins has no membership of its own yet, and goes by what it was told.
-  const told = initialPeers.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
-  const voters = confState.voters.length > 0 ? confState.voters : told;
+  parts: Omit<PeerVerifierOptions, "memberId" | "otherVoters">,
+): PeerVerifier {
+  // A joining member has no Raft configuration yet, so it uses the member list that it fetched.
+  const listed = initialPeers.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
+  const voters = confState.voters.length > 0 ? confState.voters : listed;
   const otherVoters = voters.filter((id) => id !== memberId);
-  return new Gatekeeper({ ...parts, memberId, otherVoters });
+  return new PeerVerifier({ ...parts, memberId, otherVoters });
 }
 
-export interface IntroductionOptions {
+export interface RegistrationOptions {
   readonly identity: Identity;
-  readonly gatekeeper: Gatekeeper;
+  readonly peerVerifier: PeerVerifier;
   readonly transport: Pick<Transport, "setPeers">;
-  /** Asks these members who belongs to the cluster now; undefined when none answers. */
-  readonly askMembers: (peers: readonly InitialPeer[]) => Promise<readonly InitialPeer[] | undefined>;
+  /** Fetches the current member list from one of `peers`. Resolves to undefined if none responds. */
+  readonly fetchMembers: (peers: readonly InitialPeer[]) => Promise<readonly InitialPeer[] | undefined>;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
 /**
- * Waits until this member may take part, and says for whom it waits.
- * @throws EmptiedError
+ * Resolves once this member may take part in Raft. Periodically logs which members it is waiting for.
+ *
+ * @throws DataDirMismatchError
  */
-export async function untilIntroduced(options: IntroductionOptions): Promise<void> {
-  const { identity, gatekeeper, transport, askMembers, clock, logger } = options;
+export async function waitForRegistration(options: RegistrationOptions): Promise<void> {
+  const { identity, peerVerifier, transport, fetchMembers, clock, logger } = options;
   let others = identity.initialPeers.filter(({ id }) => id !== identity.memberId);
-  if (gatekeeper.missing.length > 0) transport.setPeers(others);
+  if (peerVerifier.missing.length > 0) transport.setPeers(others);
   let timer: Timer;
   const remind = (): void => {
-    const missing = others.filter(({ id }) => gatekeeper.missing.includes(id));
-    logger.log("warn", "a member that starts for the first time must be known to a majority of the others; waiting", {
+    const missing = others.filter(({ id }) => peerVerifier.missing.includes(id));
+    logger.log("warn", "waiting for a majority of the other members to register this new member's data directory", {
       for: missing.map(({ name, peerUrls }) => `${name} at ${peerUrls.join(" or ")}`),
     });
-    timer = clock.setTimer(patienceMs.later, remind);
+    timer = clock.setTimer(reminderMs.later, remind);
   };
-  timer = clock.setTimer(patienceMs.first, remind);
+  timer = clock.setTimer(reminderMs.first, remind);
 
-  // Those that a joining member waits for may be removed meanwhile, and others added: it goes by who belongs to the cluster
-  // now, as it would if it were started now.
+  // Members may be removed or added while a joining member waits. Use the current member list, as a fresh start would.
   let asking: Timer | undefined;
   let isOver = false;
   const askAgain = async (): Promise<void> => {
-    const members = await askMembers(others);
+    const members = await fetchMembers(others);
     if (isOver) return;
     asking = clock.setTimer(askAgainMs, () => void askAgain());
     const now = members?.filter(({ id }) => id !== identity.memberId) ?? [];
@@ -83,11 +84,11 @@ export async function untilIntroduced(options: IntroductionOptions): Promise<voi
     if (voters.length === 0) return;
     others = now;
     transport.setPeers(others);
-    gatekeeper.setOtherVoters(voters.map(({ id }) => id));
+    peerVerifier.setOtherVoters(voters.map(({ id }) => id));
   };
   if (identity.initialMembers.length === 0) asking = clock.setTimer(askAgainMs, () => void askAgain());
   try {
-    await gatekeeper.introduced;
+    await peerVerifier.introduced;
   } finally {
     isOver = true;
     timer.cancel();

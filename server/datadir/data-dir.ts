@@ -1,60 +1,60 @@
-// The folders that a member keeps its data in, made if need be, and durable by name before anything is written there.
+// Creates the data and WAL directories, and fsyncs their parents before anything is written to them.
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { systemDisk } from "../lib/system-disk.ts";
 import { StartError, unfinishedName } from "./identity.ts";
 
 /**
- * The folder below --data-dir that this version keeps its data in.
+ * Creates `<dataDir>/member` if necessary and returns its path.
+ *
  * @throws StartError
  */
 export function openDataDir(dataDir: string): Promise<string> {
   return explained(`the data directory ${dataDir}`, async () => {
-    const folder = join(dataDir, "member");
-    const made = foldersThatChange(resolve(dataDir));
+    const dir = join(dataDir, "member");
+    const made = parentsToSync(resolve(dataDir));
     systemDisk.makeDir(dataDir);
     const names = systemDisk.list(dataDir);
     if (names.includes("member")) {
-      const inside = systemDisk.list(folder);
+      const inside = systemDisk.list(dir);
       if (inside.includes("wal") || inside.includes("snap")) {
-        throw new StartError(`${dataDir} holds the data of an etcd member; choose another --data-dir`);
+        throw new StartError(`${dataDir} contains the data of an etcd member; choose another --data-dir`);
       }
     } else if (names.includes(unfinishedName)) {
-      throw new StartError(
-        `a restore into ${dataDir} did not end; do it again, or empty ${dataDir} to start without it`,
-      );
+      throw new StartError(`${dataDir} contains an incomplete restore; run the restore again, or empty the directory`);
     }
-    systemDisk.makeDir(folder);
+    systemDisk.makeDir(dir);
     await syncNames(made);
     await systemDisk.syncDir(dataDir);
-    return folder;
+    return dir;
   });
 }
 
 /**
- * The folder of --wal-dir, which holds the log itself.
+ * Creates the `--wal-dir` directory if necessary and returns its absolute path.
+ *
  * @throws StartError
  */
 export function openWalDir(walDir: string): Promise<string> {
-  return explained(`the log's directory ${walDir}`, async () => {
-    const folder = resolve(walDir);
-    const made = foldersThatChange(folder);
-    systemDisk.makeDir(folder);
+  return explained(`the WAL directory ${walDir}`, async () => {
+    const dir = resolve(walDir);
+    const made = parentsToSync(dir);
+    systemDisk.makeDir(dir);
     await syncNames(made);
-    return folder;
+    return dir;
   });
 }
 
-/** The folders that get a new name in them when this one is made, innermost first. */
-export function foldersThatChange(folder: string): readonly string[] {
-  if (existsSync(folder)) return [];
-  return [dirname(folder), ...foldersThatChange(dirname(folder))];
+/** Returns the directories that gain an entry when `dir` is created, innermost first. */
+export function parentsToSync(dir: string): readonly string[] {
+  if (existsSync(dir)) return [];
+  return [dirname(dir), ...parentsToSync(dirname(dir))];
 }
 
 /** Fsyncs the parents of new directories. */
 export async function syncNames(folders: readonly string[]): Promise<void> {
-  for (const folder of folders) {
-    await systemDisk.syncDir(folder).catch((error: NodeJS.ErrnoException) => {
+  for (const dir of folders) {
+    await systemDisk.syncDir(dir).catch((error: NodeJS.ErrnoException) => {
       // A parent can be writable without being readable, and then cannot be opened for an fsync.
       if (error.code !== "EACCES" && error.code !== "EPERM") throw error;
     });
@@ -66,6 +66,6 @@ async function explained(what: string, work: () => Promise<string>): Promise<str
     return await work();
   } catch (cause) {
     if (cause instanceof StartError) throw cause;
-    throw new StartError(`cannot use ${what}: ${(cause as Error).message}`, { cause });
+    throw new StartError(`failed to open ${what}: ${(cause as Error).message}`, { cause });
   }
 }

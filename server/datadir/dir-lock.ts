@@ -1,6 +1,6 @@
-// Keeps two processes out of one folder. The operating system knows whether the one that had it lives. On folders that
-// machines share it may know of its own processes only; there the holder also gives signs of life in a file, and whoever
-// comes from another machine waits for one before it takes the folder for free.
+// Prevents two processes from using the same directory. An OS file lock detects live holders on this machine. On a
+// network file system that lock may not be visible to other machines, so the holder also writes heartbeats to a file,
+// and a process on another machine takes the lock only after they have stopped.
 
 import { randomUUID } from "node:crypto";
 import { closeSync, constants, openSync, readFileSync, realpathSync, rmSync, statfsSync, writeSync } from "node:fs";
@@ -10,78 +10,79 @@ import type { Clock, Timer } from "../lib/clock.ts";
 import { keepProcessAlive } from "../lib/system-clock.ts";
 import { LmdbLock } from "../storage/lmdb-lock.ts";
 
-/** Another process holds the folder. */
-export class FolderLockedError extends Error {
-  override readonly name = "FolderLockedError";
+/** The data directory or WAL directory is locked by another member, in this process or another one. */
+export class DataDirLockedError extends Error {
+  override readonly name = "DataDirLockedError";
 }
 
-export interface FolderLock {
-  /** Gives the folder free. Twice is fine. */
+export interface DirLock {
+  /** Releases the lock. Idempotent. */
   release(): Promise<void>;
 }
 
-/** Where this process runs, and how far locks reach from there. */
+/** Platform dependencies of the lock, replaceable in tests. */
 export interface Surroundings {
-  /** One name for all processes that the system's locks are common to: containers of one machine are. */
+  /** Identifies the processes that share OS file locks. Containers on one machine have the same value. */
   readonly machine: string;
-  /** Whether other machines may have the folder, too. */
-  isShared(folder: string): boolean;
+  /** Whether other machines may have access to the directory. */
+  isShared(dir: string): boolean;
   take(path: string): Promise<{ release(): Promise<void> } | { readonly holder: string }>;
 }
 
-export interface FolderLockOptions {
+export interface DirLockOptions {
   readonly clock: Clock;
-  /** Another process has the folder now: this one stood still for so long that it was taken for dead. */
-  readonly onLost: (error: FolderLockedError) => void;
+  /** Called if another process took over the lock because this one was paused beyond the heartbeat timeout. */
+  readonly onLost: (error: DataDirLockedError) => void;
   readonly surroundings?: Surroundings;
 }
 
-interface Sign {
+interface Heartbeat {
   readonly machine: string;
   readonly host: string;
   readonly pid: number;
-  /** Tells processes apart for which all of that is the same. */
+  /** Random ID that distinguishes processes with the same machine, host name and PID. */
   readonly life: string;
-  /** Goes up with each sign. */
+  /** Incremented with each heartbeat. */
   readonly count: number;
 }
 
-const signMs = 2000;
-/** Always as much, written over what was there: so none is ever seen half, and a full disk does not silence anybody. */
-const signBytes = 512;
-/** Without a sign for this long, a holder on another machine is dead. */
-const silenceMs = 4 * signMs;
-/** A process that is at the door for longer than this died there. */
-const doorMsMax = 3000;
-const lookMs = 50;
+const heartbeatMs = 2000;
+/** Heartbeats have a fixed size and are overwritten in place, so they are never partial and work on a full disk. */
+const heartbeatBytes = 512;
+/** A holder on another machine is considered dead after this long without a heartbeat. */
+const heartbeatTimeoutMs = 4 * heartbeatMs;
+/** A guard file that exists for longer than this was left by a crashed process. */
+const guardTimeoutMs = 3000;
+const pollMs = 50;
 
-/** Folders that this process has: its own locks mean nothing to it. */
+/** Directories locked by this process. OS file locks do not exclude the process that holds them. */
 const held = new Set<string>();
 
 /**
- * Takes the lock of an existing folder.
- * @throws FolderLockedError when another process has it.
+ * Locks an existing directory.
+ *
+ * @throws DataDirLockedError if it is already locked.
  */
-export async function lockFolder(folder: string, options: FolderLockOptions): Promise<FolderLock> {
+export async function lockDir(dir: string, options: DirLockOptions): Promise<DirLock> {
   const { clock, onLost, surroundings = ownSurroundings } = options;
-  const name = `${surroundings.machine} ${realpathSync(folder)}`;
-  if (held.has(name)) throw new FolderLockedError(`${folder} is in use by this very process`);
+  const name = `${surroundings.machine} ${realpathSync(dir)}`;
+  if (held.has(name)) throw new DataDirLockedError(`${dir} is already in use by this process`);
   held.add(name);
-  // Only timers are pending while a dead holder is waited out, and they do not keep the process alive.
+  // While waiting for a dead holder to time out, only timers are pending, and they do not keep the process alive.
   const endWait = keepProcessAlive();
   try {
-    const leaveDoor = await enterDoor(join(folder, "door"), clock);
+    const releaseGuard = await takeGuard(join(dir, "door"), clock);
     let lock: Awaited<ReturnType<Surroundings["take"]>>;
     try {
-      lock = await surroundings.take(join(folder, "holder"));
+      lock = await surroundings.take(join(dir, "holder"));
     } finally {
-      leaveDoor();
+      releaseGuard();
     }
-    if ("holder" in lock) throw new FolderLockedError(`${folder} is in use by process ${lock.holder}`);
+    if ("holder" in lock) throw new DataDirLockedError(`${dir} is in use by process ${lock.holder}`);
     const system = lock;
-    const signs = new SignsOfLife(join(folder, "holder.txt"), surroundings.machine, clock);
+    const heartbeats = new HeartbeatFile(join(dir, "holder.txt"), surroundings.machine, clock);
     try {
-      if (surroundings.isShared(folder)) await signs.begin(folder, onLost);
+      if (surroundings.isShared(dir)) await heartbeats.begin(dir, onLost);
     } catch (error) {
       await system.release();
       throw error;
@@ -89,7 +90,7 @@ export async function lockFolder(folder: string, options: FolderLockOptions): Pr
     return {
       release: async () => {
         if (!held.delete(name)) return;
-        signs.end();
+        heartbeats.end();
         await system.release();
       },
     };
@@ -101,9 +102,12 @@ export async function lockFolder(folder: string, options: FolderLockOptions): Pr
   }
 }
 
-/** One at a time: who comes second finds the lock taken, and not half taken. */
-async function enterDoor(path: string, clock: Clock): Promise<() => void> {
-  const endMs = clock.nowMs() + doorMsMax;
+/**
+ * Serializes lock attempts with a guard file, so that no process sees a half-acquired lock. Returns the release
+ * function.
+ */
+async function takeGuard(path: string, clock: Clock): Promise<() => void> {
+  const endMs = clock.nowMs() + guardTimeoutMs;
   for (;;) {
     try {
       closeSync(openSync(path, "wx", 0o600));
@@ -112,14 +116,14 @@ async function enterDoor(path: string, clock: Clock): Promise<() => void> {
       if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
     }
     if (clock.nowMs() >= endMs) rmSync(path, { force: true });
-    else await new Promise<void>((resolve) => clock.setTimer(lookMs, resolve));
+    else await new Promise<void>((resolve) => clock.setTimer(pollMs, resolve));
   }
 }
 
-class SignsOfLife {
+class HeartbeatFile {
   readonly #path: string;
   readonly #clock: Clock;
-  readonly #self: Omit<Sign, "count">;
+  readonly #self: Omit<Heartbeat, "count">;
   #count = 0;
   #timer: Timer | undefined;
 
@@ -129,53 +133,53 @@ class SignsOfLife {
     this.#self = { machine, host: hostname().slice(0, 100), pid: process.pid, life: randomUUID() };
   }
 
-  /** @throws FolderLockedError when somebody on another machine gives signs. */
-  async begin(folder: string, onLost: FolderLockOptions["onLost"]): Promise<void> {
+  /** @throws DataDirLockedError if a process on another machine is writing heartbeats. */
+  async begin(dir: string, onLost: DirLockOptions["onLost"]): Promise<void> {
     const found = this.#read();
-    // Of this machine's processes the system has said already that none has the folder.
-    if (found !== undefined && found.machine !== this.#self.machine) await this.#waitForSilence(found, folder);
+    // The OS lock has already ruled out a holder on this machine.
+    if (found !== undefined && found.machine !== this.#self.machine) await this.#waitForSilence(found, dir);
     this.#write(JSON.stringify({ ...this.#self, count: ++this.#count }));
-    this.#goOn(folder, onLost);
+    this.#schedule(dir, onLost);
   }
 
-  async #waitForSilence(found: Sign, folder: string): Promise<void> {
-    const endMs = this.#clock.nowMs() + silenceMs;
+  async #waitForSilence(found: Heartbeat, dir: string): Promise<void> {
+    const endMs = this.#clock.nowMs() + heartbeatTimeoutMs;
     while (this.#clock.nowMs() < endMs) {
-      await new Promise<void>((resolve) => this.#clock.setTimer(signMs / 4, resolve));
-      const sign = this.#read();
-      if (sign === undefined) return;
-      if (sign.count !== found.count || sign.life !== found.life) throw lockedBy(folder, sign);
+      await new Promise<void>((resolve) => this.#clock.setTimer(heartbeatMs / 4, resolve));
+      const heartbeat = this.#read();
+      if (heartbeat === undefined) return;
+      if (heartbeat.count !== found.count || heartbeat.life !== found.life) throw lockedBy(dir, heartbeat);
     }
   }
 
-  #goOn(folder: string, onLost: FolderLockOptions["onLost"]): void {
-    this.#timer = this.#clock.setTimer(signMs, () => {
+  #schedule(dir: string, onLost: DirLockOptions["onLost"]): void {
+    this.#timer = this.#clock.setTimer(heartbeatMs, () => {
       try {
-        const sign = this.#read();
-        if (sign !== undefined && sign.life !== this.#self.life) {
-          onLost(lockedBy(folder, sign));
+        const heartbeat = this.#read();
+        if (heartbeat !== undefined && heartbeat.life !== this.#self.life) {
+          onLost(lockedBy(dir, heartbeat));
           return;
         }
         this.#write(JSON.stringify({ ...this.#self, count: ++this.#count }));
       } catch {
-        // The folder is out of reach, for the log as well, which says so. The next sign may get through.
+        // The directory is unreachable, which the WAL reports. The next heartbeat may succeed.
       }
-      this.#goOn(folder, onLost);
+      this.#schedule(dir, onLost);
     });
   }
 
   #write(text: string): void {
     const descriptor = openSync(this.#path, constants.O_RDWR | constants.O_CREAT, 0o600);
     try {
-      writeSync(descriptor, text.padEnd(signBytes - 1).concat("\n"), 0, "latin1");
+      writeSync(descriptor, text.padEnd(heartbeatBytes - 1).concat("\n"), 0, "latin1");
     } finally {
-      // Other machines see it from here on.
+      // Closing makes the write visible to other machines.
       closeSync(descriptor);
     }
   }
 
-  /** Undefined where nobody has the folder. */
-  #read(): Sign | undefined {
+  /** Returns undefined if the directory has no holder. */
+  #read(): Heartbeat | undefined {
     let text: string;
     try {
       text = readFileSync(this.#path, "latin1").trim();
@@ -183,7 +187,7 @@ class SignsOfLife {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
       throw error;
     }
-    return text === "" ? undefined : signOf(text);
+    return text === "" ? undefined : parseHeartbeat(text);
   }
 
   end(): void {
@@ -193,31 +197,31 @@ class SignsOfLife {
   }
 }
 
-function signOf(text: string): Sign {
+function parseHeartbeat(text: string): Heartbeat {
   try {
-    return JSON.parse(text) as Sign;
+    return JSON.parse(text) as Heartbeat;
   } catch {
-    // Damaged, or of another version: whoever wrote it is somebody, and alive if it changes.
+    // Corrupt, or written by another version. Assume a holder, which is alive if the content changes.
     return { machine: "", host: "another machine", pid: 0, life: text, count: 0 };
   }
 }
 
-function lockedBy(folder: string, { pid, host }: Sign): FolderLockedError {
-  return new FolderLockedError(`${folder} is in use by process ${pid} on ${host}`);
+function lockedBy(dir: string, { pid, host }: Heartbeat): DataDirLockedError {
+  return new DataDirLockedError(`${dir} is in use by process ${pid} on ${host}`);
 }
 
-/** Numbers by which Linux knows file systems of one machine: ext, XFS, Btrfs, ZFS, F2FS, bcachefs, overlay, memory. */
+/** Linux `statfs` types of local file systems: ext, XFS, Btrfs, ZFS, F2FS, bcachefs, overlay, tmpfs. */
 const ownFileSystems: ReadonlySet<number> = new Set([
   0xef53, 0x58465342, 0x9123683e, 0x2fc12fc1, 0xf2f52010, 0xca451a4e, 0x794c7630, 0x01021994,
 ]);
 
 const ownSurroundings: Surroundings = {
   machine: machineName(),
-  isShared: (folder) => process.platform !== "linux" || !ownFileSystems.has(statfsSync(folder).type),
+  isShared: (dir) => process.platform !== "linux" || !ownFileSystems.has(statfsSync(dir).type),
   take: (path) => LmdbLock.take(path),
 };
 
-/** Linux draws a name at every boot, which its containers see as well. */
+/** Uses the Linux boot ID, which containers share with their host. */
 function machineName(): string {
   try {
     return readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();

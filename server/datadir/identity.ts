@@ -1,5 +1,5 @@
-// Who this member is: its id and its cluster's. Decided at the first start, kept in a file of its own, and from then
-// on the flags that decided it are not looked at again.
+// The member ID and cluster ID. They are determined at the first start and stored in `identity.json`; later starts
+// ignore the bootstrap flags.
 import { join } from "node:path";
 import type { MemberConfig } from "../config.ts";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
@@ -16,9 +16,9 @@ import {
 export interface Identity {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** The cluster's first members, as every one of them was told; none for a member that joined later. */
+  /** The members that bootstrapped the cluster, identical on each of them. Empty for a member that joined later. */
   readonly initialMembers: readonly Member[];
-  /** Where to find others before the table of members says so. */
+  /** Peer addresses to use until the member list is available. */
   readonly initialPeers: readonly InitialPeer[];
 }
 
@@ -29,23 +29,26 @@ interface StoredIdentity extends Identity {
 
 export interface InitialPeer {
   readonly id: bigint;
-  /** As this member was told; only for people to read. */
+  /** The name at bootstrap. Used only in log messages. */
   readonly name: string;
   readonly peerUrls: readonly string[];
   readonly isLearner: boolean;
 }
 
-/** The member cannot be started as it is configured, or from what its folder holds. The message says what to do. */
+/**
+ * The member cannot start with its configuration or the contents of its data directory. The message gives the remedy.
+ */
 export class StartError extends Error {
   override readonly name = "StartError";
 }
 
 const fileName = "identity.json";
-/** A member that is being restored has this folder below its data directory, until all of it is there. */
+/** Subdirectory of the data directory that a restore writes to. It is renamed to `member` when complete. */
 export const unfinishedName = "member.restoring";
 
 /**
- * The storage schema version: the layout of the data directory. Every build reads it before opening the store and refuses one it does not know.
+ * The storage schema version: the layout of the data directory. It is checked before the store is opened, and an
+ * unknown version is rejected.
  * - 1: the store is written by lmdb 3.x.
  * - 2: the store is written by lmdb 2.x, in generations (storage/generations.ts).
  */
@@ -68,7 +71,7 @@ interface IdentityFilePeer {
   readonly isLearner?: boolean;
 }
 
-/** What a running cluster says of itself. */
+/** Cluster information fetched from a running member. */
 export interface RunningCluster {
   readonly clusterId: bigint;
   readonly members: readonly Member[];
@@ -76,59 +79,60 @@ export interface RunningCluster {
 }
 
 /**
- * Reads who this member is, or decides it and writes it down durably.
- * @param askCluster Asks the members at these URLs, in this order, who they are, and gives the first answer; for a member
- *   that joins a running cluster.
- * @throws StartError FeatureVersionError Nothing was written then.
+ * Reads the member's identity. At the first start, creates it and writes it durably.
+ *
+ * @param fetchCluster Queries the given peer URLs in order and returns the first response. Used when joining an
+ *   existing cluster.
+ * @throws StartError or FeatureVersionError, in which case nothing was written.
  */
 export async function loadIdentity(
   disk: Disk,
-  folder: string,
+  dir: string,
   config: MemberConfig,
-  askCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
+  fetchCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
 ): Promise<Identity> {
   const accepted = acceptedFeatureVersions(config);
-  if (disk.list(folder).includes(fileName)) {
-    const identity = readIdentity(disk, join(folder, fileName));
+  if (disk.list(dir).includes(fileName)) {
+    const identity = readIdentity(disk, join(dir, fileName));
     checkFeatureVersion(`open the data directory ${config.dataDir}`, identity.featureVersion, accepted);
     return identity;
   }
   const identity =
-    config.initialClusterState === "existing" ? await joinCluster(config, askCluster) : createIdentity(config);
+    config.initialClusterState === "existing" ? await joinCluster(config, fetchCluster) : createIdentity(config);
   checkFeatureVersion("join the cluster", identity.featureVersion, accepted);
-  await writeIdentity(disk, folder, identity);
+  await writeIdentity(disk, dir, identity);
   return identity;
 }
 
-/** Where the settings say that the other members are. */
+/** Returns the peer URLs of the other members in `--initial-cluster`. */
 export const otherPeerUrls = ({ name, initialCluster }: Pick<MemberConfig, "name" | "initialCluster">): string[] =>
   initialCluster.filter((member) => member.name !== name).flatMap(({ peerUrls }) => peerUrls);
 
-/** A member that was added to a running cluster is known there by its peer URLs. */
+/** Finds this member in the member list of the running cluster by its peer URLs. */
 async function joinCluster(
   config: MemberConfig,
-  askCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
+  fetchCluster: (peerUrls: readonly string[]) => Promise<RunningCluster | undefined>,
 ): Promise<StoredIdentity> {
   const others = otherPeerUrls(config);
   const ownUrls = [...config.initialAdvertisePeerUrls].sort().join();
   const ownIn = ({ members }: RunningCluster) =>
     members.find(({ peerUrls }) => [...peerUrls].sort().join() === ownUrls);
-  let cluster = await askCluster(others);
-  // One that lags behind may not have heard of this member yet: each is to be the first that is asked.
+  let cluster = await fetchCluster(others);
+  // A lagging member may not know about this one yet, so try each URL in first position.
   for (let first = 1; first < others.length && cluster !== undefined && ownIn(cluster) === undefined; first++) {
-    cluster = (await askCluster([...others.slice(first), ...others.slice(0, first)])) ?? cluster;
+    cluster = (await fetchCluster([...others.slice(first), ...others.slice(0, first)])) ?? cluster;
   }
   if (cluster === undefined) {
     throw new StartError(
-      `no member of the existing cluster answers at ${others.join(", ") || "(no other member in --initial-cluster)"}; ` +
-        "the peer URLs in --initial-cluster are to be those that `quorate member list` shows, and a quorum of these members " +
-        "has to run. Only a cluster that never existed begins with --initial-cluster-state new",
+      `failed to join the cluster: no member responded at ${others.join(", ") || "(no other member in --initial-cluster)"}; ` +
+        "check that --initial-cluster matches the peer URLs in `quorate member list` and that a quorum of those members " +
+        "is running. Use --initial-cluster-state new only to bootstrap a new cluster",
     );
   }
   const own = ownIn(cluster);
   if (own === undefined) {
     throw new StartError(
-      `the cluster has no member with the peer URLs ${ownUrls}; ` +
+      `failed to join the cluster: it has no member with the peer URLs ${ownUrls}; ` +
         `add it first: quorate member add ${config.name} --peer-urls=${ownUrls}`,
     );
   }
@@ -136,24 +140,25 @@ async function joinCluster(
   return { memberId: own.id, clusterId, initialMembers: [], initialPeers: members, featureVersion };
 }
 
-/** What decides who the first members of a cluster are. */
+/** The settings that determine the initial members of a cluster. */
 export type FirstMember = Pick<
   MemberConfig,
   "name" | "initialCluster" | "initialClusterToken" | "initialAdvertisePeerUrls"
 >;
 
 /**
- * Writes down who a first member is whose cluster begins with data.
- * @param origin Says which data.
+ * Writes the identity of an initial member of a cluster that is restored from a snapshot.
+ *
+ * @param origin Identifies the snapshot. The cluster ID is derived from it.
  * @throws StartError
  */
 export async function writeOriginalIdentity(
   disk: Disk,
-  folder: string,
+  dir: string,
   member: FirstMember,
   origin: Uint8Array,
 ): Promise<void> {
-  await writeIdentity(disk, folder, createIdentity(member, origin));
+  await writeIdentity(disk, dir, createIdentity(member, origin));
 }
 
 function createIdentity(config: FirstMember, origin?: Uint8Array): StoredIdentity {
@@ -162,7 +167,7 @@ function createIdentity(config: FirstMember, origin?: Uint8Array): StoredIdentit
   });
   const own = initialPeers.find(({ name }) => name === config.name);
   if (own === undefined) {
-    throw new StartError(`--initial-cluster does not name this member: --name is ${config.name}`);
+    throw new StartError(`invalid --initial-cluster: it must include this member, whose --name is ${config.name}`);
   }
   const ids = initialPeers.map(({ id }) => id);
   const clusterId = clusterIdOf(ids, origin);
@@ -175,16 +180,16 @@ function createIdentity(config: FirstMember, origin?: Uint8Array): StoredIdentit
   };
 }
 
-/** What to do with a member whose data directory is not the one that the others know. */
-export function emptiedError({ memberId }: Identity, config: MemberConfig, cause: Error): StartError {
+/** Builds the startup error for a member whose peers have recorded a different data directory for it. */
+export function dataDirMismatchError({ memberId }: Identity, config: MemberConfig, cause: Error): StartError {
   const id = memberId.toString(16);
   return new StartError(
-    `this member, ${id}, took part in its cluster with another data directory (${cause.message}). It must not vote ` +
-      "without what it acknowledged there. Put that directory back, or replace the member: " +
+    `member ${id} has already been bootstrapped with another data directory (${cause.message}). It cannot vote ` +
+      "without the entries that it acknowledged. Restore that directory, or replace the member: " +
       `\`quorate member remove ${id}\`, ` +
       `\`quorate member add ${config.name} --peer-urls=${config.initialAdvertisePeerUrls.join()}\`, empty ` +
       `${config.dataDir} and start with --initial-cluster-state existing. ` +
-      "Should the cluster never have worked yet, empty the data directories of all its members instead.",
+      "If the cluster has never been operational, empty the data directories of all members instead.",
     { cause },
   );
 }
@@ -207,34 +212,34 @@ function readIdentity(disk: Disk, path: string): StoredIdentity {
     };
   } catch (cause) {
     if (cause instanceof StartError) throw cause;
-    throw new StartError(`${path} is damaged: ${(cause as Error).message}`, { cause });
+    throw new StartError(`${path} is corrupt: ${(cause as Error).message}`, { cause });
   }
 }
 
 /** Whether `snapshot restore` created this member: its cluster ID then also depends on the snapshot. */
-export function wasRestored(disk: Disk, folder: string): boolean {
-  const { clusterId, initialMembers } = readIdentity(disk, join(folder, fileName));
+export function wasRestored(disk: Disk, dir: string): boolean {
+  const { clusterId, initialMembers } = readIdentity(disk, join(dir, fileName));
   return initialMembers.length > 0 && clusterId !== clusterIdOf(initialMembers.map(({ id }) => id));
 }
 
-/** Durably raises the format of the data directory, so that older builds refuse it. Call it after {@link loadIdentity}. */
-export async function upgradeDataDirFormat(disk: Disk, folder: string): Promise<void> {
-  const path = join(folder, fileName);
+/** Durably raises the format of the data directory, so that older builds reject it. Call after {@link loadIdentity}. */
+export async function upgradeDataDirFormat(disk: Disk, dir: string): Promise<void> {
+  const path = join(dir, fileName);
   const content = readCheckedJson(disk, path) as IdentityFile;
   // An earlier start may have stopped between the rename and the fsync.
-  if (content.format === currentFormat) await disk.syncDir(folder);
-  else await writeCheckedJson(disk, folder, path, { ...content, format: currentFormat });
+  if (content.format === currentFormat) await disk.syncDir(dir);
+  else await writeCheckedJson(disk, dir, path, { ...content, format: currentFormat });
 }
 
-/** Durably raises the feature version of the data directory, so that builds without support for it refuse to start. */
-export async function recordFeatureVersion(disk: Disk, folder: string, featureVersion: number): Promise<void> {
-  const path = join(folder, fileName);
+/** Durably raises the feature version of the data directory, so that builds that do not support it fail to start. */
+export async function recordFeatureVersion(disk: Disk, dir: string, featureVersion: number): Promise<void> {
+  const path = join(dir, fileName);
   const content = readCheckedJson(disk, path) as IdentityFile;
   if (featureVersion <= (content.featureVersion ?? initialFeatureVersion)) return;
-  await writeCheckedJson(disk, folder, path, { ...content, featureVersion });
+  await writeCheckedJson(disk, dir, path, { ...content, featureVersion });
 }
 
-function writeIdentity(disk: Disk, folder: string, identity: StoredIdentity): Promise<void> {
+function writeIdentity(disk: Disk, dir: string, identity: StoredIdentity): Promise<void> {
   const content: IdentityFile = {
     format: currentFormat,
     featureVersion: identity.featureVersion,
@@ -243,10 +248,10 @@ function writeIdentity(disk: Disk, folder: string, identity: StoredIdentity): Pr
     initialMembers: identity.initialMembers.map(({ id, peerUrls }) => ({ id: id.toString(16), peerUrls })),
     initialPeers: identity.initialPeers.map(toFilePeer),
   };
-  return writeCheckedJson(disk, folder, join(folder, fileName), content);
+  return writeCheckedJson(disk, dir, join(dir, fileName), content);
 }
 
-/** A member of a new cluster: it says its name, and where clients find it, once it has started. */
+/** Returns the member list entry of an initial member. Its name and client URLs are published once it has started. */
 export function toInitialMember({ id, peerUrls }: Pick<InitialPeer, "id" | "peerUrls">): Member {
   return { id, name: "", peerUrls, clientUrls: [], isLearner: false, directoryId: 0n };
 }

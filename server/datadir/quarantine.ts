@@ -1,5 +1,5 @@
-// A member that learns from a peer that its data must not take part in the cluster records that in its data directory.
-// The peer that knew may be gone at the next start, and the member would then vote with the same data.
+// When a peer reveals that this member's data must not be used in the cluster, the member records that in its data
+// directory. Otherwise it could vote with the same data at a later start, when that peer is unavailable.
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
@@ -9,7 +9,7 @@ import { StartError } from "./identity.ts";
 const fileName = "quarantine.json";
 
 interface QuarantineFile {
-  /** The cause and the remedy, as they are reported at every start. */
+  /** The cause and the remedy, reported at every start. */
   readonly message: string;
 }
 
@@ -22,7 +22,7 @@ export class SupersededError extends Error {
   }
 }
 
-/** The message for a failure that must outlast the process; `undefined` for any other failure. */
+/** Returns the quarantine message for `error`, or undefined if the error does not require a quarantine. */
 function quarantineMessageOf(error: unknown, memberId: bigint): string | undefined {
   const rejoin =
     '"quorate member add", then start this member with an empty --data-dir and --initial-cluster-state existing';
@@ -45,13 +45,13 @@ function quarantineMessageOf(error: unknown, memberId: bigint): string | undefin
  * then reported as a {@link StartError}. Other failures pass through synchronously.
  */
 export function withQuarantine(
-  { disk, folder, memberId }: { readonly disk: Disk; readonly folder: string; readonly memberId: bigint },
+  { disk, dir, memberId }: { readonly disk: Disk; readonly dir: string; readonly memberId: bigint },
   onFailed: (error: unknown) => void,
 ): (error: unknown) => void {
   return (cause) => {
     const message = quarantineMessageOf(cause, memberId);
     if (message === undefined) return onFailed(cause);
-    writeCheckedJson(disk, folder, join(folder, fileName), { message } satisfies QuarantineFile).then(
+    writeCheckedJson(disk, dir, join(dir, fileName), { message } satisfies QuarantineFile).then(
       () => onFailed(new StartError(message, { cause })),
       (error: Error) => {
         const warning = `Do not restart it with this data: failed to write ${fileName}: ${error.message}`;
@@ -62,9 +62,9 @@ export function withQuarantine(
 }
 
 /** @throws StartError if the data directory is quarantined. */
-export function checkNotQuarantined(disk: Disk, folder: string): void {
-  if (!disk.list(folder).includes(fileName)) return;
-  const path = join(folder, fileName);
+export function checkNotQuarantined(disk: Disk, dir: string): void {
+  if (!disk.list(dir).includes(fileName)) return;
+  const path = join(dir, fileName);
   let message: string;
   try {
     ({ message } = readCheckedJson(disk, path) as QuarantineFile);
@@ -74,9 +74,9 @@ export function checkNotQuarantined(disk: Disk, folder: string): void {
   throw new StartError(`the data directory is quarantined by ${path}: ${message}`);
 }
 
-/** Call it only after the member has durably become a new cluster: that cluster has no other history to violate. */
-export async function liftQuarantine(disk: Disk, folder: string): Promise<void> {
-  if (!disk.list(folder).includes(fileName)) return;
-  disk.remove(join(folder, fileName));
-  await disk.syncDir(folder);
+/** Call only after `--force-new-cluster` is durable: the new cluster has no other history to conflict with. */
+export async function liftQuarantine(disk: Disk, dir: string): Promise<void> {
+  if (!disk.list(dir).includes(fileName)) return;
+  disk.remove(join(dir, fileName));
+  await disk.syncDir(dir);
 }

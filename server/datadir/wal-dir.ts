@@ -1,5 +1,5 @@
-// Whose log a folder holds. The log may lie on a disk of its own (--wal-dir), and two such folders can be swapped, or the
-// disk not be there: a mark in it names the data directory that it belongs to, and goes along when the folder is moved.
+// Ties a WAL directory to its data directory. With `--wal-dir`, two WAL directories can be swapped, or the volume may
+// not be mounted. A marker file in the WAL directory records the data directory's ID and moves with the WAL.
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
@@ -11,61 +11,62 @@ const markName = "owner.json";
 
 interface Mark {
   readonly format: 1;
-  /** Of the data directory, hexadecimal. */
+  /** ID of the data directory, in hexadecimal. */
   readonly directoryId: string;
 }
 
-/** Where the log lies unless somebody said otherwise. */
-export const usualLogFolder = (folder: string): string => join(folder, "log");
+/** Returns the location of the WAL without `--wal-dir`. */
+export const defaultWalDir = (dir: string): string => join(dir, "log");
 
-/** Whether there is a log in the usual place. */
-export function hasUsualLog(disk: Disk, folder: string): boolean {
-  return disk.list(folder).includes("log") && disk.list(usualLogFolder(folder)).some(isSegmentName);
+/** Whether the default location contains a WAL. */
+export function hasDefaultWal(disk: Disk, dir: string): boolean {
+  return disk.list(dir).includes("log") && disk.list(defaultWalDir(dir)).some(isSegmentName);
 }
 
 /**
- * Sees that the log is the one of this data directory, and marks one that is new.
- * @param folder Where the member keeps everything else.
- * @throws StartError when it is somebody else's, or when this member's log is not there.
+ * Verifies that the WAL belongs to this data directory, and writes the marker file if it is new.
+ *
+ * @param dir The member directory.
+ * @throws StartError if the WAL belongs to another data directory or is missing.
  */
-export async function claimLogFolder(
+export async function claimWalDir(
   disk: Disk,
-  folder: string,
-  logFolder: string,
+  dir: string,
+  walDir: string,
   directories: Pick<KnownDirectories, "ownId" | "isIntroduced">,
 ): Promise<void> {
-  disk.makeDir(logFolder);
-  const names = disk.list(logFolder);
-  const isUsual = logFolder === usualLogFolder(folder);
+  disk.makeDir(walDir);
+  const names = disk.list(walDir);
+  const isDefault = walDir === defaultWalDir(dir);
   if (names.some((name) => name.endsWith(".wal"))) {
-    throw new StartError(`${logFolder} holds the log of an etcd member; choose another --wal-dir`);
+    throw new StartError(`${walDir} contains the WAL of an etcd member; choose another --wal-dir`);
   }
-  const isThere = names.some(isSegmentName);
-  if (!isThere && !isUsual && hasUsualLog(disk, folder)) {
-    const from = usualLogFolder(folder);
+  const hasWal = names.some(isSegmentName);
+  if (!hasWal && !isDefault && hasDefaultWal(disk, dir)) {
+    const from = defaultWalDir(dir);
     throw new StartError(
-      `the log of this member is in ${from}, not in ${logFolder}. Move everything from there to the new place, ` +
-        "then start again; or start without --wal-dir.",
+      `this member's WAL is in ${from}, not in ${walDir}. Move all of its files to the new directory ` +
+        "and restart, or start without --wal-dir.",
     );
   }
-  if (!isThere && directories.isIntroduced) {
+  if (!hasWal && directories.isIntroduced) {
     throw new StartError(
-      `the log in ${logFolder} is gone, and with it what this member has acknowledged. If it lies elsewhere, say where ` +
-        "with --wal-dir, and see that its disk is there. Else restore all folders of this member from one backup, or " +
-        "remove this member, add it again and start it with an empty folder.",
+      `the WAL in ${walDir} is missing, including entries that this member acknowledged. If it is elsewhere, set ` +
+        "--wal-dir and check that its volume is mounted. Otherwise restore all of this member's directories from one " +
+        "backup, or remove the member, add it again and start it with an empty data directory.",
     );
   }
-  const owner = names.includes(markName) ? ownerOf(disk, join(logFolder, markName)) : undefined;
+  const owner = names.includes(markName) ? ownerOf(disk, join(walDir, markName)) : undefined;
   if (owner === directories.ownId) return;
-  // Older versions set no mark, and had their log in the usual place alone.
-  if (isThere && (owner !== undefined || !isUsual)) {
+  // Older versions wrote no marker and supported only the default location.
+  if (hasWal && (owner !== undefined || !isDefault)) {
     throw new StartError(
-      `the log in ${logFolder} belongs to another data directory than ${folder}. Give this member its own --wal-dir, or ` +
-        "an empty one if it starts for the first time.",
+      `the WAL in ${walDir} does not belong to the data directory ${dir}. Set --wal-dir to this member's WAL, or ` +
+        "to an empty directory if this is its first start.",
     );
   }
   const mark: Mark = { format: 1, directoryId: directories.ownId.toString(16) };
-  await writeCheckedJson(disk, logFolder, join(logFolder, markName), mark);
+  await writeCheckedJson(disk, walDir, join(walDir, markName), mark);
 }
 
 function ownerOf(disk: Disk, path: string): bigint {
@@ -74,6 +75,6 @@ function ownerOf(disk: Disk, path: string): bigint {
     if (mark.format !== 1) throw new Error(`it was written by a newer version (format ${mark.format})`);
     return BigInt(`0x${mark.directoryId}`);
   } catch (cause) {
-    throw new StartError(`${path} is damaged: ${(cause as Error).message}`, { cause });
+    throw new StartError(`${path} is corrupt: ${(cause as Error).message}`, { cause });
   }
 }

@@ -1,5 +1,5 @@
-// The certificate that a side of a member shows: the one that was given, or one of its own making, kept in the data
-// directory.
+// Resolves the certificate of the client or peer listener: the configured one, or a self-signed one that is stored in
+// the data directory.
 import { join } from "node:path";
 import type { AutoTls, TlsConfig } from "../config.ts";
 import { StartError } from "../datadir/identity.ts";
@@ -7,10 +7,10 @@ import type { Clock } from "../lib/clock.ts";
 import { parseListenUrl } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
 
-/** @throws StartError when a certificate of our own cannot be made or read. */
+/** @throws StartError if the self-signed certificate cannot be created or read. */
 export function certificatesOf(
   tls: TlsConfig | AutoTls | undefined,
-  folder: string,
+  dir: string,
   side: "client" | "peer",
   listenUrls: readonly string[],
   clock: Clock,
@@ -18,14 +18,16 @@ export function certificatesOf(
   if (tls === undefined || "certFile" in tls) return tls;
   const { validYears, ...versions } = tls;
   try {
-    const files = loadOrCreateSelfSigned(join(folder, `${side}-certificate`), {
+    const files = loadOrCreateSelfSigned(join(dir, `${side}-certificate`), {
       hosts: hostsOf(listenUrls),
       validYears,
       nowMs: clock.wallMs(),
     });
     return { ...files, ...versions, isSelfSigned: true };
   } catch (cause) {
-    throw new StartError(`cannot make a certificate in ${folder}: ${(cause as Error).message}`, { cause });
+    throw new StartError(`failed to create a self-signed certificate in ${dir}: ${(cause as Error).message}`, {
+      cause,
+    });
   }
 }
 

@@ -1,4 +1,5 @@
-// What a member answers over plain HTTP on its client URLs, put together: pages, the JSON gateway, and who may call them.
+// Assembles the HTTP handler of the client URLs: health and metrics endpoints, the JSON gateway, the v2 API and access
+// control.
 import type { MemberConfig } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
@@ -21,20 +22,20 @@ import type { HttpHandler, HttpResponse } from "../transport/http/http-handler.t
 import { completeLimits } from "../transport/limits.ts";
 import type { MemberMemory } from "./memory.ts";
 
-export interface ClientSiteOptions {
+export interface ClientHttpHandlerOptions {
   readonly config: MemberConfig;
   readonly memory: MemberMemory;
   readonly access: Access;
   readonly services: readonly BoundService[];
-  /** Counts the calls that come this way. */
+  /** Records metrics for calls made over HTTP. */
   readonly observer: CallObserver;
   readonly clock: Clock;
   readonly random: Random;
   readonly clusterId: bigint;
   readonly appliedIndex: () => number;
-  /** Version, health, metrics. */
+  /** Serves the version, health and metrics endpoints. */
   readonly pages: HttpHandler;
-  /** Whatever else answers below `/<name>/`. */
+  /** Additional handlers, each mounted at `/<name>/`. */
   readonly rooms: Mounts;
   /** While true, the APIs that access keys respond with 503: the state, including permissions, may be out of date. */
   readonly isStarting: () => boolean;
@@ -46,7 +47,7 @@ const unavailable: HttpResponse = {
   body: errorJson({ code: statusCode.unavailable, details: "etcdserver: no leader" }),
 };
 
-export function createClientSite({
+export function createClientHttpHandler({
   config,
   memory,
   services,
@@ -55,10 +56,10 @@ export function createClientSite({
   rooms: others,
   isStarting,
   ...options
-}: ClientSiteOptions): HttpHandler {
+}: ClientHttpHandlerOptions): HttpHandler {
   const { clock } = options;
   const calls = new LocalCalls(services, { observer, clock });
-  const messageBytesMax = config.requestBytesMax + grpcOverheadBytes;
+  const messageBytesMax = config.maxRequestBytes + grpcOverheadBytes;
   const callers = new HttpCallers(
     completeLimits(memory.transportLimits),
     memory.transportPools.sendQuota,
@@ -67,12 +68,12 @@ export function createClientSite({
   const bodyPool = memory.transportPools.receive;
   const accounts = new BasicAuth(calls, clock);
   const rooms: { [name: string]: Mounts[string] } = {};
-  if (config.hasGateway) {
+  if (config.enableGrpcGateway) {
     const gateway = createGateway({ calls, callers, messageBytesMax, bodyPool, clock });
     for (const root of gatewayRoots) rooms[root] = gateway;
     rooms["events"] = createKeyEvents({ calls, callers, basicAuth: accounts, clock });
   }
-  if (config.hasV2) rooms["v2"] = createV2({ ...options, calls, callers, basicAuth: accounts, bodyPool });
+  if (config.enableV2) rooms["v2"] = createV2({ ...options, calls, callers, basicAuth: accounts, bodyPool });
   for (const [name, handler] of Object.entries(rooms)) {
     rooms[name] = (request) => (isStarting() ? unavailable : handler(request));
   }

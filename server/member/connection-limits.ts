@@ -1,27 +1,27 @@
-// Connections that each of the member's ports may have: together so few that files, other members and threads always get
-// a descriptor. A member whose store cannot open one ends, and takes everybody's connections with it.
+// Derives a connection limit for each listener from the file descriptor limit, leaving enough descriptors for files,
+// peers and worker threads. Running out of descriptors in the store would stop the member.
 import { StartError } from "../datadir/identity.ts";
 
-export interface ConnectionShares {
+export interface ConnectionLimits {
   readonly clients: number;
   readonly metrics: number;
   readonly peers: number;
 }
 
 /**
- * What is opened after the ports: files of log and snapshots, two of each at a time, and those that are read for others;
- * the store's thread; connections to other members.
+ * Descriptors reserved for use after startup: WAL and snapshot files (two of each, plus those read for followers), the
+ * store's worker thread and outgoing peer connections.
  */
 const reserved = 48;
-const most: ConnectionShares = { clients: 20_000, metrics: 1_000, peers: 1_000 };
-/** Two for each member of a large cluster, and a few scrapers. */
-const least: ConnectionShares = { clients: 8, metrics: 4, peers: 16 };
+const most: ConnectionLimits = { clients: 20_000, metrics: 1_000, peers: 1_000 };
+/** Enough for two connections from each member of a large cluster, and a few metrics scrapers. */
+const least: ConnectionLimits = { clients: 8, metrics: 4, peers: 16 };
 
 /**
- * @param descriptors What the process may have open, and has open before its first port is.
- * @throws StartError when too little is left to serve anybody.
+ * @param descriptors The process's descriptor limit, and the number in use before any listener is opened.
+ * @throws StartError if too few remain to serve clients.
  */
-export function shareConnections(descriptors: { readonly max: number; readonly inUse: number }): ConnectionShares {
+export function connectionLimits(descriptors: { readonly max: number; readonly inUse: number }): ConnectionLimits {
   const left = descriptors.max - descriptors.inUse - reserved;
   const shareOf = (port: "metrics" | "peers"): number =>
     Math.max(least[port], Math.min(most[port], Math.floor(left / 8)));
@@ -30,8 +30,8 @@ export function shareConnections(descriptors: { readonly max: number; readonly i
   if (clients < least.clients) {
     const needed = descriptors.inUse + reserved + least.clients + least.metrics + least.peers;
     throw new StartError(
-      `this process may have ${descriptors.max} files open, and needs at least ${needed}, better thousands: ` +
-        "raise the limit before the start (ulimit -n 65536; LimitNOFILE=65536 in a systemd unit)",
+      `the file descriptor limit of ${descriptors.max} is too low: at least ${needed} are required; ` +
+        "raise the limit (ulimit -n 65536, or LimitNOFILE=65536 in a systemd unit)",
     );
   }
   return { clients, metrics, peers };

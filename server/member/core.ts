@@ -1,25 +1,24 @@
-// The part of a member that survives, replicates and answers: state, log, watch hub and replica, put together from the
-// doors to the world outside. server.ts opens those doors onto files, sockets and the real clock; the simulator onto a
-// world of its own. What listens to clients and peers is not here.
+// Assembles the state machine, WAL, watch hub and replica of a member from injected dependencies. server.ts supplies
+// real files, sockets and time; the simulator supplies fakes. Client and peer listeners are not part of the core.
 import { join } from "node:path";
 import { forceNewCluster } from "../bootstrap/force-new-cluster.ts";
 import {
-  createGatekeeper,
-  type IntroductionOptions,
+  createPeerVerifier,
   openDirectories,
-  untilIntroduced,
+  type RegistrationOptions,
+  waitForRegistration,
 } from "../bootstrap/register-data-dir.ts";
 import type { Identity } from "../datadir/identity.ts";
 import { StartError } from "../datadir/identity.ts";
 import { checkNotQuarantined, liftQuarantine, SupersededError, withQuarantine } from "../datadir/quarantine.ts";
-import { claimLogFolder, usualLogFolder } from "../datadir/wal-dir.ts";
+import { claimWalDir, defaultWalDir } from "../datadir/wal-dir.ts";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
-import type { Gatekeeper } from "../peers/peer-verifier.ts";
+import type { PeerVerifier } from "../peers/peer-verifier.ts";
 import { bootstrapSnapshot } from "../raft/config.ts";
 import { emptyConfState, noEntryId, type SnapshotMeta } from "../raft/types.ts";
 import { decodeConfState, encodeConfState } from "../replica/membership/conf-state-codec.ts";
@@ -31,75 +30,76 @@ import { WatchDriver } from "../services/watch-driver.ts";
 import { StateMachine, type StateMachineOptions } from "../state/state-machine.ts";
 import type { Backend, TableStore } from "../storage/backend.ts";
 import { BufferedBackend } from "../storage/buffered-backend.ts";
-import { LogStore, type LogStoreOptions } from "../wal/log-store.ts";
 import { SnapshotStore } from "../wal/snapshot-store.ts";
+import { Wal, type WalOptions } from "../wal/wal.ts";
 import { WatchHub } from "../watch/watch-hub.ts";
 import type { WatchLimits } from "../watch/watch-stream.ts";
 import type { MemberMemory } from "./memory.ts";
 
-/** The replica's settings, as the member's configuration has them. */
+/** Replica options that come from the member's configuration. */
 type ReplicaSettings = Pick<
   ReplicaOptions,
   | "heartbeatIntervalMs"
   | "electionTimeoutMs"
   | "leaseSlack"
-  | "requestBytesMax"
+  | "maxRequestBytes"
   | "quotaBytes"
   | "catchUpEntries"
   | "slowApplyMs"
   | "strictReconfigCheck"
   | "preVote"
-  | "upkeepTimes"
+  | "maintenanceIntervals"
   | "authTokenTtlMs"
 >;
 
-/** How often it is looked whether the state has caught up after a start. */
+/** Interval for polling whether WAL replay has finished. */
 const replayLookMs = 5;
 
 export interface MemberCoreOptions extends ReplicaSettings {
   readonly identity: Identity;
   readonly disk: Disk;
-  /** Everything the member keeps is below it, but for the store and perhaps the log. It exists, and its name is durable. */
-  readonly folder: string;
-  /** Where the log lies, if not below `folder`. As durable. */
-  readonly logFolder?: string | undefined;
+  /** The member directory. It must exist, and its parent must have been fsynced. */
+  readonly dir: string;
+  /** The WAL directory, with the same requirements. Default: `<dir>/log`. */
+  readonly walDir?: string | undefined;
   readonly store: TableStore;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  /** Sizes of the log's files and frames, and of its cache. */
-  readonly log?: Pick<LogStoreOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
+  /** Overrides the WAL's segment, frame and cache sizes. */
+  readonly log?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
   readonly watchLimits?: WatchLimits;
-  /** Sizes the caches and buffers, unless `log` or `watchLimits` do. Default: each has its own limit. */
+  /** Sizes caches and buffers, unless `log` or `watchLimits` override it. Default: each component's own limit. */
   readonly memory?: MemberMemory;
-  /** From where on commands are carried out in steps. */
+  /** Thresholds above which commands are applied incrementally. */
   readonly commandSteps?: StateMachineOptions;
-  /** The way to the other members. What it has to report goes to `peerHandler`, which is there once it has anything. */
-  readonly createTransport: (peerHandler: () => PeerHandler, gatekeeper: Gatekeeper) => Transport;
-  readonly askMembers: IntroductionOptions["askMembers"];
-  /** Draws an id of 64 bits that nobody else draws, for a data directory or a history. */
-  readonly drawId: () => bigint;
-  /** Make a new cluster of this member alone, see force-new-cluster.ts. */
+  /** Creates the peer transport. `peerHandler` must not be called before the core has been opened. */
+  readonly createTransport: (peerHandler: () => PeerHandler, peerVerifier: PeerVerifier) => Transport;
+  readonly fetchMembers: RegistrationOptions["fetchMembers"];
+  /** Returns a unique 64-bit ID for a data directory or a history. */
+  readonly randomId: () => bigint;
+  /** See bootstrap/force-new-cluster.ts. */
   readonly forceNewCluster: boolean;
   readonly onEvents: ReplicaOptions["onEvents"];
   readonly onRoleState: ReplicaOptions["onRoleState"];
   readonly onRemoved: () => void;
-  /** Called once when the member cannot go on. */
+  /** Called once on a fatal error. */
   readonly onFailed: (error: unknown) => void;
-  /** Gets what must be closed when the member stops, or when opening fails half way; the last one first. */
+  /** Registers a cleanup function. They must run in reverse order when the member stops or opening fails. */
   readonly onOpened: (close: () => Promise<void> | void) => void;
 }
 
 export interface MemberCore {
-  /** Not started yet, see {@link MemberCore.start}. */
+  /** Not running until {@link MemberCore.start} is called. */
   readonly replica: Replica;
-  readonly gatekeeper: Gatekeeper;
-  /** What other members bring goes here. */
+  readonly peerVerifier: PeerVerifier;
+  /** Receives messages and requests from peers. */
   readonly peerHandler: PeerHandler;
   /**
-   * Lets the member take part, once it may: one that is new waits until others know it.
-   * @throws EmptiedError when they know that it had another data directory.
+   * Starts the replica. A new member first waits until its data directory is registered with its peers.
+   *
+   * @throws DataDirMismatchError if a peer has recorded another data directory for this member.
    */
   readonly start: () => Promise<void>;
   readonly backend: Backend;
@@ -107,16 +107,17 @@ export interface MemberCore {
 }
 
 /**
- * Opens what a member consists of, and makes it ready to be started.
- * @throws StartError LogError StorageError CorruptRecordError
+ * Opens the member's components without starting them.
+ *
+ * @throws StartError, WalError, StorageError, CorruptRecordError
  */
 export async function openMemberCore(options: MemberCoreOptions): Promise<MemberCore> {
-  const { identity, disk, folder, clock, random, logger, metrics, memory, onOpened } = options;
-  const { logFolder = usualLogFolder(folder) } = options;
-  if (!options.forceNewCluster) checkNotQuarantined(disk, folder);
-  const directories = await openDirectories(disk, folder, options.drawId);
+  const { identity, disk, dir, clock, random, logger, metrics, memory, onOpened } = options;
+  const { walDir = defaultWalDir(dir) } = options;
+  if (!options.forceNewCluster) checkNotQuarantined(disk, dir);
+  const directories = await openDirectories(disk, dir, options.randomId);
   onOpened(() => directories.close());
-  await claimLogFolder(disk, folder, logFolder, directories);
+  await claimWalDir(disk, dir, walDir, directories);
   const backend: Backend = new BufferedBackend(options.store, clock);
   onOpened(() => backend.close());
   const machine = new StateMachine(backend, options.commandSteps, memory?.rangeCacheBytes);
@@ -126,13 +127,13 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     if (machine.configuration === undefined) machine.setConfiguration(encodeConfState(beginning.confState));
   }
 
-  const log = await LogStore.open({
+  const log = await Wal.open({
     ...(memory && { cacheBytes: memory.walCacheBytes }),
     ...options.log,
     disk,
-    folder: logFolder,
+    dir: walDir,
     clock,
-    logger: logger.child("log/log-store"),
+    logger: logger.child("wal/wal"),
     metrics,
     random: random.fork("log"),
     bootstrap: {
@@ -143,21 +144,21 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     onFailed: (error) => replica.fail(error),
   });
   onOpened(() => log.close());
-  const snapshots = new SnapshotStore(disk, join(folder, "snapshots"), clock);
-  const unfinished = matchLogToState(log, machine, snapshots, logFolder);
+  const snapshots = new SnapshotStore(disk, join(dir, "snapshots"), clock);
+  const unfinished = matchLogToState(log, machine, snapshots, walDir);
   if (unfinished !== undefined)
-    logger.log("info", "finishing the installation of a snapshot", { index: unfinished.meta.index });
+    logger.log("info", "resuming an interrupted snapshot installation", { index: unfinished.meta.index });
   const applied = machine.configuration === undefined ? emptyConfState : decodeConfState(machine.configuration);
   const confState = unfinished?.meta.confState ?? applied;
 
   if (options.forceNewCluster) {
-    const force = { ...options, log, machine, confState, directories, historyId: options.drawId() };
-    if (await forceNewCluster(force)) await liftQuarantine(disk, folder);
-    else checkNotQuarantined(disk, folder);
+    const force = { ...options, log, machine, confState, directories, historyId: options.randomId() };
+    if (await forceNewCluster(force)) await liftQuarantine(disk, dir);
+    else checkNotQuarantined(disk, dir);
   } else await directories.setForced(false);
   const committed = log.hardState.commit;
   const caughtUp = createDeferred<void>();
-  const gatekeeper = createGatekeeper(identity, confState, {
+  const peerVerifier = createPeerVerifier(identity, confState, {
     directories,
     publishedDirectoryOf: (id) => machine.members.directoryOf(id),
     historyId: () => machine.historyId,
@@ -165,9 +166,9 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     onSuperseded: (witness) => replica.fail(new SupersededError(witness)),
     ready: caughtUp.promise,
     clock,
-    logger: logger.child("peers/gatekeeper"),
+    logger: logger.child("peers/peer-verifier"),
   });
-  onOpened(() => gatekeeper.close());
+  onOpened(() => peerVerifier.close());
   const watchLimits = options.watchLimits ?? memory?.watchLimits;
   const hub = new WatchHub(machine.mvcc, () => watchDriver.schedule(), watchLimits, memory?.watchPool);
   memory?.track("wal_cache", () => memory.walCacheBytes);
@@ -179,10 +180,10 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     () => hub,
     clock,
     logger.child("services/watch-driver"),
-    (error) => replica.upkeep.reportDamage(error),
+    (error) => replica.maintenance.reportDamage(error),
   );
   onOpened(() => watchDriver.close());
-  const transport = options.createTransport(() => replica.peerHandler, gatekeeper);
+  const transport = options.createTransport(() => replica.peerHandler, peerVerifier);
   const replica: Replica = new Replica({
     ...options,
     memory: memory?.replica,
@@ -195,8 +196,8 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     snapshots,
     unfinished,
     transport,
-    meetsOtherHistory: () => gatekeeper.meetsOtherHistory,
-    onFailed: withQuarantine({ disk, folder, memberId: identity.memberId }, options.onFailed),
+    meetsOtherHistory: () => peerVerifier.meetsOtherHistory,
+    onFailed: withQuarantine({ disk, dir, memberId: identity.memberId }, options.onFailed),
     onStateReplaced: () => hub.onStateReplaced(),
     onEvents: (batch) => {
       options.onEvents(batch);
@@ -211,7 +212,12 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
   };
   watchReplay();
   const start = async (): Promise<void> => {
-    await untilIntroduced({ ...options, gatekeeper, transport, logger: logger.child("introduction") });
+    await waitForRegistration({
+      ...options,
+      peerVerifier,
+      transport,
+      logger: logger.child("bootstrap/register-data-dir"),
+    });
     hasStarted = true;
     replica.start();
   };
@@ -222,30 +228,30 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     },
     openSnapshot: (message) => (hasStarted ? replica.peerHandler.openSnapshot(message) : undefined),
   };
-  return { replica, gatekeeper, peerHandler, start, backend, hub };
+  return { replica, peerVerifier, peerHandler, start, backend, hub };
 }
 
-/** Where the log and the state of this member begin, when they have not begun yet. */
+/** Returns the initial position and configuration of a new member's WAL and state. */
 function beginningOf({ initialMembers }: Identity): SnapshotMeta {
-  // One that joins later has nothing: what it needs comes from the others.
+  // A joining member starts empty and receives its state from the leader.
   if (initialMembers.length === 0) return { ...noEntryId, confState: emptyConfState };
   return bootstrapSnapshot(initialMembers.map(({ id }) => id));
 }
 
 /**
- * Sees that log and state speak of the same history: every gap between them means that something is missing. But for one:
- * a log may begin with a snapshot that is there and was not installed yet, which is returned.
+ * Verifies that the WAL contains the store's applied entry; a gap means that data was lost. The exception is a WAL that
+ * starts at a snapshot that was received but not yet installed. That snapshot is returned.
  */
 function matchLogToState(
-  log: LogStore,
+  log: Wal,
   machine: StateMachine,
   snapshots: SnapshotStore,
-  logFolder: string,
+  walDir: string,
 ): ReceivedSnapshot | undefined {
   const { appliedIndex: index, appliedTerm: term } = machine;
   const { resetSnapshot: meta } = log;
   const isBehind = meta !== undefined && meta.index === log.firstIndex() - 1 && meta.index > index;
-  // Recovery deletes snapshot files, so it runs only in the two cases that match.
+  // `recover` deletes snapshot files, so it runs only when the WAL and the store are consistent.
   const file = isBehind && snapshots.hasReceived(meta) ? snapshots.recover(meta) : undefined;
   if (isBehind && file !== undefined) return { meta, file };
   if (log.lastIndex() >= index && log.firstIndex() - 1 <= index && log.term(index) === term) {
@@ -253,8 +259,8 @@ function matchLogToState(
     return undefined;
   }
   throw new StartError(
-    `entry ${index} of term ${term} was applied, but the log in ${logFolder} holds ${log.firstIndex()} to ` +
-      `${log.lastIndex()}: a part of it is missing or was replaced. Restore the whole folder from one backup, or ` +
-      "remove this member, add it again and start it with an empty folder.",
+    `the store has applied entry ${index} of term ${term}, but the WAL in ${walDir} contains ${log.firstIndex()} to ` +
+      `${log.lastIndex()}: files are missing or were replaced. Restore the whole data directory from one backup, or ` +
+      "remove the member, add it again and start it with an empty data directory.",
   );
 }

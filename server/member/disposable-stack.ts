@@ -1,28 +1,29 @@
-// The parts of a member that were opened, to be closed in the opposite order. A part that comes while all are being
-// closed is closed at once: what is being built meanwhile leaves nothing behind.
+// A stack of cleanup functions that run in reverse order. A resource that is added after closing has begun is closed
+// too, so that stopping a member during startup leaks nothing.
 import { StartError } from "../datadir/identity.ts";
 
 type Close = () => Promise<void> | void;
 
-export class OpenParts {
+export class DisposableStack {
   readonly #closers: Close[] = [];
   #closing: Promise<void> | undefined;
 
-  /** @throws StartError when the parts were closed already; `close` was called then. */
+  /** @throws StartError if the stack is already closing. `close` is still called. */
   add(close: Close): void {
     if (this.#closing === undefined) {
       this.#closers.push(close);
       return;
     }
     this.#closing = this.#closing.then(close);
-    // Whoever closes hears of it.
+    // The error is reported to the caller of `close()`.
     this.#closing.catch(() => undefined);
-    throw new StartError("the member was stopped while it started");
+    throw new StartError("the member was stopped during startup");
   }
 
   /**
-   * Closes all of them. Twice is fine. One that fails keeps none of the others open.
-   * @throws The first failure.
+   * Runs all cleanup functions, even if some of them fail. Idempotent.
+   *
+   * @throws The first error.
    */
   close(): Promise<void> {
     this.#closing ??= this.#closeAll();

@@ -1,5 +1,5 @@
-// What a member stands on: its time, its files, and the engine of its store. A program has the machine's
-// (system-env.ts); a server for tests has one in memory (testing/).
+// Injected dependencies of a member: clock, file system and storage engine. system-env.ts provides the real ones;
+// testing/ provides in-memory ones.
 
 import type { MemberConfig } from "../config.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -7,43 +7,45 @@ import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
 import type { TableStore } from "../storage/backend.ts";
-import type { LogStoreOptions } from "../wal/log-store.ts";
+import type { WalOptions } from "../wal/wal.ts";
 
-export interface Ground {
-  /** The member's time. What it shares with its clients, as how long a call may take, goes by the system's clock. */
+export interface Env {
+  /** The member's clock. Timeouts shared with clients, such as call deadlines, always use the system clock. */
   readonly clock: Clock;
   readonly disk: Disk;
-  /** How much of a lease's time it lives longer, for clients whose clocks run apart from this one. Default: a tenth. */
+  /** Fraction of its TTL by which a lease is extended to allow for clock drift. Default: 0.1. */
   readonly leaseSlack?: number;
-  /** Sizes of the log's files and frames, and of its cache. */
-  readonly log?: Pick<LogStoreOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
-  /** Whether the process is the member's own, so that its memory and its garbage tell of the member. */
+  /** Overrides the WAL's segment, frame and cache sizes. */
+  readonly log?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
+  /** Whether the member has the process to itself, so that process memory and GC metrics describe the member. */
   readonly hasOwnProcess: boolean;
   /**
-   * Makes the member's folders, durably by name, and keeps everybody else out of them.
-   * @throws StartError FolderLockedError
+   * Creates, fsyncs and locks the member's directories.
+   *
+   * @throws StartError, DataDirLockedError
    */
-  openFolders(config: Pick<MemberConfig, "dataDir" | "walDir">, holder: FolderHolder): Promise<MemberFolders>;
+  openDirs(config: Pick<MemberConfig, "dataDir" | "walDir">, holder: DirLockHooks): Promise<MemberDirs>;
   /**
-   * Opens the engine of the store that lies below `folder`, durable by name.
+   * Opens the storage engine under `dir` and fsyncs its directory entries.
+   *
    * @throws StorageError
    */
-  openStore(folder: string, metrics: Metrics, logger: Logger): Promise<TableStore>;
-  /** Removes stores that the open one has superseded. Called once that is known to match the WAL. */
-  removeObsoleteStores?(folder: string, logger: Logger): Promise<void>;
+  openStore(dir: string, metrics: Metrics, logger: Logger): Promise<TableStore>;
+  /** Removes superseded store generations. Called after the open store has been verified against the WAL. */
+  removeObsoleteStores?(dir: string, logger: Logger): Promise<void>;
 }
 
-export interface MemberFolders {
-  /** Everything the member keeps is below it, but for the log where that has a folder of its own. */
-  readonly folder: string;
-  readonly logFolder: string | undefined;
-  /** Where threads spool what clients ask for. Always of the machine: they know no other files. */
-  readonly spoolFolder: string;
+export interface MemberDirs {
+  /** The member directory. Contains all data, except for a WAL that has its own directory. */
+  readonly dir: string;
+  readonly walDir: string | undefined;
+  /** Where worker threads spool snapshots for clients. Always a real directory, because workers do not use `disk`. */
+  readonly spoolDir: string;
 }
 
-export interface FolderHolder {
-  /** Somebody else has a folder now. */
+export interface DirLockHooks {
+  /** Called if another process takes over a directory lock. */
   readonly onLost: (error: Error) => void;
-  /** Gets what gives the folders free. */
+  /** Registers a function that releases a lock. */
   readonly onOpened: (close: () => Promise<void>) => void;
 }

@@ -11,9 +11,9 @@ export interface FeatureVersionMonitorOptions {
   readonly replica: Pick<Replica, "memberId" | "machine" | "roleState" | "proposeInternal">;
   /** The highest version that this member accepts. */
   readonly maxVersion: number;
-  /** The same for a peer, as reported on the current connection to it; undefined while there is none. */
+  /** The highest version that a peer reported on its current connection; undefined while it is disconnected. */
   readonly maxVersionOf: (memberId: bigint) => number | undefined;
-  /** Durably notes the version where a build checks it at startup. */
+  /** Durably records the version in the data directory, where it is checked at startup. */
   readonly record: (version: number) => Promise<void>;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -32,7 +32,7 @@ export class FeatureVersionMonitor {
     this.#options = options;
   }
 
-  /** Resolves after the first attempt, so that a member that is alone serves its first request at its highest version. */
+  /** Resolves after the first attempt, so that a single member serves its first request at its highest version. */
   async start(): Promise<void> {
     await this.#attempt();
     this.#run().catch(this.#options.onFailed);
@@ -64,7 +64,7 @@ export class FeatureVersionMonitor {
     const { machine, roleState } = replica;
     // Only a leader that has applied an entry of its own term is known to have the complete member list.
     if (roleState.role !== "leader" || machine.appliedTerm !== roleState.term) return;
-    // Learners count: they apply every entry. A member that is down or not started yet may be any build.
+    // Learners are included because they apply every entry. A disconnected member may be running any build.
     const peers = machine.members.list().filter(({ id }) => id !== replica.memberId);
     const version = Math.min(maxVersion, ...peers.map(({ id }) => maxVersionOf(id) ?? initialFeatureVersion));
     if (version > machine.featureVersion)
@@ -79,7 +79,7 @@ export class FeatureVersionMonitor {
       try {
         await record(version);
       } catch (error) {
-        // A file system error is no reason to stop: without the record, an older build stops when it loads the state.
+        // A file system error is not fatal: without the record, an older build still stops when it loads the state.
         if ((error as NodeJS.ErrnoException).code === undefined) throw error;
         logger.log("warn", "failed to record the feature version; retrying", { error: String(error) });
         return;
@@ -90,7 +90,7 @@ export class FeatureVersionMonitor {
     return this.#recording;
   }
 
-  /** Stops raising, and records the applied version a last time. Does not wait for a pending proposal. */
+  /** Stops the monitor and records the applied version once more. Does not wait for a pending proposal. */
   close(): Promise<void> {
     this.#closed.abort();
     return this.#record();

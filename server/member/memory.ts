@@ -11,7 +11,7 @@ import { type WatchLimits, watchLimitsDefault } from "../watch/watch-stream.ts";
 
 const mebibyte = 1024 * 1024;
 
-/** Below this, the runtime leaves too little for requests. */
+/** With a smaller budget, the runtime's overhead leaves too little memory for requests. */
 export const minMemoryBudgetBytes = 128 * mebibyte;
 
 /** Approximate memory of an idle TLS connection. */
@@ -28,7 +28,7 @@ export function defaultMemoryBudgetBytes(limitBytes: number, machineBytes: numbe
 
 export class MemberMemory {
   readonly budgetBytes: number;
-  /** What all pools share: the budget less a reserve for Node.js, its threads and uncollected garbage. */
+  /** The total shared by all pools: the budget minus a reserve for Node.js, its threads and uncollected garbage. */
   readonly total: MemoryBudget;
   readonly transportPools: TransportPools;
   readonly transportLimits: Pick<TransportLimits, "maxConnections" | "maxReceiveBufferBytes" | "maxSendBufferBytes">;
@@ -39,7 +39,9 @@ export class MemberMemory {
   readonly rangeCacheBytes: number;
   readonly #usage = new Map<string, () => number>();
 
-  /** @param messageBytesMax The largest request. Pools hold a few of them even if that exceeds their share. */
+  /**
+   * @param messageBytesMax The maximum request size. Pools hold a few such requests even if that exceeds their share.
+   */
   constructor(budgetBytes: number, messageBytesMax: number) {
     const totalBytes = Math.floor(budgetBytes * (7 / 8)) - 64 * mebibyte;
     const share = (fraction: number, maxBytes: number, minBytes = 0): number =>
@@ -84,14 +86,14 @@ export class MemberMemory {
         inflightBytesMax: share(1 / 16, 16 * mebibyte),
       },
       writeBufferBytesMax: share(1 / 8, 256 * mebibyte, 16 * mebibyte),
-      // A write's response is lost if it does not fit, so it may always hold one value.
+      // A write's response is dropped if it does not fit, so always allow room for one value.
       responseBytesMax: () => Math.max(messageBytesMax, largeResponses.spareBytes),
     };
     this.walCacheBytes = share(1 / 32, 8 * mebibyte);
     this.rangeCacheBytes = share(1 / 16, 32 * mebibyte);
   }
 
-  /** Counts memory that its owner limits itself against the total. `usedBytes` is called often and must be cheap. */
+  /** Counts a self-limiting component's memory against the total. `usedBytes` is called often and must be cheap. */
   track(name: string, usedBytes: () => number): void {
     this.total.track(usedBytes);
     this.#usage.set(name, usedBytes);

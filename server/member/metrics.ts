@@ -1,4 +1,4 @@
-// What a member tells of itself in its metrics, beside what its parts count.
+// Member-level Prometheus metrics. Components register their own counters.
 import type { MemberConfig } from "../config.ts";
 import { currentFormat, type Identity } from "../datadir/identity.ts";
 import type { Gauge } from "../lib/metrics.ts";
@@ -21,7 +21,7 @@ export function describeMemory(metrics: PrometheusMetrics, memory: MemberMemory)
   });
 }
 
-/** Metrics that are looked up when somebody asks. */
+/** Registers the member's gauges, most of which are updated at each scrape. */
 export function describeMember(
   metrics: PrometheusMetrics,
   config: MemberConfig,

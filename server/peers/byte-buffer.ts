@@ -1,18 +1,18 @@
-// Writes and reads the peers' messages: fixed-size numbers, bytes with a length, nothing clever. Numbers are 64-bit
-// floats, which hold every term and index exactly.
+// Binary encoding primitives for peer messages: fixed-size numbers and length-prefixed bytes. Terms and indexes are
+// 64-bit floats, which represent them exactly.
 import { crc32 } from "../lib/crc32.ts";
 
-/** A writer that grew beyond this for one message shrinks again. */
+/** A buffer that grew beyond this size is shrunk after the message is taken. */
 const keptBytesMax = 256 * 1024;
 
 const viewOf = (bytes: Buffer): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 
-/** What was received is not a message. The connection it came on cannot be trusted any further. */
+/** A peer connection failed or carried invalid data, and must be closed. */
 export class PeerProtocolError extends Error {
   override readonly name = "PeerProtocolError";
 }
 
-/** May be used again and again: what was written is copied out. */
+/** A growable write buffer. Reusable, because `take` returns a copy. */
 export class ByteWriter {
   #bytes: Buffer;
   #view: DataView;
@@ -27,7 +27,6 @@ export class ByteWriter {
     return this.#length;
   }
 
-  /** Begins anew. */
   clear(): void {
     this.#length = 0;
   }
@@ -66,22 +65,22 @@ export class ByteWriter {
     this.bytes(Buffer.from(value));
   }
 
-  /** Puts a number into room that was written before. */
+  /** Overwrites four previously written bytes. */
   patchUint32(at: number, value: number): void {
     this.#view.setUint32(at, value, true);
   }
 
-  /** The checksum of what was written from byte `start` on. */
+  /** Returns the CRC-32 of the bytes written from offset `start` on. */
   checksum(start: number): number {
     return crc32(this.#bytes, start, this.#length);
   }
 
-  /** A copy of what was written. The writer begins anew. */
+  /** Returns a copy of the written bytes and clears the writer. */
   take(): Buffer {
     const taken = Buffer.allocUnsafe(this.#length);
     this.#bytes.copy(taken, 0, 0, this.#length);
     this.#length = 0;
-    // One large message must not be held for ever.
+    // Do not retain the memory of one large message.
     if (this.#bytes.length > keptBytesMax) this.#resize(keptBytesMax);
     return taken;
   }
@@ -103,7 +102,7 @@ export class ByteWriter {
   }
 }
 
-/** @throws PeerProtocolError from every method when the bytes do not hold what is asked for. */
+/** Reads what `ByteWriter` wrote. Every method throws PeerProtocolError if the input is truncated. */
 export class ByteReader {
   readonly #bytes: Buffer;
   readonly #view: DataView;
@@ -133,22 +132,22 @@ export class ByteReader {
 
   number(): number {
     const value = this.#view.getFloat64(this.#advance(8), true);
-    // A whole number that was read as a double stays one wherever it is kept, boxed.
+    // Convert small integers: V8 would otherwise keep a value read as a double boxed on the heap.
     const whole = value | 0;
     return whole === value ? whole : value;
   }
 
-  /** An unsigned 64-bit id. */
+  /** Reads an unsigned 64-bit ID. */
   id(): bigint {
     return this.#view.getBigUint64(this.#advance(8), true);
   }
 
-  /** A signed 64-bit id, as leases have. */
+  /** Reads a signed 64-bit ID, such as a lease ID. */
   signedId(): bigint {
     return this.#view.getBigInt64(this.#advance(8), true);
   }
 
-  /** A view. */
+  /** Returns a view of the input, not a copy. */
   bytes(): Buffer {
     const length = this.uint32();
     const start = this.#advance(length);
@@ -161,7 +160,7 @@ export class ByteReader {
 
   #advance(count: number): number {
     const at = this.#at;
-    if (count > this.#bytes.length - at) throw new PeerProtocolError(`message ends inside a field at byte ${at}`);
+    if (count > this.#bytes.length - at) throw new PeerProtocolError(`message is truncated at byte ${at}`);
     this.#at = at + count;
     return at;
   }

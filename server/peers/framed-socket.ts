@@ -1,11 +1,12 @@
-// A connection between two members after the greeting: frames with a checksum, both ways.
+// A peer connection after the handshake: checksummed frames in both directions.
 //
-//   frame := length of the rest 4, checksum of the rest 4, kind 1, payload
+//   frame := body length 4, body checksum 4, body
+//   body  := kind 1, payload
 import type { Socket } from "node:net";
 import { crc32 } from "../lib/crc32.ts";
 import { ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 
-/** What a frame holds: several messages of raft, a question, its answer, or a sign of life. */
+/** Frame types: a batch of Raft messages, a request, its response, and keepalive pings. */
 export const frameKinds = { messages: 1, request: 2, response: 3, ping: 4, pong: 5 } as const;
 export type FrameKind = keyof typeof frameKinds;
 
@@ -13,9 +14,9 @@ const kindNames = new Map<number, FrameKind>(
   Object.entries(frameKinds).map(([name, code]) => [code, name as FrameKind]),
 );
 const headerBytes = 8;
-/** A larger frame ends the connection. Raft's appends are 1 MiB, or one entry of any size that a request may have. */
+/** A larger frame closes the connection. Appends are at most 1 MiB, or one entry of up to the maximum request size. */
 const frameBytesMax = 64 * 1024 * 1024;
-/** What may wait to be sent; beyond it frames are dropped, which raft expects of any network. */
+/** Maximum unsent bytes. Further frames are dropped, which Raft tolerates. */
 const backlogBytesMax = 64 * 1024 * 1024;
 
 export interface FramedSocketHandler {
@@ -32,14 +33,14 @@ export class FramedSocket {
   readonly #socket: Socket;
   readonly #handler: FramedSocketHandler;
   readonly #writer = new ByteWriter();
-  /** Bytes that are not a whole frame yet. */
+  /** Received bytes that do not form a complete frame yet. */
   #parts: Buffer[] = [];
   #partBytes = 0;
-  /** How many bytes are needed before it is worth looking again. */
+  /** Bytes needed before the next attempt to parse a frame. */
   #wantedBytes = headerBytes;
   #isClosed = false;
 
-  /** @param received What came behind the greeting already. */
+  /** @param received Bytes that arrived after the handshake. */
   constructor(socket: Socket, received: Buffer, handler: FramedSocketHandler) {
     this.#socket = socket;
     this.#handler = handler;
@@ -51,7 +52,7 @@ export class FramedSocket {
     socket.resume();
   }
 
-  /** Sends a frame. False when so much waits already that it was dropped. */
+  /** Sends a frame. Returns false if it was dropped because the connection is closed or the send buffer is full. */
   send(kind: FrameKind, writePayload: (writer: ByteWriter) => void): boolean {
     if (this.#isClosed || this.#socket.writableLength > backlogBytesMax) return false;
     const writer = this.#writer;
@@ -82,22 +83,22 @@ export class FramedSocket {
     this.#partBytes = bytes.length;
   }
 
-  /** Hands out whole frames and returns what is left. */
+  /** Dispatches all complete frames and returns the remaining bytes. */
   #takeFrames(bytes: Buffer): Buffer {
     let at = 0;
     while (!this.#isClosed && bytes.length - at >= headerBytes) {
       const length = bytes.readUInt32LE(at);
-      if (length < 1 || length > frameBytesMax) throw new PeerProtocolError(`a frame of ${length} bytes`);
+      if (length < 1 || length > frameBytesMax) throw new PeerProtocolError(`invalid frame length ${length}`);
       const end = at + headerBytes + length;
       if (end > bytes.length) {
         this.#wantedBytes = end - at;
         return bytes.subarray(at);
       }
       if (crc32(bytes, at + headerBytes, end) !== bytes.readUInt32LE(at + 4)) {
-        throw new PeerProtocolError("a frame was damaged on its way");
+        throw new PeerProtocolError("frame checksum mismatch");
       }
       const kind = kindNames.get(bytes[at + headerBytes] as number);
-      // A kind that this version does not know is a newer member's, which can do without an answer.
+      // Ignore unknown frame types. They come from newer members, which do not depend on a response.
       if (kind !== undefined) this.#handler.onFrame(kind, bytes.subarray(at + headerBytes + 1, end));
       at = end;
     }
@@ -105,7 +106,7 @@ export class FramedSocket {
     return bytes.subarray(at);
   }
 
-  /** Ends the connection. Twice is fine. */
+  /** Closes the connection. Idempotent. */
   close(reason?: Error): void {
     if (this.#isClosed) return;
     this.#isClosed = true;

@@ -1,5 +1,5 @@
-// The first words on a connection between members: who calls whom, for which cluster and what for. One line of JSON
-// each way, so that a person with a terminal can see what a port is.
+// The peer handshake: identifies both members, the cluster and the purpose of the connection. Each side sends one line
+// of JSON, so that the port is easy to identify from a terminal.
 import type { Member } from "../state/cluster/member-codec.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 import type { Refusal } from "./peer-verifier.ts";
@@ -9,39 +9,40 @@ export const helloBytesMax = 16 * 1024;
 export const protocolVersion = 1;
 
 /**
- * - `stream`: messages and questions, for as long as both live.
- * - `snapshot`: one snapshot.
- * - `members`: who belongs to the cluster; asked by one that is about to join, which has no id yet.
+ * - `stream`: a long-lived connection for Raft messages and requests.
+ * - `snapshot`: the transfer of one snapshot.
+ * - `members`: a request for the member list, from a joining member that has no ID yet.
  */
 export type HelloPurpose = "stream" | "snapshot" | "members";
 
 export interface Hello {
   readonly purpose: HelloPurpose;
-  /** 0n where it is not known yet. */
+  /** 0n if not known yet. */
   readonly clusterId: bigint;
   readonly from: bigint;
   readonly to: bigint;
-  /** The caller's data directory; 0n from a version that has no ids for them. */
+  /** ID of the dialer's data directory; 0n from builds that predate directory IDs. */
   readonly directoryId: bigint;
-  /** The history that the caller's state belongs to; 0n when it has none yet. */
+  /** ID of the history that the dialer's state belongs to; 0n if it has none yet. */
   readonly historyId: bigint;
-  /** Where the caller itself is found: the one it calls may not know it yet, and must answer. None when unknown. */
+  /** The dialer's peer URLs, so that a listener that does not know it yet can dial back. Empty if unknown. */
   readonly peerUrls: readonly string[];
   readonly versions: VersionReport;
 }
 
 /**
+ * Reasons for rejecting a handshake. The values are part of the wire protocol.
  * - `cluster-mismatch`, `wrong-member`: the address belongs to another cluster, or to another member of this one.
- * - `removed`: the caller was removed from the cluster for good.
- * - `other-history`: what the caller has and what the listener has went different ways.
- * - `superseded`: the listener has left the caller's history by `--force-new-cluster`.
- * - `emptied`: the caller had another data directory before.
+ * - `removed`: the dialer was permanently removed from the cluster.
+ * - `other-history`: the histories of the dialer and the listener have diverged.
+ * - `superseded`: the listener left the dialer's history through `--force-new-cluster`.
+ * - `emptied`: the dialer previously had a different data directory.
  * - `busy`: another snapshot is being received.
  */
-export type HelloRefusal = Refusal | "cluster-mismatch" | "wrong-member" | "removed" | "busy" | "unknown-version";
+export type HelloRejection = Refusal | "cluster-mismatch" | "wrong-member" | "removed" | "busy" | "unknown-version";
 
-export type HelloAnswer =
-  /** With the data directory and the history of the one that answers. */
+export type HelloResponse =
+  /** Accepts the connection, and reports the listener's directory ID and history ID. */
   | {
       readonly kind: "welcome";
       readonly directoryId: bigint;
@@ -54,9 +55,9 @@ export type HelloAnswer =
       readonly members: readonly Member[];
       readonly versions: VersionReport;
     }
-  /** A conflict of feature versions. Builds that predate feature versions log `reason` as it is. */
+  /** A feature version conflict. Builds that predate feature versions log `reason` verbatim. */
   | { readonly kind: "refused"; readonly reason: string; readonly versions: VersionReport }
-  | { readonly kind: "refused"; readonly reason: HelloRefusal };
+  | { readonly kind: "refused"; readonly reason: HelloRejection };
 
 const protocolName = "quorate-peer";
 
@@ -73,16 +74,18 @@ export function encodeHello(hello: Hello): string {
 }
 
 /**
- * Undefined for another version of the protocol.
+ * Returns undefined for an unsupported protocol version.
+ *
  * @throws PeerProtocolError
  */
 export function decodeHello(line: string): Hello | undefined {
   const parsed = parseObject(line);
-  if (parsed["protocol"] !== protocolName) throw new PeerProtocolError("not a member of a Quorate cluster");
+  if (parsed["protocol"] !== protocolName)
+    throw new PeerProtocolError("invalid handshake: not the Quorate peer protocol");
   if (parsed["version"] !== protocolVersion) return undefined;
   const purpose = parsed["purpose"];
   if (purpose !== "stream" && purpose !== "snapshot" && purpose !== "members") {
-    throw new PeerProtocolError(`a connection for ${String(purpose)}`);
+    throw new PeerProtocolError(`invalid handshake: unknown purpose ${String(purpose)}`);
   }
   return {
     purpose,
@@ -96,7 +99,7 @@ export function decodeHello(line: string): Hello | undefined {
   };
 }
 
-export function encodeHelloAnswer(answer: HelloAnswer): string {
+export function encodeHelloResponse(answer: HelloResponse): string {
   if (answer.kind === "refused") return `${JSON.stringify(answer)}\n`;
   if (answer.kind === "welcome") {
     const { kind, directoryId, historyId, versions } = answer;
@@ -106,11 +109,11 @@ export function encodeHelloAnswer(answer: HelloAnswer): string {
   return `${JSON.stringify({ ...answer, clusterId: hex(answer.clusterId), members })}\n`;
 }
 
-/** The answer to somebody who is turned away before anything was asked. `reason` is for people. */
+/** Encodes a rejection that is sent before the handshake is read. `reason` is human-readable. */
 export const encodeRefusal = (reason: string): string => `${JSON.stringify({ kind: "refused", reason })}\n`;
 
 /** @throws PeerProtocolError */
-export function decodeHelloAnswer(line: string): HelloAnswer {
+export function decodeHelloResponse(line: string): HelloResponse {
   const parsed = parseObject(line);
   const versions = versionsOf(parsed["versions"]);
   if (parsed["kind"] === "welcome") {
@@ -119,7 +122,7 @@ export function decodeHelloAnswer(line: string): HelloAnswer {
   }
   if (parsed["kind"] === "refused") return { kind: "refused", reason: String(parsed["reason"]), versions };
   if (parsed["kind"] !== "members" || !Array.isArray(parsed["members"])) {
-    throw new PeerProtocolError("an answer of unknown kind");
+    throw new PeerProtocolError("invalid handshake: unknown response kind");
   }
   const members = parsed["members"].map((item: unknown) => {
     const member = item as { readonly [K in keyof Member]: unknown };
@@ -140,9 +143,9 @@ function parseObject(line: string): { readonly [name: string]: unknown } {
     const parsed: unknown = JSON.parse(line);
     if (typeof parsed === "object" && parsed !== null) return parsed as { readonly [name: string]: unknown };
   } catch (cause) {
-    throw new PeerProtocolError("not a line of JSON", { cause });
+    throw new PeerProtocolError("invalid handshake: malformed JSON", { cause });
   }
-  throw new PeerProtocolError("not a JSON object");
+  throw new PeerProtocolError("invalid handshake: expected a JSON object");
 }
 
 function hex(id: bigint): string {
@@ -150,7 +153,8 @@ function hex(id: bigint): string {
 }
 
 function unhex(value: unknown): bigint {
-  if (typeof value !== "string" || !/^[0-9a-f]{1,16}$/.test(value)) throw new PeerProtocolError(`id ${String(value)}`);
+  if (typeof value !== "string" || !/^[0-9a-f]{1,16}$/.test(value))
+    throw new PeerProtocolError(`invalid handshake: malformed ID ${String(value)}`);
   return BigInt(`0x${value}`);
 }
 
@@ -158,7 +162,7 @@ function versionsOf(value: unknown): VersionReport {
   if (value === undefined) return unversioned;
   const { min, max, current } = Object(value) as VersionReport;
   if (![min, max, current].every((version) => Number.isSafeInteger(version) && version > 0)) {
-    throw new PeerProtocolError("malformed feature versions");
+    throw new PeerProtocolError("invalid handshake: malformed feature versions");
   }
   return { min, max, current };
 }

@@ -1,11 +1,11 @@
-// What a data directory knows of itself and of the directories of other members, in a file of its own. A member id has
-// one directory for ever, as a host has one key: another one under the same id is a disk that was emptied.
+// Persists this member's data directory ID and those of its peers, like SSH's `known_hosts`. A member ID is permanently
+// bound to one directory ID; a different one means that the member's data was wiped.
 import { join } from "node:path";
 import { readCheckedJson, writeCheckedJson } from "../lib/checked-json.ts";
 import type { Disk } from "../lib/disk.ts";
 
 const fileName = "directories.json";
-/** Members that are remembered. A cluster has a few, and a few that were removed. */
+/** Maximum number of recorded members, current and removed. */
 const knownMax = 1000;
 
 interface Content {
@@ -15,7 +15,7 @@ interface Content {
   readonly known: ReadonlyMap<bigint, bigint>;
 }
 
-/** Ids are hexadecimal, here as in the log. */
+/** Format of `directories.json`. IDs are hexadecimal, as in log messages. */
 interface DirectoriesFile {
   readonly format: 1;
   readonly directoryId: string;
@@ -26,46 +26,47 @@ interface DirectoriesFile {
 
 export class KnownDirectories {
   readonly #disk: Disk;
-  readonly #folder: string;
+  readonly #dir: string;
   #content: Content;
   #writing: Promise<void> = Promise.resolve();
 
-  private constructor(disk: Disk, folder: string, content: Content) {
+  private constructor(disk: Disk, dir: string, content: Content) {
     this.#disk = disk;
-    this.#folder = folder;
+    this.#dir = dir;
     this.#content = content;
   }
 
   /**
-   * Reads what the directory knows, or gives a new one its id, durably.
-   * @param isIntroduced What holds for a directory that knows nothing yet: one that an older version made has a part in
-   *   its cluster already.
-   * @throws Error when the file is damaged.
+   * Reads the file, or durably creates it with a new directory ID.
+   *
+   * @param beginning Values for a new file. `isIntroduced` is true for a directory created by an older version, which is
+   *   already part of its cluster.
+   * @throws Error if the file is corrupt.
    */
   static async open(
     disk: Disk,
-    folder: string,
-    beginning: { readonly drawId: () => bigint; readonly isIntroduced: boolean },
+    dir: string,
+    beginning: { readonly randomId: () => bigint; readonly isIntroduced: boolean },
   ): Promise<KnownDirectories> {
-    if (disk.list(folder).includes(fileName)) {
-      return new KnownDirectories(disk, folder, read(disk, join(folder, fileName)));
+    if (disk.list(dir).includes(fileName)) {
+      return new KnownDirectories(disk, dir, read(disk, join(dir, fileName)));
     }
     const content = {
-      directoryId: beginning.drawId(),
+      directoryId: beginning.randomId(),
       isIntroduced: beginning.isIntroduced,
       isForced: false,
       known: new Map<bigint, bigint>(),
     };
-    await write(disk, folder, content);
-    return new KnownDirectories(disk, folder, content);
+    await write(disk, dir, content);
+    return new KnownDirectories(disk, dir, content);
   }
 
-  /** This directory's own id. */
+  /** The ID of this data directory. */
   get ownId(): bigint {
     return this.#content.directoryId;
   }
 
-  /** Whether this member may take part in raft, see Gatekeeper. */
+  /** Whether this member may take part in Raft. See `PeerVerifier`. */
   get isIntroduced(): boolean {
     return this.#content.isIntroduced;
   }
@@ -75,51 +76,51 @@ export class KnownDirectories {
     return this.#content.isForced;
   }
 
-  /** The directory of another member, if this one has ever dealt with it. */
+  /** Returns the recorded directory ID of another member, if any. */
   of(memberId: bigint): bigint | undefined {
     return this.#content.known.get(memberId);
   }
 
-  /** Remembers a member's directory, unless it has one already. Durable when it resolves. */
+  /** Durably records a member's directory ID, unless one is already recorded. */
   remember(memberId: bigint, directoryId: bigint): Promise<void> {
     return this.#change((content) => {
       if (content.known.has(memberId)) return content;
-      if (content.known.size >= knownMax) throw new Error(`${knownMax} members are known already`);
+      if (content.known.size >= knownMax) throw new Error(`too many known members: the limit is ${knownMax}`);
       return { ...content, known: new Map(content.known).set(memberId, directoryId) };
     });
   }
 
-  /** Remembers that this member may take part. Durable when it resolves. */
+  /** Durably records that this member may take part in Raft. */
   setIntroduced(): Promise<void> {
     return this.#change((content) => ({ ...content, isIntroduced: true }));
   }
 
-  /** Durable when it resolves. */
+  /** Durably records whether this start used `--force-new-cluster`. */
   setForced(isForced: boolean): Promise<void> {
     return this.#change((content) => (content.isForced === isForced ? content : { ...content, isForced }));
   }
 
-  /** One change after the other; what is not durable yet does not count. */
+  /** Applies changes one at a time. A change becomes visible only once it is durable. */
   #change(change: (content: Content) => Content): Promise<void> {
     const changing = this.#writing.then(async () => {
       const next = change(this.#content);
       if (next === this.#content) return;
-      await write(this.#disk, this.#folder, next);
+      await write(this.#disk, this.#dir, next);
       this.#content = next;
     });
-    // Whoever asked for a change hears of its failure; the next one is tried all the same.
+    // The error is reported to the caller and does not block later changes.
     this.#writing = changing.catch(() => undefined);
     return changing;
   }
 
-  /** Resolves when nothing is being written. */
+  /** Waits for pending writes. */
   close(): Promise<void> {
     return this.#writing;
   }
 }
 
 /** Whether an earlier start got as far as assigning the directory ID, which happens after the store is created. */
-export const hasDirectoryId = (disk: Disk, folder: string): boolean => disk.list(folder).includes(fileName);
+export const hasDirectoryId = (disk: Disk, dir: string): boolean => disk.list(dir).includes(fileName);
 
 function read(disk: Disk, path: string): Content {
   const parsed = readCheckedJson(disk, path) as DirectoriesFile;
@@ -131,7 +132,7 @@ function read(disk: Disk, path: string): Content {
   return { directoryId: parseId(parsed.directoryId), isIntroduced, isForced, known: new Map(known) };
 }
 
-function write(disk: Disk, folder: string, { directoryId, isIntroduced, isForced, known }: Content): Promise<void> {
+function write(disk: Disk, dir: string, { directoryId, isIntroduced, isForced, known }: Content): Promise<void> {
   const file: DirectoriesFile = {
     format: 1,
     directoryId: directoryId.toString(16),
@@ -139,7 +140,7 @@ function write(disk: Disk, folder: string, { directoryId, isIntroduced, isForced
     isForced,
     known: Object.fromEntries([...known].map(([member, directory]) => [member.toString(16), directory.toString(16)])),
   };
-  return writeCheckedJson(disk, folder, join(folder, fileName), file);
+  return writeCheckedJson(disk, dir, join(dir, fileName), file);
 }
 
 const parseId = (text: string): bigint => BigInt(`0x${text}`);

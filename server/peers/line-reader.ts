@@ -1,17 +1,17 @@
-// Reads the one line of greeting from a fresh connection, and no byte more than arrived with it.
+// Reads a single line, such as the handshake, from a socket and then pauses the socket.
 import type { Socket } from "node:net";
 import type { Clock } from "../lib/clock.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
 
 export interface Line {
   readonly text: string;
-  /** What came behind the line in the same read. */
+  /** Bytes that followed the line in the same read. */
   readonly rest: Buffer;
 }
 
 /**
- * @throws PeerProtocolError when no line of `bytesMax` bytes comes within `timeoutMs`. The socket is the caller's to
- *   close.
+ * @throws PeerProtocolError if no line of at most `bytesMax` bytes arrives within `timeoutMs`. The caller must close
+ *   the socket.
  */
 export function readLine(socket: Socket, clock: Clock, bytesMax: number, timeoutMs: number): Promise<Line> {
   return new Promise((resolve, reject) => {
@@ -31,11 +31,11 @@ export function readLine(socket: Socket, clock: Clock, bytesMax: number, timeout
       const end = received.indexOf(0x0a);
       if (end !== -1) {
         finish(() => resolve({ text: received.toString("utf8", 0, end), rest: received.subarray(end + 1) }));
-      } else if (received.length > bytesMax) fail(`a greeting of more than ${bytesMax} bytes`);
+      } else if (received.length > bytesMax) fail(`handshake exceeds ${bytesMax} bytes`);
     };
-    const onError = (error: Error): void => fail(`the connection failed: ${error.message}`, error);
-    const onClose = (): void => fail("the connection was closed before a greeting");
-    const timer = clock.setTimer(timeoutMs, () => fail("no greeting in time"));
+    const onError = (error: Error): void => fail(`connection failed: ${error.message}`, error);
+    const onClose = (): void => fail("connection closed during the handshake");
+    const timer = clock.setTimer(timeoutMs, () => fail("handshake timed out"));
     socket.on("data", onData);
     socket.on("error", onError);
     socket.on("close", onClose);

@@ -1,11 +1,11 @@
-// How a connection between members ends in order: with an answer, after which nothing is expected.
+// Closes a peer connection gracefully after a final response.
 import type { Socket } from "node:net";
 import type { Clock } from "../lib/clock.ts";
 
-/** Time for the other side to read the answer and close. */
+/** Time for the peer to read the response and close its side. */
 const lingerMs = 5000;
 
-/** Says `text` and closes. A socket that nobody reads would not notice that the other side has closed, and stay. */
+/** Sends `text` and closes the socket. Keeps reading, because a paused socket would never see the peer's FIN. */
 export function endWith(socket: Socket, text: string, clock: Clock): void {
   const timer = clock.setTimer(lingerMs, () => socket.destroy());
   socket.once("close", () => timer.cancel());

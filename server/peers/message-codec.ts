@@ -1,11 +1,11 @@
-// Raft's messages, and the questions members ask each other, to and from bytes. Each type of message is a list of
-// fields, and each kind of field has one writer and one reader; the compiler refuses a type without a list.
-import type { Message, MessageType, Proposal, ProposalRefusal } from "../raft/message.ts";
+// Encodes and decodes Raft messages and peer requests. Each message type is described by a list of fields, and each
+// field kind has one reader and one writer. A message type without a layout is a compile error.
+import type { Message, MessageType, Proposal, ProposalRejection } from "../raft/message.ts";
 import type { ConfState, Entry, EntryId, EntryKind, SnapshotMeta } from "../raft/types.ts";
 import type { PeerRequest, PeerResponse } from "../replica/transport.ts";
 import { type ByteReader, type ByteWriter, PeerProtocolError } from "./byte-buffer.ts";
 
-/** Entries or proposals that one message may hold. */
+/** Maximum number of entries or proposals in one message. */
 const listLengthMax = 1_000_000;
 
 interface FieldKind<T> {
@@ -33,7 +33,7 @@ const entryKinds: readonly EntryKind[] = ["normal", "conf-change", "no-op"];
 
 function kindOf<T>(kinds: readonly T[], code: number): T {
   const kind = kinds[code];
-  if (kind === undefined) throw new PeerProtocolError(`unknown code ${code}`);
+  if (kind === undefined) throw new PeerProtocolError(`unknown type code ${code}`);
   return kind;
 }
 
@@ -45,7 +45,7 @@ function listOf<T>(item: FieldKind<T>): FieldKind<readonly T[]> {
     },
     read: (reader) => {
       const length = reader.uint32();
-      if (length > listLengthMax) throw new PeerProtocolError(`a list of ${length}`);
+      if (length > listLengthMax) throw new PeerProtocolError(`list length ${length} exceeds the limit`);
       const values: T[] = [];
       for (let i = 0; i < length; i++) values.push(item.read(reader));
       return values;
@@ -75,7 +75,7 @@ const proposal: FieldKind<Proposal> = {
   },
   read: (reader) => {
     const kind = kindOf(entryKinds, reader.byte());
-    if (kind === "no-op") throw new PeerProtocolError("a proposal of a no-op");
+    if (kind === "no-op") throw new PeerProtocolError("invalid proposal kind no-op");
     return { kind, data: reader.bytes() };
   },
 };
@@ -111,7 +111,7 @@ const snapshotMeta: FieldKind<SnapshotMeta> = {
   read: (reader) => ({ index: reader.number(), term: reader.number(), confState: confState.read(reader) }),
 };
 
-const refusals: readonly ProposalRefusal[] = [
+const refusals: readonly ProposalRejection[] = [
   "no-leader",
   "not-leader",
   "leader-transfer",
@@ -120,7 +120,7 @@ const refusals: readonly ProposalRefusal[] = [
   "leader-not-ready",
   "conf-change-invalid",
 ];
-const refusal: FieldKind<ProposalRefusal> = {
+const refusal: FieldKind<ProposalRejection> = {
   write: (writer, value) => writer.byte(refusals.indexOf(value)),
   read: (reader) => kindOf(refusals, reader.byte()),
 };
@@ -147,9 +147,9 @@ const layouts: Layouts = {
   "newer-term": {},
 };
 
-// Positions are on the wire between members of different versions: append, never reorder.
+// Positions are part of the wire protocol between versions: append only, never reorder.
 const messageTypes = Object.keys(layouts) as MessageType[];
-/** By the type's position: its fields, in order. */
+/** The ordered fields of each message type, indexed by type code. */
 const fieldsByType: readonly (readonly (readonly [string, FieldKind<unknown>])[])[] = messageTypes.map(
   (type) => Object.entries(layouts[type]) as [string, FieldKind<unknown>][],
 );
@@ -164,7 +164,7 @@ export function writeMessage(writer: ByteWriter, message: Message): void {
   for (const [name, field] of fieldsByType[code] ?? []) field.write(writer, values[name]);
 }
 
-/** Byte fields are views of what is read. */
+/** Byte fields in the result are views of the input. */
 export function readMessage(reader: ByteReader): Message {
   const code = reader.byte();
   const type = kindOf(messageTypes, code);
@@ -183,8 +183,8 @@ const requestKinds: readonly Exclude<PeerRequest["kind"], "health">[] = [
 ];
 
 /**
- * A health probe travels as a snapshot offer from member 0, which no member is. Builds that do not know probes respond
- * with `done`, or with `busy` while they install a snapshot, and both are the right response to a probe.
+ * A health probe is encoded as a snapshot offer from the invalid member ID 0. Builds that predate probes respond with
+ * `done`, or with `busy` while they install a snapshot, and both are valid responses to a probe.
  */
 const healthProbe = { kind: "snapshot-offer", id: 0n } as const;
 
@@ -202,7 +202,7 @@ export function readRequest(reader: ByteReader): PeerRequest {
     if (!Number.isSafeInteger(revision)) throw new PeerProtocolError(`invalid revision ${revision}`);
     return { kind, revision };
   }
-  // Leases have signed ids, members unsigned ones.
+  // Lease IDs are signed, member IDs unsigned.
   const isLease = kind === "lease-renew" || kind === "lease-time-to-live";
   const id = isLease ? reader.signedId() : reader.id();
   return kind === healthProbe.kind && id === healthProbe.id ? { kind: "health" } : { kind, id };
@@ -227,7 +227,7 @@ export function writeResponse(writer: ByteWriter, response: PeerResponse): void 
   else if (response.kind === "key-hash") {
     writer.uint32(response.hash);
     writer.number(response.revision);
-    // There is no compact revision below -1, and no number below 0 on the wire.
+    // The compact revision is at least -1, and is offset by 1 to keep it non-negative on the wire.
     writer.number(response.compactRevision + 1);
   }
 }

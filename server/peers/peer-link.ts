@@ -1,5 +1,6 @@
-// The way to one other member: a connection that is made again whenever it breaks, and what is sent over it. Each
-// member makes its own connections; what it hears comes in through the listener.
+// The outgoing connection to one peer, which is re-established whenever it fails. Each member sends over the
+// connections that it dialed, and receives through its listener.
+import { type Backoff, backoffMs } from "../../sdk/internal/backoff.ts";
 import type { Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -13,7 +14,7 @@ import { type Dialled, type DialOptions, dial } from "./dial.ts";
 import { FramedSocket } from "./framed-socket.ts";
 import type { HelloPurpose } from "./hello.ts";
 import { readResponse, writeMessage, writeRequest } from "./message-codec.ts";
-import type { Gatekeeper } from "./peer-verifier.ts";
+import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 
 export interface PeerLinkOptions extends DialOptions {
@@ -21,29 +22,28 @@ export interface PeerLinkOptions extends DialOptions {
   readonly ownId: bigint;
   readonly peerId: bigint;
   readonly peerUrls: readonly string[];
-  /** Where this member is found. */
+  /** This member's peer URLs. */
   readonly ownPeerUrls: () => readonly string[];
-  readonly gatekeeper: Gatekeeper;
+  readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly onUnreachable: () => void;
-  /** A connection was made, over which nothing was sent yet. */
+  /** Called when a connection is established, before anything is sent on it. */
   readonly onConnected: () => void;
-  /** The other member says that this one was removed from the cluster. */
+  /** Called when the peer reports that this member was removed from the cluster. */
   readonly onRemoved: () => void;
 }
 
-const retryMinMs = 20;
-const retryMaxMs = 1000;
+const reconnectBackoff: Backoff = { initialMs: 20, maxMs: 1000 };
 const pingMs = 1000;
-/** Without a sign of life for this long a connection is given up: the other end may be gone without a word. */
+/** The connection is closed after this long without a frame, because the peer may have died without closing it. */
 const silenceMaxMs = 5000;
 const requestTimeoutMs = 5000;
-/** Messages go in one frame up to here: the other end takes no frame of any size, and one in the middle is wholly in memory. */
+/** Target frame size for batching messages. The receiver limits the frame size and buffers each frame whole. */
 const frameBytesWanted = 1024 * 1024;
-/** Failures of different kinds that are logged between two connections. */
+/** Maximum number of distinct failures that are logged between two successful connections. */
 const reportsMax = 16;
 
 type LinkState =
@@ -56,12 +56,12 @@ export class PeerLink {
   readonly #sentBytes: Counter;
   readonly #failures: Counter;
   readonly #roundTrips: Histogram;
-  /** When pings were sent that have no answer yet, the oldest first. Silence ends the connection before there are many. */
+  /** Send times of unanswered pings, oldest first. The idle timeout bounds their number. */
   #pingedMs: number[] = [];
   #state: LinkState = { kind: "connecting" };
   #urlIndex = 0;
-  #retryMs = retryMinMs;
-  /** Failures that were logged since the last connection: the same one is told of once. */
+  #failedAttempts = 0;
+  /** Failures logged since the last successful connection, so that each is logged only once. */
   readonly #reported = new Set<string>();
   #timer: Timer | undefined;
   #lastHeardMs = 0;
@@ -81,7 +81,7 @@ export class PeerLink {
     return this.#options.peerUrls;
   }
 
-  /** How long the connection has stood without a break; undefined when there is none. */
+  /** Age of the current connection; undefined while disconnected. */
   get connectedMs(): number | undefined {
     return this.#state.kind === "connected" ? this.#options.clock.nowMs() - this.#state.sinceMs : undefined;
   }
@@ -91,7 +91,7 @@ export class PeerLink {
     return this.#state.kind === "connected" ? this.#state.maxVersion : undefined;
   }
 
-  /** Sends messages, or drops them when there is no way. */
+  /** Sends messages, or drops them if the peer is disconnected or the send buffer is full. */
   send(messages: readonly Message[]): void {
     if (this.#state.kind !== "connected") {
       this.#options.onUnreachable();
@@ -111,12 +111,12 @@ export class PeerLink {
     }
   }
 
-  /** @throws ReplicaError `no-leader` when there is no way to the member, or it broke before the answer. */
+  /** @throws ReplicaError `no-leader` if the peer is unreachable or disconnects before responding, or `timed-out`. */
   call(request: PeerRequest): Promise<PeerResponse> {
     const { state, id } = { state: this.#state, id: ++this.#lastRequestId };
     const answer = createDeferred<PeerResponse>();
     if (state.kind !== "connected") {
-      answer.reject(new ReplicaError("no-leader", "the member cannot be reached"));
+      answer.reject(new ReplicaError("no-leader", "peer is unreachable"));
       return answer.promise;
     }
     this.#requests.set(id, answer);
@@ -130,7 +130,7 @@ export class PeerLink {
     });
     if (!isSent) {
       this.#requests.delete(id);
-      answer.reject(new ReplicaError("no-leader", "too much waits for the member already"));
+      answer.reject(new ReplicaError("no-leader", "peer send buffer is full"));
     }
     return answer.promise.finally(() => timer.cancel());
   }
@@ -140,24 +140,24 @@ export class PeerLink {
     if (this.#state.kind === "connected") this.#state.socket.close(reason);
   }
 
-  /** A connection of its own for something else than messages. */
+  /** Opens a separate connection, for example for a snapshot. */
   open(purpose: HelloPurpose): Promise<Dialled> {
     return this.#dial(purpose, this.#url);
   }
 
-  /** The one that works, or that is to be tried next. */
+  /** The URL in use, or the next one to try. */
   get #url(): string {
     const { peerUrls } = this.#options;
     return peerUrls[this.#urlIndex % Math.max(1, peerUrls.length)] ?? "";
   }
 
-  /** @throws PeerProtocolError also when the member there has another data directory than it had. */
+  /** @throws PeerProtocolError if the connection fails or the peer fails verification. */
   async #dial(purpose: HelloPurpose, url: string): Promise<Dialled> {
-    const { clusterId, ownId: from, peerId: to, gatekeeper, versions, ownPeerUrls } = this.#options;
-    await gatekeeper.ready;
+    const { clusterId, ownId: from, peerId: to, peerVerifier, versions, ownPeerUrls } = this.#options;
+    await peerVerifier.ready;
     // WAL replay may have removed the peer meanwhile.
-    if (this.#state.kind === "closed") throw new PeerProtocolError("the link is closed");
-    const { directoryId, historyId } = gatekeeper.greeting;
+    if (this.#state.kind === "closed") throw new PeerProtocolError("peer link is closed");
+    const { directoryId, historyId } = peerVerifier.greeting;
     const hello = {
       purpose,
       clusterId,
@@ -173,13 +173,13 @@ export class PeerLink {
     if (answer.kind === "refused" && "versions" in answer) versions.onRejectedBy(answer.versions);
     if (answer.kind !== "welcome") return dialled;
     try {
-      // A build that predates feature versions welcomes every caller.
+      // A build that predates feature versions accepts every dialer, so check on this side too.
       const conflict = versions.conflictWith(answer.versions);
       if (conflict !== undefined) throw new PeerProtocolError(conflict);
-      const refusal = await gatekeeper.admit({ ...answer, memberId: to });
-      if (refusal !== undefined) throw new PeerProtocolError(`it must not count here: ${refusal}`);
-      // An older version has written nothing down.
-      if (answer.directoryId !== 0n) gatekeeper.onAdmittedBy(to);
+      const refusal = await peerVerifier.admit({ ...answer, memberId: to });
+      if (refusal !== undefined) throw new PeerProtocolError(`peer failed verification: ${refusal}`);
+      // A build that predates directory IDs has not recorded this member's.
+      if (answer.directoryId !== 0n) peerVerifier.onAdmittedBy(to);
       return dialled;
     } catch (error) {
       socket.destroy();
@@ -202,16 +202,16 @@ export class PeerLink {
     }
     if (answer.kind !== "welcome") {
       socket.destroy();
-      const reason = answer.kind === "refused" ? answer.reason : "an answer to another question";
+      const reason = answer.kind === "refused" ? answer.reason : "unexpected handshake response";
       if (reason === "removed") this.#options.onRemoved();
       if (reason === "emptied" || reason === "other-history" || reason === "superseded")
-        this.#options.gatekeeper.onRefusedBy(this.#options.peerId, reason);
+        this.#options.peerVerifier.onRefusedBy(this.#options.peerId, reason);
       this.#onFailed(url, `refused: ${reason}`);
       return;
     }
     const { clock, logger, peerId } = this.#options;
-    logger.log("info", "connected to a member", { peer: peerId.toString(16), url });
-    this.#retryMs = retryMinMs;
+    logger.log("info", "connected to peer", { peer: peerId.toString(16), url });
+    this.#failedAttempts = 0;
     this.#reported.clear();
     this.#lastHeardMs = clock.nowMs();
     this.#pingedMs = [];
@@ -236,7 +236,7 @@ export class PeerLink {
   #onResponse(payload: Buffer): void {
     const reader = new ByteReader(payload);
     const id = reader.uint32();
-    // If decoding fails, the request must still be there to be rejected with the connection.
+    // Decode before deleting: if decoding throws, closing the connection must still reject the request.
     this.#requests.get(id)?.resolve(readResponse(reader));
     this.#requests.delete(id);
   }
@@ -246,7 +246,7 @@ export class PeerLink {
       if (this.#state.kind !== "connected") return;
       const { socket } = this.#state;
       if (this.#options.clock.nowMs() - this.#lastHeardMs > silenceMaxMs) {
-        socket.close(new Error(`no sign of life for ${silenceMaxMs} ms`));
+        socket.close(new Error(`no response to pings for ${silenceMaxMs} ms`));
         return;
       }
       if (socket.send("ping", () => undefined)) this.#pingedMs.push(this.#options.clock.nowMs());
@@ -258,12 +258,12 @@ export class PeerLink {
     if (this.#state.kind !== "connected" || this.#state.socket !== socket) return;
     this.#state = { kind: "connecting" };
     this.#failRequests();
-    this.#onFailed(url, reason?.message ?? "the connection was closed");
+    this.#onFailed(url, reason?.message ?? "connection closed");
   }
 
   #failRequests(): void {
     for (const request of this.#requests.values()) {
-      request.reject(new ReplicaError("no-leader", "the connection broke before the answer"));
+      request.reject(new ReplicaError("no-leader", "connection closed before the response"));
     }
     this.#requests.clear();
   }
@@ -274,13 +274,12 @@ export class PeerLink {
     const report = `${url} ${reason}`;
     if (!this.#reported.has(report) && this.#reported.size < reportsMax) {
       this.#reported.add(report);
-      logger.log("warn", "a member cannot be reached", { peer: peerId.toString(16), url, reason });
+      logger.log("warn", "peer is unreachable", { peer: peerId.toString(16), url, reason });
     }
     this.#urlIndex++;
     this.#options.onUnreachable();
-    // Members that lost the same peer must not come back to it in step.
-    const delayMs = this.#retryMs * (0.5 + random.next());
-    this.#retryMs = Math.min(retryMaxMs, this.#retryMs * 2);
+    // The jitter keeps members that lost the same peer from reconnecting in lockstep.
+    const delayMs = backoffMs(reconnectBackoff, ++this.#failedAttempts, () => random.next());
     this.#timer?.cancel();
     this.#timer = clock.setTimer(delayMs, () => this.#connect());
   }

@@ -1,4 +1,4 @@
-// Where other members come in: checks who calls and whether it is for us, then hands on what they bring.
+// Accepts connections from peers, verifies their handshakes and dispatches their messages and requests.
 import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { Clock } from "../lib/clock.ts";
@@ -15,11 +15,18 @@ import { createTlsAcceptor } from "../transport/tls/tls-acceptor.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import { ByteReader } from "./byte-buffer.ts";
 import { FramedSocket } from "./framed-socket.ts";
-import { decodeHello, encodeHelloAnswer, encodeRefusal, type Hello, type HelloAnswer, helloBytesMax } from "./hello.ts";
+import {
+  decodeHello,
+  encodeHelloResponse,
+  encodeRefusal,
+  type Hello,
+  type HelloResponse,
+  helloBytesMax,
+} from "./hello.ts";
 import { readLine } from "./line-reader.ts";
 import { endWith } from "./lingering-close.ts";
 import { readMessage, readRequest, writeResponse } from "./message-codec.ts";
-import type { Gatekeeper } from "./peer-verifier.ts";
+import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 import { receiveSnapshot } from "./snapshot-stream.ts";
 
@@ -31,21 +38,21 @@ export interface PeerListenerOptions {
   readonly metrics: Metrics;
   readonly handler: PeerHandler;
   readonly members: () => readonly Member[];
-  readonly gatekeeper: Gatekeeper;
+  readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
-  /** Connections that may be open; members need two each. */
+  /** Maximum number of open connections. Each peer needs two. */
   readonly connectionsMax: number;
-  /** Listen on ports that other processes listen on too. Default: no. */
-  readonly reusesPorts?: boolean;
-  /** A member was let in; it says where it is found, in case nobody else has. */
+  /** Sets `SO_REUSEPORT`. Default: false. */
+  readonly reusePort?: boolean;
+  /** Called with the address of each accepted peer, which this member may not know yet. */
   readonly onCaller: (caller: PeerAddress) => void;
-  /** Needed for `https` URLs. */
+  /** Required for `https` URLs. */
   readonly tls?: TlsContext;
-  /** Whether a certificate that names hosts must come from one of them. Default: no. */
+  /** Whether a peer must connect from one of the hosts that its certificate names. Default: false. */
   readonly checksAddresses?: boolean;
 }
 
-const greetingMs = 5000;
+const handshakeTimeoutMs = 5000;
 
 export class PeerListener {
   readonly #options: PeerListenerOptions;
@@ -56,11 +63,11 @@ export class PeerListener {
     this.#options = options;
   }
 
-  /** Starts to listen; returns the URL with the port that was taken. */
+  /** Starts listening and returns the URL with the bound port. */
   async listen(url: string): Promise<string> {
     const address = parseListenUrl(url);
     const server = createServer({ noDelay: true, keepAlive: true }, this.#acceptor(address.isTls));
-    const options = await listenOptionsOf(address, this.#options.reusesPorts ?? false);
+    const options = await listenOptionsOf(address, this.#options.reusePort ?? false);
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
       server.listen(options, () => {
@@ -78,14 +85,14 @@ export class PeerListener {
   #acceptor(isTls: boolean): (socket: Socket) => void {
     if (!isTls) return (socket) => this.#accept(socket, (plain) => this.#greet(plain));
     const { tls } = this.#options;
-    if (tls === undefined) throw new Error("an https URL for peers needs a certificate and a key");
+    if (tls === undefined) throw new Error("an https peer URL requires a certificate and a key");
     const close = (socket: Socket, refusal: Rejection): void => {
       this.#note(socket, refusal);
       socket.destroy();
     };
     const startTls = createTlsAcceptor({
       tls,
-      handshakeTimeoutMs: greetingMs,
+      handshakeTimeoutMs: handshakeTimeoutMs,
       onVerified: (socket, verdict) => {
         this.#verify(socket, verdict).then(
           (refusal) => {
@@ -108,54 +115,54 @@ export class PeerListener {
     }
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
-    // Whoever holds the socket hears of its end through close.
+    // Errors are handled through the `close` event that follows them.
     socket.on("error", () => undefined);
     start(socket);
   }
 
   #greet(socket: Socket): void {
-    this.#answerGreeting(socket).catch((error: unknown) => this.#reject(socket, String((error as Error).message)));
+    this.#handleHandshake(socket).catch((error: unknown) => this.#reject(socket, String((error as Error).message)));
   }
 
-  async #answerGreeting(socket: Socket): Promise<void> {
+  async #handleHandshake(socket: Socket): Promise<void> {
     const { clock, clusterId, members, versions } = this.#options;
     socket.on("error", () => undefined);
-    const { text, rest } = await readLine(socket, clock, helloBytesMax, greetingMs);
+    const { text, rest } = await readLine(socket, clock, helloBytesMax, handshakeTimeoutMs);
     const hello = decodeHello(text);
     if (hello?.purpose === "members") {
       endWith(
         socket,
-        encodeHelloAnswer({ kind: "members", clusterId, members: members(), versions: versions.own }),
+        encodeHelloResponse({ kind: "members", clusterId, members: members(), versions: versions.own }),
         clock,
       );
       return;
     }
     const answer = await this.#answerTo(hello);
     if (answer.kind !== "welcome" || hello === undefined) {
-      endWith(socket, encodeHelloAnswer(answer), clock);
+      endWith(socket, encodeHelloResponse(answer), clock);
       return;
     }
-    socket.write(encodeHelloAnswer(answer));
+    socket.write(encodeHelloResponse(answer));
     this.#options.onCaller({ id: hello.from, peerUrls: hello.peerUrls });
     if (hello.purpose === "stream") this.#serveStream(socket, rest, hello);
     else await this.#serveSnapshot(socket, rest);
   }
 
-  async #answerTo(hello: Hello | undefined): Promise<HelloAnswer> {
-    const { clusterId, ownId, handler, gatekeeper, versions } = this.#options;
+  async #answerTo(hello: Hello | undefined): Promise<HelloResponse> {
+    const { clusterId, ownId, handler, peerVerifier, versions } = this.#options;
     if (hello === undefined) return { kind: "refused", reason: "unknown-version" };
     if (hello.clusterId !== clusterId) return { kind: "refused", reason: "cluster-mismatch" };
     if (hello.to !== ownId) return { kind: "refused", reason: "wrong-member" };
-    await gatekeeper.ready;
-    const refusal = await gatekeeper.admit({ ...hello, memberId: hello.from });
-    // Before anything else: that one history has removed a member means nothing to another one.
+    await peerVerifier.ready;
+    const refusal = await peerVerifier.admit({ ...hello, memberId: hello.from });
+    // Check this first: a removal in one history does not apply to a member of another.
     if (refusal === "other-history" || refusal === "superseded") return { kind: "refused", reason: refusal };
-    // A caller that is not known yet is let in: this member may be the one that is behind.
-    if (handler.isDismissed(hello.from)) return { kind: "refused", reason: "removed" };
+    // Unknown members are accepted, because this member's list may be out of date.
+    if (handler.isRemoved(hello.from)) return { kind: "refused", reason: "removed" };
     if (refusal !== undefined) return { kind: "refused", reason: refusal };
     const conflict = versions.conflictWith(hello.versions);
     if (conflict !== undefined) return { kind: "refused", reason: conflict, versions: versions.own };
-    const { directoryId, historyId } = gatekeeper.greeting;
+    const { directoryId, historyId } = peerVerifier.greeting;
     return { kind: "welcome", directoryId, historyId, versions: versions.own };
   }
 
@@ -165,8 +172,8 @@ export class PeerListener {
     const framed: FramedSocket = new FramedSocket(socket, rest, {
       onFrame: (kind, payload) => {
         received.add(payload.length);
-        // Removed while the connection stood: the next greeting tells it why.
-        if (handler.isDismissed(from)) framed.close(new Error("the member was removed"));
+        // The peer was removed after it connected. It learns that in its next handshake.
+        if (handler.isRemoved(from)) framed.close(new Error("peer was removed from the cluster"));
         else if (kind === "ping") framed.send("pong", () => undefined);
         else if (kind === "request") this.#answerRequest(framed, payload);
         else if (kind === "messages") {
@@ -179,7 +186,7 @@ export class PeerListener {
       },
       onClosed: (reason) => {
         if (reason !== undefined)
-          logger.log("warn", "a member's connection failed", { peer: from.toString(16), reason: reason.message });
+          logger.log("warn", "incoming peer connection failed", { peer: from.toString(16), reason: reason.message });
       },
     });
   }
@@ -194,7 +201,7 @@ export class PeerListener {
           writeResponse(writer, response);
         }),
       (error: unknown) => {
-        this.#options.logger.log("error", "a member's question failed", { error: String(error) });
+        this.#options.logger.log("error", "failed to handle peer request", { error: String(error) });
         framed.close();
       },
     );
@@ -208,12 +215,12 @@ export class PeerListener {
     });
   }
 
-  /** Why the caller's certificate does not let it in. */
+  /** Returns the reason for rejecting the peer's certificate, or undefined if it is acceptable. */
   async #verify(socket: TLSSocket, verdict: ClientVerification): Promise<Rejection | undefined> {
     if (verdict.kind === "rejected") return verdict.rejection;
     if (verdict.certificate === undefined || this.#options.checksAddresses !== true) return undefined;
-    // The name service may take its time, and the caller waits for its greeting.
-    const timer = this.#options.clock.setTimer(greetingMs, () => socket.destroy());
+    // Bound the DNS lookups, because the peer is waiting for its handshake response.
+    const timer = this.#options.clock.setTimer(handshakeTimeoutMs, () => socket.destroy());
     try {
       return await verifyAddress(socket, verdict.certificate);
     } finally {
@@ -221,7 +228,7 @@ export class PeerListener {
     }
   }
 
-  /** Turns somebody away, and tells it why. */
+  /** Rejects a connection and sends the reason to the peer. */
   #refuse(socket: Socket, refusal: Rejection): void {
     this.#note(socket, refusal);
     endWith(socket, encodeRefusal(refusal.reason), this.#options.clock);

@@ -1,4 +1,4 @@
-// TLS between members, seen from the one that calls: which certificate it shows and whom it believes.
+// Client-side TLS for peer connections: the certificate to present and the verification of the peer.
 import { readFileSync } from "node:fs";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 import type { TlsConfig } from "../config.ts";
@@ -12,7 +12,7 @@ export interface PeerClientTls extends ConnectionOptions {
   readonly verify?: (socket: TLSSocket) => Error | undefined;
 }
 
-/** Options for a call, read anew from the files, so that a replaced certificate is used from the next call on. */
+/** Builds the TLS options for one connection. Reads the files each time, so that rotated certificates take effect. */
 export function peerClientTls(config: TlsConfig): PeerClientTls {
   const { clientCertFile, clientKeyFile, certFile, keyFile, trustedCaFile, minVersion, maxVersion } = config;
   const hasOwn = clientCertFile !== undefined && clientKeyFile !== undefined;
@@ -25,18 +25,18 @@ export function peerClientTls(config: TlsConfig): PeerClientTls {
     ...(maxVersion === undefined ? {} : { maxVersion: version(maxVersion) }),
     // Not `checkServerIdentity`: the chain that it receives is linked by name, which lets a peer hide a revoked CA.
     ...(config.isSelfSigned === true ? {} : { verify: (socket: TLSSocket) => faultOfMember(socket, config) }),
-    // A certificate that a member made itself proves nothing, here as in etcd: it only encrypts.
+    // As in etcd, auto-generated certificates provide encryption but no authentication.
     rejectUnauthorized: config.isSelfSigned !== true,
   };
 }
 
-/** Names that may call may be called, and no others. */
+/** Checks revocation, and applies the same allowed names to outgoing connections as to incoming ones. */
 function faultOfMember(socket: TLSSocket, config: TlsConfig): Error | undefined {
   const { allowedCommonNames = [], allowedHostnames = [] } = config;
   try {
     const chain = presentedCertificates(socket);
     const [leaf] = chain;
-    if (leaf === undefined) throw new Error("it sent none");
+    if (leaf === undefined) throw new Error("no certificate presented");
     const { commonName } = certificateNames(leaf.raw);
     const fault =
       readRevocations(config)?.check(chain) ??

@@ -1,4 +1,4 @@
-// The replica's transport over sockets: one link to each other member.
+// The replica's `Transport` over TCP, with one link to each peer.
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Metrics } from "../lib/metrics.ts";
@@ -9,7 +9,7 @@ import type { PeerAddress, PeerRequest, PeerResponse, Transport } from "../repli
 import type { SnapshotFile } from "../wal/snapshot-store.ts";
 import { PeerLink } from "./peer-link.ts";
 import type { PeerClientTls } from "./peer-tls.ts";
-import type { Gatekeeper } from "./peer-verifier.ts";
+import type { PeerVerifier } from "./peer-verifier.ts";
 import type { PeerVersions } from "./peer-versions.ts";
 import { sendSnapshot } from "./snapshot-stream.ts";
 
@@ -20,11 +20,11 @@ export interface PeerTransportOptions {
   readonly random: Random;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  /** For `https` URLs of other members. */
+  /** TLS options for `https` peer URLs. */
   readonly tls?: () => PeerClientTls;
-  /** Where this member is found, as the others are to be told. */
+  /** This member's peer URLs, sent in each handshake. */
   readonly ownPeerUrls: () => readonly string[];
-  readonly gatekeeper: Gatekeeper;
+  readonly peerVerifier: PeerVerifier;
   readonly versions: PeerVersions;
   readonly onUnreachable: (id: bigint) => void;
   readonly onConnected: (id: bigint) => void;
@@ -32,14 +32,14 @@ export interface PeerTransportOptions {
 }
 
 const dialTimeoutMs = 3000;
-/** Callers that this member does not know, and still has a way to. A cluster has fewer members than that. */
-const strangersMax = 16;
+/** Maximum number of links to peers that are not in the member list. Clusters have fewer members than this. */
+const unlistedMax = 16;
 
 export class PeerTransport implements Transport {
   readonly #options: PeerTransportOptions;
   readonly #links = new Map<bigint, PeerLink>();
-  /** Those of the links that lead to callers {@link PeerTransport.setPeers} did not name, oldest first. */
-  readonly #strangers = new Set<bigint>();
+  /** Linked peers that were not passed to {@link PeerTransport.setPeers}, oldest first. */
+  readonly #unlisted = new Set<bigint>();
   #isClosed = false;
 
   constructor(options: PeerTransportOptions) {
@@ -50,8 +50,8 @@ export class PeerTransport implements Transport {
     if (this.#isClosed) return;
     const ids = new Set(peers.map(({ id }) => id));
     for (const [id, link] of this.#links) {
-      if (ids.has(id)) this.#strangers.delete(id);
-      if (ids.has(id) || id === leader || this.#strangers.has(id)) continue;
+      if (ids.has(id)) this.#unlisted.delete(id);
+      if (ids.has(id) || id === leader || this.#unlisted.has(id)) continue;
       link.close();
       this.#links.delete(id);
     }
@@ -64,18 +64,18 @@ export class PeerTransport implements Transport {
   }
 
   /**
-   * A member has called. If it was added while this one was behind, it is not among the peers yet, but may lead: without
-   * an answer it would never learn what this member lacks, and this member never who leads.
+   * Adds a link to a peer that has connected to this member. A peer that was added while this member lagged is not in
+   * its member list yet, but may be the leader. Without responses, it could never bring this member up to date.
    */
   meet({ id, peerUrls }: PeerAddress): void {
     if (this.#isClosed || id === this.#options.ownId || this.#links.has(id) || peerUrls.length === 0) return;
-    for (const oldest of this.#strangers) {
-      if (this.#strangers.size < strangersMax) break;
+    for (const oldest of this.#unlisted) {
+      if (this.#unlisted.size < unlistedMax) break;
       this.#links.get(oldest)?.close();
       this.#links.delete(oldest);
-      this.#strangers.delete(oldest);
+      this.#unlisted.delete(oldest);
     }
-    this.#strangers.add(id);
+    this.#unlisted.add(id);
     this.#links.set(id, this.#createLink(id, peerUrls));
   }
 
@@ -95,7 +95,7 @@ export class PeerTransport implements Transport {
   send(messages: readonly Message[]): void {
     if (messages.length === 0) return;
     const first = messages[0] as Message;
-    // Nearly always all of them go to one member, or one to each of two.
+    // Fast path: all messages go to the same member.
     if (messages.every(({ to }) => to === first.to)) {
       this.#links.get(first.to)?.send(messages);
       return;
@@ -111,13 +111,13 @@ export class PeerTransport implements Transport {
 
   async call(to: bigint, request: PeerRequest): Promise<PeerResponse> {
     const link = this.#links.get(to);
-    if (link === undefined) throw new ReplicaError("no-leader", "no such member");
+    if (link === undefined) throw new ReplicaError("no-leader", "unknown member");
     return link.call(request);
   }
 
   async sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
     const link = this.#links.get(message.to);
-    if (link === undefined) throw new ReplicaError("no-leader", "no such member");
+    if (link === undefined) throw new ReplicaError("no-leader", "unknown member");
     await sendSnapshot(await link.open("snapshot"), message, file, this.#options.clock);
   }
 
@@ -139,6 +139,6 @@ export class PeerTransport implements Transport {
     this.#isClosed = true;
     for (const link of this.#links.values()) link.close();
     this.#links.clear();
-    this.#strangers.clear();
+    this.#unlisted.clear();
   }
 }

@@ -1,11 +1,11 @@
-// Who may deal with whom. Raft counts on members that remember what they acknowledged; one whose disk was emptied does
-// not, and must not count. Knows nothing of sockets: peers/ asks it over them, the simulator over wires of its own.
+// Decides which peers may exchange Raft messages. Raft assumes that members keep what they acknowledged, so a member
+// whose disk was wiped must be excluded. Independent of sockets, so that the simulator uses it too.
 //
-// - Before anything of raft passes between two members, each has written down the other's directory (KnownDirectories).
-//   Whoever comes with another one later is refused.
-// - A member with a new directory takes part in raft only once a majority of the other voters has written it down. Two
-//   such majorities share a member: an id that took part once meets, with its second directory, one that remembers.
-// - States that went different ways have different history ids. Nothing passes between their members.
+// - Before two members exchange Raft messages, each records the other's data directory ID (`KnownDirectories`). A
+//   member that later presents a different ID is rejected.
+// - A member with a new directory takes part only after a majority of the other voters has recorded it. Any two such
+//   majorities overlap, so a second directory for the same member ID is always detected.
+// - Diverged states have different history IDs, and their members exchange no messages.
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred } from "../lib/deferred.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -13,77 +13,79 @@ import { majoritySize } from "../raft/quorum.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { KnownDirectories } from "./known-directories.ts";
 
-/** What a member says of itself before anything else. */
+/** The IDs that a member presents in the handshake. */
 export interface Greeting {
   readonly memberId: bigint;
-  /** 0n when it is a version that has none. */
+  /** 0n from builds that predate directory IDs. */
   readonly directoryId: bigint;
-  /** 0n when its state has none yet. */
+  /** 0n if its state has no history ID yet. */
   readonly historyId: bigint;
 }
 
 /**
- * - `emptied`: the member had another data directory before, and what it acknowledged is gone.
- * - `other-history`: its state and this one went different ways.
- * - `superseded`: the same, and this history has removed the member, as `--force-new-cluster` does. The member must stop.
+ * - `emptied`: the member previously had another data directory, so it has lost acknowledged entries.
+ * - `other-history`: its history has diverged from this member's.
+ * - `superseded`: its history has diverged, and this one removed it, as `--force-new-cluster` does. It must stop.
  */
 export type Refusal = "emptied" | "other-history" | "superseded";
 
-/** How long a member of another history is reckoned with. It calls about every second while it runs. */
+/** How long a member with a diverged history counts as running. While it runs, it dials about once per second. */
 const otherHistoryMs = 10_000;
 
-export interface GatekeeperOptions {
+export interface PeerVerifierOptions {
   readonly memberId: bigint;
   readonly directories: KnownDirectories;
-  /** The other members that have a vote, as far as this one knows. */
+  /** The other voters, as far as this member knows. */
   readonly otherVoters: readonly bigint[];
-  /** The directory that a member has told the whole cluster of; 0n when it has not. */
+  /** Returns the directory ID that a member has published through Raft, or 0n. */
   readonly publishedDirectoryOf: (memberId: bigint) => bigint;
-  /** The history that this member's state belongs to; 0n for none yet. */
+  /** Returns the history ID of this member's state, or 0n if it has none yet. */
   readonly historyId: () => bigint;
-  /** Whether this member's history has removed that member. */
+  /** Whether the given member was removed in this member's history. */
   readonly wasRemoved: (memberId: bigint) => boolean;
-  /** `witness` has left this member's history by `--force-new-cluster`. May be called more than once. */
+  /**
+   * Called when `witness` has left this member's history through `--force-new-cluster`. May be called more than once.
+   */
   readonly onSuperseded: (witness: bigint) => void;
-  /** Resolves when the state has caught up with what was known to be committed: only then it knows its history. */
+  /** Resolves when WAL replay has reached the commit index. The history ID is not reliable before that. */
   readonly ready: Promise<void>;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
-/** A member that knows this one refuses it: its data directory is not the one it had. */
-export class EmptiedError extends Error {
-  override readonly name = "EmptiedError";
-  /** Who remembers. */
+/** A peer rejected this member because it has recorded a different data directory for it. */
+export class DataDirMismatchError extends Error {
+  override readonly name = "DataDirMismatchError";
+  /** The peer that rejected this member. */
   readonly witness: bigint;
 
   constructor(witness: bigint) {
-    super(`member ${witness.toString(16)} remembers another data directory`);
+    super(`member ${witness.toString(16)} has recorded a different data directory`);
     this.witness = witness;
   }
 }
 
-export class Gatekeeper {
-  readonly #options: GatekeeperOptions;
+export class PeerVerifier {
+  readonly #options: PeerVerifierOptions;
   readonly #admittedBy = new Set<bigint>();
   readonly #introduced = createDeferred<void>();
-  /** When members of other histories were last heard of. */
+  /** When each member with a diverged history was last seen. */
   readonly #otherHistories = new Map<bigint, number>();
   #otherVoters: readonly bigint[];
   #isReady = false;
 
-  constructor(options: GatekeeperOptions) {
+  constructor(options: PeerVerifierOptions) {
     this.#options = options;
     this.#otherVoters = options.otherVoters;
     void options.ready.then(() => {
       this.#isReady = true;
     });
-    // Whoever starts the member waits for it; one that is introduced has nobody who does.
+    // Avoid an unhandled rejection if the verifier is closed before the member is started.
     this.#introduced.promise.catch(() => undefined);
     this.#countIntroductions();
   }
 
-  /** To be waited for before anybody is greeted. */
+  /** Must be awaited before any handshake. */
   get ready(): Promise<void> {
     return this.#options.ready;
   }
@@ -97,7 +99,7 @@ export class Gatekeeper {
     return { memberId, directoryId: directories.ownId, historyId: historyId() };
   }
 
-  /** Whether a member with another history of this cluster runs. */
+  /** Whether a member with a diverged history of this cluster was seen recently. */
   get meetsOtherHistory(): boolean {
     if (this.#otherHistories.size === 0) return false;
     const oldestMs = this.#options.clock.nowMs() - otherHistoryMs;
@@ -106,33 +108,34 @@ export class Gatekeeper {
   }
 
   /**
-   * Resolves once this member may take part in raft.
-   * @throws EmptiedError ReplicaError `stopped`
+   * Resolves once this member may take part in Raft.
+   *
+   * @throws DataDirMismatchError, or ReplicaError `stopped`
    */
   get introduced(): Promise<void> {
     return this.#introduced.promise;
   }
 
-  /** Voters that have not written down this member's directory, as long as it needs them. */
+  /** Voters that have not yet recorded this member's directory. Empty once it is registered. */
   get missing(): readonly bigint[] {
     if (this.#options.directories.isIntroduced) return [];
     return this.#otherVoters.filter((id) => !this.#admittedBy.has(id));
   }
 
-  /** The voters have changed while this member waits for its introduction; there must be others than itself. */
+  /** Updates the voters while this member waits for registration. The list must not be empty. */
   setOtherVoters(otherVoters: readonly bigint[]): void {
     this.#otherVoters = otherVoters;
     this.#countIntroductions();
   }
 
-  /** What is to be said to a member; `unknown` when its directory must be written down first. */
+  /** Verifies a peer's IDs. Returns `unknown` if its directory ID has to be recorded first. */
   judge({ memberId, directoryId, historyId }: Greeting): "welcome" | "unknown" | Refusal {
     const { directories, publishedDirectoryOf } = this.#options;
     const own = this.#options.historyId();
     if (historyId !== own && historyId !== 0n && own !== 0n) return this.#refusalFor(memberId, directoryId);
     if (directoryId === 0n) return "welcome";
-    // What the cluster has agreed on counts more than what this member saw: a directory that was given up before it
-    // took part may have been seen here.
+    // The published ID takes precedence: the locally recorded one may belong to a directory that was discarded before
+    // it ever took part.
     const published = publishedDirectoryOf(memberId);
     const known = published === 0n ? directories.of(memberId) : published;
     if (known === undefined) return "unknown";
@@ -145,51 +148,55 @@ export class Gatekeeper {
     return isSameDirectory && this.#options.wasRemoved(memberId) ? "superseded" : "other-history";
   }
 
-  /** Lets a member in, once its directory is written down, or says why not. */
+  /** Accepts a peer after durably recording its directory ID, or returns the reason for rejecting it. */
   async admit(greeting: Greeting): Promise<Refusal | undefined> {
     if (this.judge(greeting) === "unknown") {
       await this.#options.directories.remember(greeting.memberId, greeting.directoryId);
     }
-    // Another directory of the same member may have come first meanwhile.
+    // Check again: another directory ID may have been recorded for this member in the meantime.
     const verdict = this.judge(greeting);
     if (verdict === "other-history") this.#noteOtherHistory(greeting.memberId);
     if (verdict === "superseded") {
       const member = greeting.memberId.toString(16);
-      this.#options.logger.log("warn", "rejected a member of the history before --force-new-cluster", { member });
+      this.#options.logger.log("warn", "rejected a member of the cluster that --force-new-cluster replaced", {
+        member,
+      });
     }
     return verdict === "welcome" || verdict === "unknown" ? undefined : verdict;
   }
 
-  /** Another member has let this one in, and so written down its directory. */
+  /** Called when a peer has accepted this member, and has therefore recorded its directory ID. */
   onAdmittedBy(memberId: bigint): void {
     this.#admittedBy.add(memberId);
     this.#countIntroductions();
   }
 
-  /** Another member has refused this one. */
+  /** Called when a peer has rejected this member. */
   onRefusedBy(memberId: bigint, refusal: Refusal): void {
-    // A removed member has no say. In particular, two members that were both forced never stop each other.
+    // Ignore removed members. In particular, two members that were both forced never stop each other.
     if (this.#options.wasRemoved(memberId)) return;
     if (refusal === "superseded") this.#options.onSuperseded(memberId);
     if (refusal === "other-history") this.#noteOtherHistory(memberId);
-    // One that took part was seen by a majority: who remembers something else has seen a directory that never did.
+    // Fatal only before registration. Afterwards a majority knows this directory, so the peer's record is of one that
+    // never took part.
     if (refusal === "emptied" && !this.#options.directories.isIntroduced) {
-      this.#introduced.reject(new EmptiedError(memberId));
+      this.#introduced.reject(new DataDirMismatchError(memberId));
     }
   }
 
   #noteOtherHistory(memberId: bigint): void {
     const { clock, logger } = this.#options;
     if (!this.meetsOtherHistory) {
-      logger.log("error", "a member has another history of this cluster, and nothing passes between the two", {
+      logger.log("error", "rejected a peer whose history has diverged from this member's", {
         member: memberId.toString(16),
-        advice: "Of the two keep one: stop the members of the other, remove their data directories, and add them anew.",
+        advice:
+          "Keep one of the two histories. Stop the members of the other, delete their data directories and add them again.",
       });
     }
     this.#otherHistories.set(memberId, clock.nowMs());
   }
 
-  /** Nobody waits any more. Twice is fine. */
+  /** Rejects a pending wait for registration. Idempotent. */
   close(): void {
     this.#introduced.reject(new ReplicaError("stopped"));
   }
@@ -199,7 +206,7 @@ export class Gatekeeper {
     const otherVoters = this.#otherVoters;
     const needed = otherVoters.length === 0 ? 0 : majoritySize(otherVoters.length);
     if (!directories.isIntroduced && otherVoters.length - this.missing.length < needed) return;
-    // Later starts wait for nobody.
+    // Persist the registration, so that later starts do not wait.
     const written = directories.isIntroduced ? Promise.resolve() : directories.setIntroduced();
     written.then(this.#introduced.resolve, this.#introduced.reject);
   }

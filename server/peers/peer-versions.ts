@@ -7,7 +7,7 @@ export interface VersionReport extends FeatureVersionRange {
   readonly current: number;
 }
 
-/** Stands for the report of a build that predates feature versions. */
+/** The report assumed for a build that predates feature versions. */
 export const unversioned: VersionReport = {
   min: initialFeatureVersion,
   max: initialFeatureVersion,
@@ -32,7 +32,9 @@ export class PeerVersions {
     return { ...this.#options.supported, current: this.#options.current() };
   }
 
-  /** Why no Raft traffic may pass between this member and the peer, for the logs of both; undefined if it may. */
+  /**
+   * Returns why this member and the peer are incompatible, for the logs of both, or undefined if they are compatible.
+   */
   conflictWith(peer: VersionReport): string | undefined {
     const { own } = this;
     // `current` may be below `min`: a new member has not applied anything yet.

@@ -1,7 +1,7 @@
-// Moves a snapshot over a connection of its own, so that it never stands in the way of a heartbeat.
+// Transfers a snapshot over a dedicated connection, so that it never delays heartbeats.
 //
-//   after the greeting:  length 4, the snapshot message; then pieces, each length 4 + bytes; length 0 at the end
-//   the answer:          one line, "stored" or why not
+//   after the handshake:  length 4, the snapshot message; then chunks, each length 4 + bytes; then length 0
+//   response:             one line, "stored" or an error message
 import type { Socket } from "node:net";
 import type { Clock } from "../lib/clock.ts";
 import type { SnapshotMessage } from "../raft/message.ts";
@@ -12,14 +12,14 @@ import { readLine } from "./line-reader.ts";
 import { endWith } from "./lingering-close.ts";
 import { readMessage, writeMessage } from "./message-codec.ts";
 
-const pieceBytes = 128 * 1024;
+const chunkBytes = 128 * 1024;
 const messageBytesMax = 1024 * 1024;
-/** A transfer that stands still for this long is given up. */
+/** A transfer that makes no progress for this long is aborted. */
 const stallMs = 30_000;
-/** The receiver checks the whole file before it answers. */
+/** Timeout for the response. The receiver verifies the whole file first. */
 const answerMs = 120_000;
 
-/** @throws PeerProtocolError when the other side did not store it. */
+/** @throws PeerProtocolError if the peer did not store the snapshot. */
 export async function sendSnapshot(
   { socket, answer }: Dialled,
   message: SnapshotMessage,
@@ -27,31 +27,31 @@ export async function sendSnapshot(
   clock: Clock,
 ): Promise<void> {
   try {
-    if (answer.kind !== "welcome") throw new PeerProtocolError(`snapshot refused: ${JSON.stringify(answer)}`);
+    if (answer.kind !== "welcome") throw new PeerProtocolError(`snapshot rejected: ${JSON.stringify(answer)}`);
     const writer = new ByteWriter();
     writer.uint32(0);
     writeMessage(writer, message);
     writer.patchUint32(0, writer.length - 4);
     await write(socket, writer.take(), clock);
-    for await (const piece of file.raw(pieceBytes)) {
-      await write(socket, lengthOf(piece.length), clock);
-      await write(socket, piece, clock);
+    for await (const chunk of file.raw(chunkBytes)) {
+      await write(socket, lengthOf(chunk.length), clock);
+      await write(socket, chunk, clock);
     }
     await write(socket, lengthOf(0), clock);
     const { text } = await readLine(socket, clock, 4096, answerMs);
-    if (text !== "stored") throw new PeerProtocolError(`snapshot refused: ${text}`);
+    if (text !== "stored") throw new PeerProtocolError(`snapshot rejected: ${text}`);
   } finally {
     socket.destroy();
   }
 }
 
-/** Resolves when the bytes are on their way, so that memory holds one piece and not the snapshot. */
+/** Resolves when the bytes have been flushed to the kernel. This backpressure keeps only one chunk in memory. */
 function write(socket: Socket, bytes: Uint8Array, clock: Clock): Promise<void> {
   return new Promise((resolve, reject) => {
-    const timer = clock.setTimer(stallMs, () => reject(new PeerProtocolError("the transfer of a snapshot stalled")));
+    const timer = clock.setTimer(stallMs, () => reject(new PeerProtocolError("snapshot transfer stalled")));
     socket.write(bytes, (error) => {
       timer.cancel();
-      if (error) reject(new PeerProtocolError(`the transfer of a snapshot broke: ${error.message}`, { cause: error }));
+      if (error) reject(new PeerProtocolError(`snapshot transfer failed: ${error.message}`, { cause: error }));
       else resolve();
     });
   });
@@ -64,12 +64,12 @@ function lengthOf(length: number): Buffer {
 }
 
 export interface SnapshotReceiver {
-  /** Where the snapshot goes; undefined when none can be taken now. */
+  /** Returns the writer for an incoming snapshot, or undefined if none can be accepted now. */
   open(message: SnapshotMessage): SnapshotWriter | undefined;
   onSnapshot(message: SnapshotMessage, file: SnapshotFile): void;
 }
 
-/** Takes a snapshot from a connection whose greeting is over. Always ends the connection. */
+/** Receives a snapshot after the handshake. Always closes the connection. */
 export async function receiveSnapshot(
   socket: Socket,
   received: Buffer,
@@ -80,11 +80,11 @@ export async function receiveSnapshot(
   let writer: SnapshotWriter | undefined;
   try {
     const message = readMessage(new ByteReader(await reader.take(await reader.takeLength(messageBytesMax))));
-    if (message.type !== "snapshot") throw new PeerProtocolError(`a ${message.type} message in place of a snapshot`);
+    if (message.type !== "snapshot") throw new PeerProtocolError(`expected a snapshot message, got ${message.type}`);
     writer = receiver.open(message);
     if (writer === undefined) throw new PeerProtocolError("busy");
     for (;;) {
-      const length = await reader.takeLength(pieceBytes);
+      const length = await reader.takeLength(chunkBytes);
       if (length === 0) break;
       await writer.addRaw(await reader.take(length));
     }
@@ -100,7 +100,7 @@ export async function receiveSnapshot(
   }
 }
 
-/** Reads exact numbers of bytes from a socket, no faster than they are taken. */
+/** Reads exact byte counts from a socket, with backpressure. */
 class StreamReader {
   readonly #socket: Socket;
   readonly #clock: Clock;
@@ -118,7 +118,7 @@ class StreamReader {
       this.#onProgress();
     });
     const onEnd = (error?: Error): void => {
-      this.#failure ??= new PeerProtocolError("the snapshot's connection ended early", { cause: error });
+      this.#failure ??= new PeerProtocolError("connection closed during the snapshot transfer", { cause: error });
       this.#onProgress();
     };
     socket.on("error", onEnd);
@@ -128,7 +128,7 @@ class StreamReader {
 
   async takeLength(max: number): Promise<number> {
     const length = (await this.take(4)).readUInt32LE(0);
-    if (length > max) throw new PeerProtocolError(`a piece of ${length} bytes`);
+    if (length > max) throw new PeerProtocolError(`invalid chunk length ${length}`);
     return length;
   }
 
@@ -145,7 +145,7 @@ class StreamReader {
   #more(): Promise<void> {
     return new Promise((resolve) => {
       const timer = this.#clock.setTimer(stallMs, () => {
-        this.#failure ??= new PeerProtocolError("the transfer of a snapshot stalled");
+        this.#failure ??= new PeerProtocolError("snapshot transfer stalled");
         this.#onProgress();
       });
       this.#onProgress = () => {

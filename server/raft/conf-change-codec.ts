@@ -1,6 +1,6 @@
-// The bytes of a `conf-change` entry. Raft must read them itself: a leader checks a forwarded change before it enters
-// the log. Layout, all integers big-endian: version (1 byte), transition (1 byte), number of steps (2 bytes), per step
-// kind (1 byte) and member id (8 bytes), then the host's context up to the end.
+// Encoding of `conf-change` entries. Raft decodes them itself, because the leader validates a forwarded change before
+// appending it. Layout, big-endian: version (1 byte), transition (1 byte), step count (2 bytes), then for each step its
+// kind (1 byte) and member ID (8 bytes), then the application's context.
 import { assert } from "../lib/assert.ts";
 import type { ConfChange, ConfChangeStep } from "./conf-change.ts";
 
@@ -8,13 +8,13 @@ const version = 1;
 const headerBytes = 4;
 const stepBytes = 9;
 const stepsMax = 0xffff;
-// A position in these lists is a byte on disk: append to them, never reorder.
+// Positions in these lists are stored on disk: append only, never reorder.
 const transitions: readonly ConfChange["transition"][] = ["auto", "joint-implicit", "joint-explicit"];
 const stepKinds: readonly ConfChangeStep["kind"][] = ["add-voter", "add-learner", "remove", "update"];
 
 export function encodeConfChange(change: ConfChange): Uint8Array {
   const { transition, steps, context } = change;
-  assert(steps.length <= stepsMax, () => `a membership change has ${steps.length} steps, more than ${stepsMax}`);
+  assert(steps.length <= stepsMax, () => `configuration change has ${steps.length} steps, the limit is ${stepsMax}`);
   const bytes = new Uint8Array(headerBytes + steps.length * stepBytes + context.length);
   const view = new DataView(bytes.buffer);
   view.setUint8(0, version);
@@ -28,7 +28,7 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
   return bytes;
 }
 
-/** The change that was encoded, or `undefined` for bytes that no `encodeConfChange` of this version made. */
+/** Decodes a configuration change. Returns undefined if the bytes are malformed or have an unknown version. */
 export function decodeConfChange(bytes: Uint8Array): ConfChange | undefined {
   if (bytes.length < headerBytes) return undefined;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -1,11 +1,11 @@
-// Membership changes as pure functions from one configuration to the next (Raft §6, dissertation chapter 4). What is
-// legal is decided here alone; when a change may be proposed is step-leader's business, when it is applied the host's.
+// Configuration changes as pure functions from one configuration to the next (Raft §6, dissertation chapter 4). This
+// file defines which changes are valid; membership.ts decides when one may be proposed.
 import { type ConfState, emptyConfState, type MemberId } from "./types.ts";
 
 /**
- * One step of a change. `add-voter` of a learner promotes it, `add-learner` of a voter demotes it; what is already so
- * stays so. `update` changes nothing here and lets a host carry other news of a member. The id zero names nobody: such
- * a step changes nothing either.
+ * One step of a configuration change. `add-voter` promotes a learner and `add-learner` demotes a voter; both are
+ * idempotent. `update` leaves the configuration unchanged and lets the application replicate member attributes. A step
+ * with ID 0 is ignored.
  */
 export type ConfChangeStep = {
   readonly kind: "add-voter" | "add-learner" | "remove" | "update";
@@ -13,22 +13,22 @@ export type ConfChangeStep = {
 };
 
 /**
- * A membership change as one log entry carries it.
+ * A configuration change, as stored in one log entry.
  *
- * - `auto`: at most one step that touches voters goes in one move; more go through a joint configuration that the
- *   leader leaves by itself. `steps` empty: leave the joint configuration.
- * - `joint-implicit`: through a joint configuration in any case, left by the leader.
- * - `joint-explicit`: through a joint configuration that stays until a change without steps is proposed.
+ * - `auto`: a single step is applied directly. Several steps use a joint configuration, which the leader leaves
+ *   automatically. An empty `steps` leaves the joint configuration.
+ * - `joint-implicit`: always uses a joint configuration, which the leader leaves automatically.
+ * - `joint-explicit`: uses a joint configuration that remains until a change without steps is proposed.
  */
 export type ConfChange = {
   readonly transition: "auto" | "joint-implicit" | "joint-explicit";
   readonly steps: readonly ConfChangeStep[];
-  /** The host's own words about the change (names, addresses). Raft hands them through. */
+  /** Application data, such as member names and URLs. Opaque to Raft. */
   readonly context: Uint8Array;
 };
 
-/** Why a change cannot be made from a configuration. */
-export type ConfChangeRefusal =
+/** Reason why a change is invalid for the current configuration. */
+export type ConfChangeRejection =
   | "already-joint"
   | "joint"
   | "not-joint"
@@ -38,27 +38,27 @@ export type ConfChangeRefusal =
 
 export type ConfChangeResult =
   | { readonly kind: "changed"; readonly confState: ConfState }
-  | { readonly kind: "refused"; readonly reason: ConfChangeRefusal };
+  | { readonly kind: "refused"; readonly reason: ConfChangeRejection };
 
 export function isJoint(confState: ConfState): boolean {
   return confState.votersOutgoing.length > 0;
 }
 
-/** Does what `change` says: a simple change, entering a joint configuration, or leaving it. */
+/** Applies `change`: a simple change, or entering or leaving a joint configuration. */
 export function changeConfiguration(confState: ConfState, change: ConfChange): ConfChangeResult {
   if (leavesJoint(change)) return leaveJoint(confState);
   if (change.transition === "auto" && change.steps.length <= 1) return changeSimply(confState, change.steps);
   return enterJoint(confState, change.transition !== "joint-explicit", change.steps);
 }
 
-/** A change without steps leaves the joint configuration. */
+/** Whether `change` is the empty change that leaves a joint configuration. */
 export function leavesJoint(change: ConfChange): boolean {
   return change.transition === "auto" && change.steps.length === 0;
 }
 
 /**
- * Changes the configuration in one move. At most one voter may come or go (as the sum of all steps): only then does
- * every majority of the old share a member with every majority of the new (dissertation §4.1).
+ * Applies a change without joint consensus. In total, at most one voter may be added or removed: only then does every
+ * majority of the old configuration overlap every majority of the new one (dissertation §4.1).
  */
 export function changeSimply(confState: ConfState, steps: readonly ConfChangeStep[]): ConfChangeResult {
   if (isJoint(confState)) return refused("joint");
@@ -69,8 +69,8 @@ export function changeSimply(confState: ConfState, steps: readonly ConfChangeSte
 }
 
 /**
- * Enters the joint configuration of the present voters and those that `steps` lead to. Until it is left, decisions
- * need both majorities, so any number of voters may change at once.
+ * Enters the joint configuration of the current voters and those that result from `steps`. While it is in effect,
+ * decisions require both majorities, so any number of voters may change at once.
  */
 export function enterJoint(
   confState: ConfState,
@@ -84,24 +84,24 @@ export function enterJoint(
   return { kind: "changed", confState: { ...next, autoLeave } };
 }
 
-/** Leaves the joint configuration: the outgoing voters have no say any more, those that were demoted are learners. */
+/** Leaves the joint configuration: drops the outgoing voters and turns demoted voters into learners. */
 export function leaveJoint(confState: ConfState): ConfChangeResult {
   if (!isJoint(confState)) return refused("not-joint");
   const learners = sortIds(new Set([...confState.learners, ...confState.learnersNext]));
   return { kind: "changed", confState: { ...emptyConfState, voters: confState.voters, learners } };
 }
 
-/** Everybody the leader sends the log to, sorted: voters of both halves and learners. */
+/** Returns all replication targets in ascending order: incoming voters, outgoing voters and learners. */
 export function membersOf(confState: ConfState): readonly MemberId[] {
   return sortIds(new Set([...confState.voters, ...confState.votersOutgoing, ...confState.learners]));
 }
 
-/** Whether the member's vote counts, in either half. */
+/** Whether the member is an incoming or outgoing voter. */
 export function isVoter(confState: ConfState, id: MemberId): boolean {
   return confState.voters.includes(id) || confState.votersOutgoing.includes(id);
 }
 
-/** Sorts and removes doubles, so that equal configurations are equal values. */
+/** Sorts and deduplicates the ID lists, so that equal configurations compare equal. */
 export function normalizeConfState(confState: ConfState): ConfState {
   return {
     voters: sortIds(new Set(confState.voters)),
@@ -124,7 +124,7 @@ function applySteps(confState: ConfState, steps: readonly ConfChangeStep[]): Con
     learners.delete(id);
     learnersNext.delete(id);
     if (kind === "add-voter") voters.add(id);
-    // An outgoing voter cannot be a learner yet: it still votes in the outgoing half.
+    // An outgoing voter still votes, so it becomes a learner only when the joint configuration is left.
     if (kind === "add-learner") (outgoing.has(id) ? learnersNext : learners).add(id);
   }
   return {
@@ -136,7 +136,7 @@ function applySteps(confState: ConfState, steps: readonly ConfChangeStep[]): Con
   };
 }
 
-function refused(reason: ConfChangeRefusal): ConfChangeResult {
+function refused(reason: ConfChangeRejection): ConfChangeResult {
   return { kind: "refused", reason };
 }
 

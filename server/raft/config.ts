@@ -1,61 +1,68 @@
-// What a node is made with, the defaults, and the check that it makes sense.
+// Configuration of a Raft node, its defaults and its validation.
 import type { Random } from "../lib/random.ts";
 import { membersOf, normalizeConfState } from "./conf-change.ts";
 import type { LogReader } from "./log-reader.ts";
 import { type ConfState, emptyConfState, type HardState, type MemberId, type SnapshotMeta } from "./types.ts";
 
-/** The settings that have defaults. */
+/** Tunable settings. All have defaults. */
 export type RaftOptions = {
   /**
-   * Without word from a leader for this many ticks, and up to twice that by chance, a member asks for votes; a leader
-   * that a quorum has not answered for this many ticks steps down. Default 10. The finer the ticks, the rarer do two
-   * members ask at the same one and split the vote.
+   * Election timeout in ticks. A follower campaigns after a random time between one and two timeouts without contact
+   * from the leader; a leader steps down after one timeout without responses from a quorum. Finer ticks make split
+   * votes less likely. Default: 10.
    */
   readonly electionTicks: number;
-  /** A leader speaks up this often. Default 1. Well below `electionTicks`: some heartbeats are lost. */
+  /** Heartbeat interval in ticks. Must be well below `electionTicks`, because heartbeats can be lost. Default: 1. */
   readonly heartbeatTicks: number;
-  /** Ask whether an election could be won before starting one, so that nobody disturbs a working leader. Default true. */
+  /** Enables Pre-Vote, which keeps a member that cannot win from disrupting the leader. Default: true. */
   readonly preVote: boolean;
-  /** Hand proposals that reach a follower on to the leader; otherwise they are refused. Default true. */
+  /** Whether followers forward proposals to the leader instead of rejecting them. Default: true. */
   readonly forwardProposals: boolean;
   /**
-   * A new commit index travels with the next append or heartbeat, or when the host calls for it (`announceCommit`),
-   * instead of in messages of its own; but those who wait for it are told at once. Default false: all are.
+   * Piggybacks a new commit index on the next append or heartbeat instead of sending it separately, until the
+   * application calls `announceCommit`. Followers that wait for the index still get it immediately. Default: false.
    */
   readonly holdCommits: boolean;
-  /** One message carries entries of at most this much; a single larger entry goes alone. Default 1 MiB. */
+  /** Maximum size of the entries in one message. A larger entry is sent on its own. Default: 1 MiB. */
   readonly appendBytesMax: number;
-  /** Appends with entries that one member may owe an answer to. Default 256. */
+  /** Maximum number of unacknowledged non-empty appends per follower. Default: 256. */
   readonly inflightMessagesMax: number;
-  /** Bytes that one member may owe an answer to; the last append may go beyond. Default 16 MiB. */
+  /** Maximum unacknowledged bytes per follower. The last append may exceed it. Default: 16 MiB. */
   readonly inflightBytesMax: number;
   /**
-   * Bytes of a leader's entries that are not yet handed out for applying, for want of a quorum or because applying is
-   * slow. Beyond it proposals are refused; a first one is always taken. Also bounds what a follower gathers for
-   * forwarding in one turn. Default 64 MiB.
+   * Maximum size of the leader's entries that have not been returned for applying, whether they lack a quorum or apply
+   * is slow. Further proposals are rejected, but the first is always accepted. Also limits a follower's queue of
+   * proposals to forward. Default: 64 MiB.
    */
   readonly uncommittedBytesMax: number;
-  /** One `Ready` hands out at most this much to apply; a single larger entry goes alone. Default 4 MiB. */
+  /** Maximum size of the committed entries in one `Ready`. A larger entry is returned on its own. Default: 4 MiB. */
   readonly applyBytesMax: number;
-  /** Bytes handed out and not reported as applied; beyond it nothing more is handed out. Default 64 MiB. */
+  /** Maximum size of the entries that were returned for applying and not yet reported as applied. Default: 64 MiB. */
   readonly applyingBytesMax: number;
-  /** Reads a leader holds until a quorum confirms it, or a follower until the leader answers. Default 10,000. */
+  /** Maximum number of pending ReadIndex requests. Default: 10,000. */
   readonly readsMax: number;
 };
 
-/** What a node starts from: what its host found on disk, or the empty values for a new member. */
+/** The initial state of a node: what the application loaded from disk, or empty values for a new member. */
 export type RaftConfig = Partial<RaftOptions> & {
-  /** Not zero, and never used by another member before: a name comes back only with the disk it had. */
+  /** Must be non-zero. An ID may only ever be used with the same storage. */
   readonly id: MemberId;
   readonly log: LogReader;
-  /** Must differ from one life of the process to the next: proposals and reads of one life are told apart by it. */
+  /**
+   * Must be seeded differently after each restart: the session ID of forwarded proposals and reads is drawn from it.
+   */
   readonly random: Random;
   readonly hardState: HardState;
-  /** The membership as of `appliedIndex`, or of a snapshot that is still to be installed. For the first start of a cluster see {@link bootstrapSnapshot}. */
+  /**
+   * The configuration at `appliedIndex`, or that of a snapshot that has yet to be installed. For a new cluster, see
+   * {@link bootstrapSnapshot}.
+   */
   readonly confState: ConfState;
-  /** Up to where the state machine has applied the log. Before its beginning: the snapshot there is to be installed. */
+  /**
+   * The last index applied to the state machine. If it precedes the log, the log's snapshot has yet to be installed.
+   */
   readonly appliedIndex: number;
-  /** Members that were removed for good; what they ask for is ignored. Changes applied later add to it. */
+  /** Permanently removed members, whose requests are ignored. Later configuration changes add to this set. */
   readonly removed?: readonly MemberId[];
 };
 
@@ -75,16 +82,21 @@ export const defaultRaftOptions: RaftOptions = {
 };
 
 /**
- * What a new cluster starts from. Each of its first members begins as if it had installed this snapshot: log compacted
- * up to its index, state applied up to it, hard state `{ term, vote: undefined, commit: index }`. So the first membership
- * lies before the log and not outside of it: a member that joins later with nothing at all finds that the log does not
- * reach back to its beginning, and is sent a snapshot, which holds the membership.
+ * Returns the initial state of a new cluster. Each initial member starts as if it had installed this snapshot: the log
+ * is compacted and applied up to its index, and the hard state is `{ term, vote: undefined, commit: index }`.
+ *
+ * A member that joins later with an empty log therefore cannot catch up from the log alone. It is sent a snapshot,
+ * which contains the configuration.
  */
 export function bootstrapSnapshot(voters: readonly MemberId[], learners: readonly MemberId[] = []): SnapshotMeta {
   return { index: 1, term: 1, confState: normalizeConfState({ ...emptyConfState, voters, learners }) };
 }
 
-/** The options with defaults filled in. Throws a RangeError that names the setting when they make no sense. */
+/**
+ * Fills in the defaults.
+ *
+ * @throws RangeError if a setting is invalid.
+ */
 export function resolveOptions(config: RaftConfig): RaftOptions {
   const options: RaftOptions = { ...defaultRaftOptions, ...withoutUndefined(config) };
   const limits = [
@@ -100,13 +112,13 @@ export function resolveOptions(config: RaftConfig): RaftOptions {
   ] as const;
   for (const name of limits)
     if (!Number.isSafeInteger(options[name]) || options[name] < 1)
-      throw new RangeError(`${name} must be a whole number of at least 1, not ${options[name]}`);
+      throw new RangeError(`invalid ${name}: expected a positive integer, got ${options[name]}`);
   if (options.electionTicks <= options.heartbeatTicks)
     throw new RangeError(
       `electionTicks (${options.electionTicks}) must be greater than heartbeatTicks (${options.heartbeatTicks})`,
     );
-  if (config.id === 0n) throw new RangeError("a member's id must not be 0");
-  if (membersOf(config.confState).includes(0n)) throw new RangeError("the membership must not contain the id 0");
+  if (config.id === 0n) throw new RangeError("member ID must not be 0");
+  if (membersOf(config.confState).includes(0n)) throw new RangeError("configuration must not contain member ID 0");
   return options;
 }
 

@@ -1,24 +1,24 @@
-// Proposals that reach a follower and are handed on to the leader: what waits to be sent, and the leader's account of
-// what it has taken, so that no copy of a message puts a proposal into the log twice.
+// Proposal forwarding from followers to the leader: the follower's send queue, and the leader's deduplication, which
+// keeps a duplicated message from appending a proposal twice.
 
-import type { Proposal, ProposalRefusal, ProposeRefusedMessage } from "./message.ts";
-import type { ForwardRefusal } from "./ready.ts";
+import type { Proposal, ProposalRejection, ProposeRefusedMessage } from "./message.ts";
+import type { ForwardRejection } from "./ready.ts";
 import { entrySizeBytes, type MemberId } from "./types.ts";
 
-/** A follower's side. */
+/** A follower's queue of proposals to forward. */
 export class ForwardQueue {
   readonly session: number;
   readonly #bytesMax: number;
   readonly #messageBytesMax: number;
   #proposals: Proposal[] = [];
   #bytes = 0;
-  /** The number of the first of `#proposals`. */
+  /** Sequence number of `#proposals[0]`. */
   #sequence = 1;
-  #refusals: ForwardRefusal[] = [];
+  #refusals: ForwardRejection[] = [];
 
   /**
-   * @param bytesMax What may wait.
-   * @param messageBytesMax What goes in one message; a single larger proposal goes alone.
+   * @param bytesMax Maximum size of the queue.
+   * @param messageBytesMax Maximum size of one message. A larger proposal is sent on its own.
    */
   constructor(session: number, bytesMax: number, messageBytesMax: number) {
     this.session = session;
@@ -34,7 +34,9 @@ export class ForwardQueue {
     return this.#refusals.length > 0;
   }
 
-  /** Queues a proposal and returns its number, or `undefined` when the queue is full. A first one is always taken. */
+  /**
+   * Queues a proposal and returns its sequence number, or undefined if the queue is full. The first one always fits.
+   */
   add(proposal: Proposal): number | undefined {
     const sizeBytes = entrySizeBytes(proposal);
     if (this.#bytes > 0 && this.#bytes + sizeBytes > this.#bytesMax) return undefined;
@@ -43,7 +45,7 @@ export class ForwardQueue {
     return this.#sequence + this.#proposals.length - 1;
   }
 
-  /** Takes out what comes first and fits a message, nearly always all of it. Its numbers are used up. */
+  /** Dequeues as many proposals as fit in one message, usually all. Their sequence numbers are never reused. */
   take(): { readonly sequence: number; readonly proposals: readonly Proposal[] } {
     if (this.#bytes <= this.#messageBytesMax) return this.#takeAll();
     const bytesOf = (at: number): number => entrySizeBytes(this.#proposals[at] as Proposal);
@@ -67,18 +69,18 @@ export class ForwardQueue {
     return taken;
   }
 
-  /** Gives up all that waits: it was never sent. */
-  refuseAll(reason: ProposalRefusal): void {
+  /** Rejects all queued proposals. None of them has been sent. */
+  rejectAll(reason: ProposalRejection): void {
     const { sequence, proposals } = this.#takeAll();
     if (proposals.length > 0) this.#refusals.push({ sequence, count: proposals.length, reason });
   }
 
-  /** The leader has refused proposals. Words for another life of this process are ignored. */
+  /** Records a rejection from the leader. Rejections for another session (before a restart) are ignored. */
   refused({ session, sequence, count, reason }: ProposeRefusedMessage): void {
     if (session === this.session) this.#refusals.push({ sequence, count, reason });
   }
 
-  takeRefusals(): readonly ForwardRefusal[] {
+  takeRefusals(): readonly ForwardRejection[] {
     const refusals = this.#refusals;
     if (refusals.length > 0) this.#refusals = [];
     return refusals;
@@ -87,30 +89,32 @@ export class ForwardQueue {
 
 const sessionsMax = 64;
 
-/** A leader's side: the highest number taken from each sender's session, in one term. */
+/** The leader's record of the highest sequence number received from each follower session in one term. */
 export class ForwardLedger {
-  /** The term the account is for. Only in this term does it prove that a number was not taken before. */
+  /** The term that the record covers. It proves nothing about sequence numbers in other terms. */
   #term = 0;
   readonly #taken = new Map<MemberId, Map<number, number>>();
 
-  /** Starts the account of a term that this member leads. */
+  /** Starts a new record when this member becomes leader of `term`. */
   open(term: number): void {
     this.#term = term;
     this.#taken.clear();
   }
 
-  /** Whether this process has led `term`, so that the account is whole. */
+  /** Whether this process was leader of `term`, and so has the complete record for it. */
   covers(term: number): boolean {
     return this.#term === term;
   }
 
-  /** Takes note of numbers up to `last`. False when the first of them was taken before, or overtaken by later ones. */
+  /**
+   * Records the sequence numbers `first` to `last`. Returns false if `first` is a duplicate or arrived out of order.
+   */
   take(from: MemberId, session: number, first: number, last: number): boolean {
     let sessions = this.#taken.get(from);
     if (sessions === undefined) this.#taken.set(from, (sessions = new Map()));
     const taken = sessions.get(session);
     if (taken !== undefined && first <= taken) return false;
-    // A sender that restarts over and over must not fill the memory; its oldest lives are the least likely to speak.
+    // Bound the memory for a follower that restarts repeatedly. Its oldest session is the least likely to be active.
     if (taken === undefined && sessions.size >= sessionsMax) sessions.delete(sessions.keys().next().value as number);
     sessions.set(session, last);
     return true;

@@ -1,10 +1,10 @@
-// The appends a leader has sent to one member and not seen acknowledged: a queue bounded in messages and in bytes.
+// Flow control for appends: a sliding window limited by message count and by bytes.
 
-/** A window of unacknowledged appends, in order of their last index. It only counts; what it refuses is not sent. */
+/** The unacknowledged appends to one follower, ordered by last index. Callers must check `full` before sending. */
 export class Inflights {
   readonly #messagesMax: number;
   readonly #bytesMax: number;
-  // Ring buffers of equal length that grow up to `#messagesMax`: most members never need the full window.
+  // Parallel ring buffers that grow on demand, because most followers never need the full window.
   #lastIndexes: number[] = [];
   #sizes: number[] = [];
   #head = 0;
@@ -24,12 +24,12 @@ export class Inflights {
     return this.#bytes;
   }
 
-  /** No append with entries may be sent now. The byte limit may be passed by the last message let in, not further. */
+  /** Whether the window is full. Only the last message that was added can exceed the byte limit. */
   get full(): boolean {
     return this.#count >= this.#messagesMax || this.#bytes >= this.#bytesMax;
   }
 
-  /** Notes an append whose last entry is `lastIndex`. The caller has asked `full` before. */
+  /** Records an append that ends at `lastIndex`. The window must not be full. */
   add(lastIndex: number, sizeBytes: number): void {
     if (this.#count === this.#lastIndexes.length) this.#grow();
     const at = (this.#head + this.#count) % this.#lastIndexes.length;
@@ -39,7 +39,7 @@ export class Inflights {
     this.#bytes += sizeBytes;
   }
 
-  /** Forgets all appends whose last entry is at most `index`. */
+  /** Frees all appends that end at or before `index`. */
   freeTo(index: number): void {
     while (this.#count > 0 && (this.#lastIndexes[this.#head] as number) <= index) {
       this.#bytes -= this.#sizes[this.#head] as number;
@@ -48,7 +48,6 @@ export class Inflights {
     }
   }
 
-  /** Forgets all. */
   clear(): void {
     this.#head = 0;
     this.#count = 0;

@@ -1,35 +1,36 @@
-// How raft reads the part of the log that is durable. The host's log store implements it; memory-log.ts does for tests.
-// Raft never writes through it: writes leave as `Save` values (ready.ts) and come back through `onSaved`.
+// Raft's read-only view of the durable log, implemented by the WAL and, for tests, by memory-log.ts. Writes leave Raft
+// as `Save` values (ready.ts) and are acknowledged through `onSaved`.
 import type { Entry, SnapshotMeta } from "./types.ts";
 
 /**
- * Why a part of the log cannot be read.
- * - `compacted`: it is gone for good, the state it led to is in a snapshot.
- * - `unavailable`: not now, for instance while a damaged entry is fetched from a peer. Raft asks again later.
+ * Reason why a range of the log cannot be read.
+ * - `compacted`: the entries were discarded and are covered by a snapshot.
+ * - `unavailable`: the entries are temporarily unreadable. Raft retries later.
  */
 export type LogGap = "compacted" | "unavailable";
 
 /**
- * The durable log, read synchronously; recent entries should come from memory. Raft asks for an index only after
- * `onSaved` for the save that held it, and asks again after the host compacted, so answers may change in that way only.
+ * Synchronous access to the durable log; recent entries should be served from memory. Raft reads an index only after
+ * `onSaved` for the save that contained it. The result may change only through compaction.
  */
 export interface LogReader {
-  /** The oldest entry that can be read. One after the last compacted entry or installed snapshot; 1 for a new log. */
+  /** Index of the oldest readable entry: one past the last compacted entry or snapshot, or 1 for a new log. */
   firstIndex(): number;
-  /** The newest durable entry, or `firstIndex() - 1` when there is none. Asked once, when a node is made. */
+  /**
+   * Index of the newest durable entry, or `firstIndex() - 1` if there is none. Called once, when the node is created.
+   */
   lastIndex(): number;
-  /** The term of an entry, known from `firstIndex() - 1` (where the snapshot or compaction ended; 0 at index 0) on. */
+  /** Term of an entry. Available from `firstIndex() - 1` on; the term of index 0 is 0. */
   term(index: number): number | LogGap;
   /**
-   * The entries from `low` up to and without `high`: the first one always, then as many as keep the sum of
-   * `entrySizeBytes` within `bytesMax`. Never empty, never with a hole. When a node is made, everything that is not
-   * applied yet must be readable.
+   * Returns consecutive entries in [low, high), limited to `bytesMax` as measured by `entrySizeBytes`, but always at
+   * least one. All unapplied entries must be readable when the node is created.
    */
   entries(low: number, high: number, bytesMax: number): readonly Entry[] | LogGap;
   /**
-   * A snapshot that could be sent to a member now, or `undefined` when there is none at the moment. Its index must be at
-   * least `firstIndex() - 1`. It should be of the newest applied state: one from before a member was added is not sent
-   * to that member.
+   * Returns a snapshot that can be sent now, or undefined if there is none. Its index must be at least `firstIndex() -
+   * 1`. It should reflect the latest applied state, because a snapshot that predates a member is not sent to that
+   * member.
    */
   snapshot(): SnapshotMeta | undefined;
 }

@@ -1,4 +1,4 @@
-// Detects that this member has lost what it acknowledged, as happens when its disk is restored from an older copy.
+// Detects that this member has lost acknowledged entries, for example because its disk was restored from an older copy.
 import type { HeartbeatMessage } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 
@@ -9,8 +9,10 @@ export class LostEntriesError extends Error {
 
 /**
  * A heartbeat's commit index never exceeds what this member acknowledged to that leader in that term, and an
- * acknowledgement is sent only after the entries and the term are durable. Call this before adopting the heartbeat's term.
- * @throws LostEntriesError
+ * acknowledgement is sent only after the entries and the term are durable. Call this before adopting the heartbeat's
+ * term.
+ *
+ * @throws LostEntriesError if the heartbeat contradicts this member's log or term.
  */
 export function checkAcknowledged({ log, term: savedTerm }: RaftState, { commit, term }: HeartbeatMessage): void {
   if (term < savedTerm || commit <= log.committed) return;

@@ -1,5 +1,4 @@
-// A log kept in memory: the log reader of tests and the simulator's durable image. It holds what was saved and follows
-// the rules that `Save` states; it is no store for production.
+// An in-memory `LogReader` for tests and the simulator. It follows the rules of `Save`. Not for production use.
 import { assert } from "../lib/assert.ts";
 import type { LogGap, LogReader } from "./log-reader.ts";
 import type { Save } from "./ready.ts";
@@ -50,43 +49,43 @@ export class MemoryLog implements LogReader {
     return this.#snapshot;
   }
 
-  /** Makes a save durable, whole. */
+  /** Applies a complete save. */
   save(save: Save): void {
     this.hardState = save.hardState;
     if (save.snapshot !== undefined) this.install(save.snapshot);
     this.append(save.entries);
   }
 
-  /** Appends, after cutting what the first entry overwrites. */
+  /** Appends entries, first truncating any that they replace. */
   append(entries: readonly Entry[]): void {
     const first = entries[0];
     if (first === undefined) return;
     assert(
       first.index > this.#compacted.index && first.index <= this.lastIndex() + 1,
-      () => `entry ${first.index} does not fit onto a log of ${this.firstIndex()}..${this.lastIndex()}`,
+      () => `cannot append entry ${first.index} to log [${this.firstIndex()}, ${this.lastIndex()}]`,
     );
     this.#entries.length = first.index - this.firstIndex();
     for (const entry of entries) this.#entries.push(entry);
   }
 
-  /** Replaces the whole log by a snapshot. */
+  /** Replaces the whole log with a snapshot. */
   install(snapshot: SnapshotMeta): void {
     this.#entries = [];
     this.#compacted = { index: snapshot.index, term: snapshot.term };
     this.#snapshot = snapshot;
   }
 
-  /** Offers a snapshot of applied state for sending. */
+  /** Sets the snapshot that `snapshot()` returns. */
   offerSnapshot(snapshot: SnapshotMeta): void {
-    assert(snapshot.index >= this.#compacted.index, () => `a snapshot at ${snapshot.index} is older than the log`);
+    assert(snapshot.index >= this.#compacted.index, () => `snapshot at ${snapshot.index} precedes the compacted index`);
     this.#snapshot = snapshot;
   }
 
-  /** Drops the entries up to `index`, which must be covered by the snapshot on offer. */
+  /** Discards entries up to `index`, which the current snapshot must cover. */
   compactTo(index: number): void {
     assert(
       index <= (this.#snapshot?.index ?? 0) && index <= this.lastIndex(),
-      () => `compaction to ${index} goes beyond the snapshot ${this.#snapshot?.index} or the log ${this.lastIndex()}`,
+      () => `compact index ${index} exceeds snapshot index ${this.#snapshot?.index} or last index ${this.lastIndex()}`,
     );
     if (index <= this.#compacted.index) return;
     const term = this.term(index);
@@ -95,7 +94,7 @@ export class MemoryLog implements LogReader {
     this.#compacted = { index, term };
   }
 
-  /** A log with the same contents that goes its own way from here on. */
+  /** Returns an independent copy. */
   copy(): MemoryLog {
     const copy = new MemoryLog();
     copy.#entries = this.#entries.slice();

@@ -1,9 +1,9 @@
-// Whether a message makes sense in itself. Peers are ours, but the port they come through is a port: what could break an
-// invariant here must be stopped at the door.
+// Validates incoming messages. They arrive from the network, so anything that could violate an invariant must be
+// rejected before it reaches an assertion.
 import type { AppendMessage, Message } from "./message.ts";
 import type { EntryId } from "./types.ts";
 
-/** False for numbers that are no terms or indexes, and for entries that do not follow each other. */
+/** Returns false if a term or index is not a non-negative safe integer, or if entries are not consecutive. */
 export function isWellFormed(message: Message): boolean {
   if (!isCounter(message.term)) return false;
   switch (message.type) {

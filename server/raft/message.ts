@@ -1,15 +1,15 @@
-// What members say to each other. Plain values; the peer transport's codec turns them into bytes. Delivery may be lost,
-// doubled, late or out of order: no rule in this folder depends on the network being better than that.
+// Raft messages as plain values; peers/message-codec.ts serializes them. Messages may be lost, duplicated, delayed or
+// reordered.
 import type { Entry, EntryId, EntryKind, MemberId, SnapshotMeta } from "./types.ts";
 
 type Envelope = {
   readonly from: MemberId;
   readonly to: MemberId;
-  /** The sender's term; for `pre-vote-request` and its granting answer the term that the candidate would start. */
+  /** The sender's term. In a `pre-vote-request` and a granting response, the term that the candidate would start. */
   readonly term: number;
 };
 
-/** Leader to member: entries after `previous`. Empty entries: a probe, or news of `commit` (Raft §5.3). */
+/** Leader to follower: the entries after `previous` (Raft §5.3). Without entries, a probe or a commit index update. */
 export type AppendMessage = Envelope & {
   readonly type: "append";
   readonly previous: EntryId;
@@ -18,8 +18,8 @@ export type AppendMessage = Envelope & {
 };
 
 /**
- * The sender's log is durable and equal to the leader's up to `index`, and the sender will know after a crash that it is
- * committed up to `commit`. Promises durability: leaves after the save.
+ * The sender's log is durable and matches the leader's up to `index`. `commit` is the sender's durable commit index.
+ * Must be sent only after the save.
  */
 export type AppendAcceptedMessage = Envelope & {
   readonly type: "append-accepted";
@@ -28,9 +28,9 @@ export type AppendAcceptedMessage = Envelope & {
 };
 
 /**
- * The sender's log does not hold `previous` of the append. `index` repeats `previous.index`, which tells stale
- * rejections apart. `hint` is the sender's last entry that may still be shared: its index is at most `index` and its
- * term at most that of `previous`, so that catching up takes one round trip per term, not per entry (Raft §5.3, end).
+ * The sender's log does not contain the append's `previous` entry. `index` echoes `previous.index`, which identifies
+ * stale rejections. `hint` is the sender's last entry that may match: its index is at most `index` and its term at most
+ * that of `previous`. Finding the match point then takes one round trip per term instead of per entry (Raft §5.3).
  */
 export type AppendRejectedMessage = Envelope & {
   readonly type: "append-rejected";
@@ -39,8 +39,8 @@ export type AppendRejectedMessage = Envelope & {
 };
 
 /**
- * Leader to member, every `heartbeatTicks`. `commit` never goes beyond what the receiver is known to hold. `round`
- * numbers the leader's quorum rounds: an answer with it confirms that the leader still led when the round began.
+ * Leader to follower, every `heartbeatTicks`. `commit` never exceeds the follower's match index. `round` identifies a
+ * ReadIndex round: a response confirms that the sender was still leader when that round started.
  */
 export type HeartbeatMessage = Envelope & {
   readonly type: "heartbeat";
@@ -48,7 +48,7 @@ export type HeartbeatMessage = Envelope & {
   readonly round: number;
 };
 
-/** `commit` as in `append-accepted`. */
+/** `commit` is the sender's durable commit index. */
 export type HeartbeatResponseMessage = Envelope & {
   readonly type: "heartbeat-response";
   readonly round: number;
@@ -56,16 +56,15 @@ export type HeartbeatResponseMessage = Envelope & {
 };
 
 /**
- * Leader to member: the log before the receiver's next entry is compacted, take a snapshot instead. The host moves the
- * contents on a stream of its own and steps this message at the receiver only when they are there complete and
- * verified. The host may put a newer snapshot in place of `snapshot`, never an older one. It must tell the leader's
- * node the end through `reportSnapshot`.
+ * Leader to follower: the entries that the follower needs were compacted. The application transfers the snapshot data
+ * separately, and steps this message on the follower only after the data is complete and verified. It may substitute a
+ * newer snapshot, but never an older one, and must report the result to the leader with `reportSnapshot`.
  */
 export type SnapshotMessage = Envelope & { readonly type: "snapshot"; readonly snapshot: SnapshotMeta };
 
 /**
- * `last` is the candidate's last entry (Raft §5.4.1). `transfer` lets it pass members that still hear the leader.
- * States that term, vote and log are durable: it leaves after the save.
+ * `last` is the candidate's last entry (Raft §5.4.1). `transfer` makes voters respond even if they have a live leader.
+ * Must be sent only after the term, the vote and the log are durable.
  */
 export type VoteRequestMessage = Envelope & {
   readonly type: "vote-request";
@@ -74,9 +73,9 @@ export type VoteRequestMessage = Envelope & {
 };
 
 /**
- * A granted vote promises durability: it leaves after the save. `committed` is the last entry the sender knows to be
- * committed. A candidate that holds it learns so; without this, members that must apply a membership change before they
- * can win, and those that know it is committed but are no members any more, could wait for each other for ever.
+ * A granted vote must be sent only after the save. `committed` is the last entry that the sender knows to be committed;
+ * a candidate that has this entry advances its commit index. This prevents a deadlock between members that must apply a
+ * configuration change before they can win, and removed members that know the change is committed.
  */
 export type VoteResponseMessage = Envelope & {
   readonly type: "vote-response";
@@ -84,26 +83,26 @@ export type VoteResponseMessage = Envelope & {
   readonly committed: EntryId;
 };
 
-/** Asks whether an election could be won, without changing anybody's term (dissertation §9.6). */
+/** Checks whether an election could be won, without changing any member's term (dissertation §9.6). */
 export type PreVoteRequestMessage = Envelope & { readonly type: "pre-vote-request"; readonly last: EntryId };
 
-/** `committed` as in `vote-response`. */
+/** `committed` has the same meaning as in `vote-response`. */
 export type PreVoteResponseMessage = Envelope & {
   readonly type: "pre-vote-response";
   readonly granted: boolean;
   readonly committed: EntryId;
 };
 
-/** Leader to the member it hands leadership to: campaign at once (dissertation §3.10). */
+/** Leader to transferee: start an election immediately (dissertation §3.10). */
 export type TimeoutNowMessage = Envelope & { readonly type: "timeout-now" };
 
-/** What is to become an entry. */
+/** The content of a proposed entry. */
 export type Proposal = { readonly kind: Exclude<EntryKind, "no-op">; readonly data: Uint8Array };
 
 /**
- * Follower to leader: forwarded proposals, numbered `sequence`, `sequence + 1`, ... within the sender's `session` (one
- * life of its process). The leader takes numbers in rising order and within its term only, so that a doubled or late
- * copy never enters the log a second time.
+ * Follower to leader: forwarded proposals, numbered consecutively from `sequence` within `session`, which changes when
+ * the sender restarts. The leader accepts only increasing numbers and only within its term, so a duplicated or delayed
+ * message never appends a proposal twice.
  */
 export type ProposeMessage = Envelope & {
   readonly type: "propose";
@@ -112,23 +111,23 @@ export type ProposeMessage = Envelope & {
   readonly proposals: readonly Proposal[];
 };
 
-/** Leader to follower: the forwarded proposals from number `sequence`, `count` of them, will never enter the log. */
+/** Leader to follower: the `count` forwarded proposals starting at `sequence` will never be appended. */
 export type ProposeRefusedMessage = Envelope & {
   readonly type: "propose-refused";
   readonly session: number;
   readonly sequence: number;
   readonly count: number;
-  readonly reason: ProposalRefusal;
+  readonly reason: ProposalRejection;
 };
 
-/** Follower to leader: which index must be applied before a read asked for up to now is current (dissertation §6.4)? */
+/** Follower to leader: requests a read index for all reads issued so far (dissertation §6.4). */
 export type ReadRequestMessage = Envelope & {
   readonly type: "read-request";
   readonly session: number;
   readonly id: number;
 };
 
-/** Answers every read of `session` with an id up to `id`. */
+/** The read index for every read of `session` with an ID up to `id`. */
 export type ReadResponseMessage = Envelope & {
   readonly type: "read-response";
   readonly session: number;
@@ -136,7 +135,7 @@ export type ReadResponseMessage = Envelope & {
   readonly index: number;
 };
 
-/** Answer to a leader of an older term; only its term matters. Without it a member with a higher term stays apart. */
+/** Informs a stale leader of the sender's term. Without it, a member with a higher term could never rejoin. */
 export type NewerTermMessage = Envelope & { readonly type: "newer-term" };
 
 export type Message =
@@ -160,16 +159,16 @@ export type Message =
 export type MessageType = Message["type"];
 
 /**
- * Why a proposal was not taken. All of these are definite: the proposal is in nobody's log.
- * - `no-leader`: this member leads not and knows no leader, or leads but was removed.
- * - `not-leader`: the member that leads is another one and forwarding is off, or it got the proposal and led no more.
- * - `leader-transfer`: leadership is being handed over; try again in a moment.
- * - `uncommitted-full`: the bytes that wait for a quorum have reached `uncommittedBytesMax`.
- * - `conf-change-in-flight`: an earlier change of the membership is not applied yet, or the configuration is joint.
+ * Reason why a proposal was rejected. In every case the proposal is not in any log.
+ * - `no-leader`: this member knows no leader, or is a leader that has been removed.
+ * - `not-leader`: forwarding is disabled, or the recipient of the forwarded proposal is no longer leader.
+ * - `leader-transfer`: a leadership transfer is in progress; retry shortly.
+ * - `uncommitted-full`: the uncommitted entries have reached `uncommittedBytesMax`.
+ * - `conf-change-in-flight`: an earlier configuration change is not applied yet, or the configuration is joint.
  * - `leader-not-ready`: the leader has not yet applied an entry of its own term.
- * - `conf-change-invalid`: the change cannot be made from the present configuration.
+ * - `conf-change-invalid`: the change is invalid for the current configuration.
  */
-export type ProposalRefusal =
+export type ProposalRejection =
   | "no-leader"
   | "not-leader"
   | "leader-transfer"

@@ -1,11 +1,10 @@
-// Messages that wait until what they state is durable.
+// Messages that may be sent only after the state they refer to is durable.
 import type { Message } from "./message.ts";
 
 /**
- * Queues a message behind those that leave with it or before it. Acknowledgements are cumulative: of a run of them to one
- * leader, the last one says it all.
+ * Appends `message` to `queue`. Acknowledgements are cumulative, so consecutive ones to the same leader are coalesced.
  */
-export function queuePromise(queue: Message[], message: Message): void {
+export function queueAfterAppend(queue: Message[], message: Message): void {
   const last = queue.at(-1);
   if (
     last?.type === "append-accepted" &&

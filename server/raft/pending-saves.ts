@@ -1,12 +1,12 @@
-// The saves that were handed out and are not yet known to be durable, and what each of them will prove when it is.
+// Tracks saves that are in progress, and what each of them makes durable when it is acknowledged.
 import { assert } from "../lib/assert.ts";
 import type { HardState } from "./types.ts";
 
-/** What became durable with an acknowledgement. */
+/** The state that an acknowledgement made durable. */
 export type SavedState = {
-  /** Everything in the present log up to here is durable. -1: nothing can be said. */
+  /** The current log is durable up to this index. -1 if the saves say nothing about the current log. */
   readonly lastIndex: number;
-  /** The index of the newest snapshot that was installed by these saves, if any. */
+  /** Index of the newest snapshot in the acknowledged saves, if any. */
   readonly snapshotIndex: number | undefined;
   readonly hardState: HardState;
 };
@@ -19,42 +19,43 @@ type PendingSave = {
 };
 
 /**
- * Numbers saves and keeps account of them until they are acknowledged.
+ * Assigns IDs to saves and tracks them until they are acknowledged.
  *
- * An acknowledgement must never vouch for entries that were overwritten while it was under way, even when an equal
- * entry has come back in the meantime:
- *   1. Entry 5 of term 2 is handed out for saving; the save is slow.
- *   2. A leader of term 3 replaces it by its own entry 5, a second save.
- *   3. A leader of term 4, which holds entry 5 of term 2, puts it back, a third save.
- *   4. The first save is acknowledged. Entry 5 looks the same, but the second save is still to overwrite it on disk.
- * So truncating the log shortens what every pending save proves, at once, and only the third one vouches for entry 5.
+ * An acknowledgement must not cover entries that were overwritten while the save was in progress, even if an identical
+ * entry has been appended since (the ABA problem):
+ * 1. Entry 5 of term 2 is being saved, slowly.
+ * 2. The leader of term 3 replaces it with its own entry 5: a second save.
+ * 3. The leader of term 4, which has entry 5 of term 2, restores it: a third save.
+ * 4. The first save is acknowledged. Entry 5 looks the same, but the second save will still overwrite it on disk.
+ *
+ * Truncating the log therefore lowers the last index of every pending save, and only the third save covers entry 5.
  */
-export class SaveLedger {
-  /** Oldest first. What is before `#head` is closed and waits for the array to be cut. */
+export class PendingSaves {
+  /** Oldest first. Elements before `#head` are acknowledged and are removed in batches. */
   readonly #pending: PendingSave[] = [];
   #head = 0;
   #idLast = 0;
 
-  /** Nothing is on its way to the disk. */
+  /** Whether no save is in progress. */
   get settled(): boolean {
     return this.#pending.length === this.#head;
   }
 
-  /** Opens a save after which the log is durable up to `lastIndex`, and returns its number. */
+  /** Registers a save that makes the log durable up to `lastIndex`, and returns its ID. */
   issue(lastIndex: number, snapshotIndex: number | undefined, hardState: HardState): number {
     const id = ++this.#idLast;
     this.#pending.push({ id, lastIndex, snapshotIndex, hardState });
     return id;
   }
 
-  /** Entries from `index` on were replaced or dropped: pending saves prove nothing about them any more. */
+  /** Records that entries from `index` on were replaced or dropped, so pending saves no longer cover them. */
   truncatedFrom(index: number): void {
     for (const save of this.#pending) save.lastIndex = Math.min(save.lastIndex, index - 1);
   }
 
-  /** Closes save `id` and all before it. `undefined` when that is no news. */
+  /** Acknowledges save `id` and all earlier ones. Returns undefined if they were already acknowledged. */
   acknowledge(id: number): SavedState | undefined {
-    assert(id <= this.#idLast, () => `save ${id} was acknowledged, but the last one handed out is ${this.#idLast}`);
+    assert(id <= this.#idLast, () => `acknowledged save ${id}, but the last issued save is ${this.#idLast}`);
     let newest: PendingSave | undefined;
     let snapshotIndex: number | undefined;
     for (

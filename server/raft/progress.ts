@@ -1,57 +1,57 @@
-// What a leader knows of one member's log, and whether it may send to it. All transitions between the three states
-// are here; DESIGN.md draws them.
+// The leader's view of one follower's log, and the flow control for it. All transitions between the three states are in
+// this file; DESIGN.md has a diagram.
 import { assert } from "../lib/assert.ts";
 import { Inflights } from "./inflights.ts";
 import type { MemberId } from "./types.ts";
 
 /**
- * - `probe`: where the logs part is not known. One append at a time, of at most one entry.
- * - `replicate`: appends are sent ahead of their acknowledgements, as far as the window allows.
- * - `snapshot`: the member needs a snapshot, which is on its way. No appends.
+ * - `probe`: the match index is unknown. One append of at most one entry is sent at a time.
+ * - `replicate`: appends are pipelined, up to the inflights limit.
+ * - `snapshot`: a snapshot is being sent, and appends are paused.
  */
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
-/** What a member that keeps up may owe an answer to at any moment. */
+/** A follower with at most this many unacknowledged bytes counts as caught up. */
 const keepingUpBytesMax = 1024 * 1024;
 
 export type ProgressOptions = {
   readonly id: MemberId;
-  /** The first index to try. */
+  /** The first index to probe. */
   readonly next: number;
-  /** The tick from which on the member's silence counts. */
+  /** The tick that counts as the follower's last contact. */
   readonly nowTicks: number;
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
 };
 
-/** One member, as its leader sees it. Lives as long as the leader's term. */
+/** Replication progress of one member. Recreated for each leadership term. */
 export class Progress {
   readonly id: MemberId;
   readonly inflights: Inflights;
   state: ProgressState = "probe";
-  /** Everything up to it is durable at the member and equal to the leader's log. Never falls. */
+  /** The follower's log is durable and matches the leader's up to this index. Never decreases. */
   match = 0;
-  /** The first entry to send next. Above `match` always; in `replicate` everything below it was sent. */
+  /** The next index to send. Always greater than `match`; in `replicate`, all earlier entries have been sent. */
   next: number;
-  /** In `snapshot`: the index of the snapshot on its way. 0 otherwise. */
+  /** In `snapshot`, the index of the snapshot being sent. Otherwise 0. */
   pendingSnapshot = 0;
-  /** The index of a snapshot that was handed over to the member whole, and is not acknowledged yet. 0: none is. */
+  /** Index of a snapshot that the follower has fully received but not yet acknowledged; 0 if there is none. */
   installing = 0;
-  /** The member was sent a snapshot, and has not been seen to keep up since. */
+  /** Whether the follower was sent a snapshot and has not caught up since. */
   isRecovering = false;
-  /** In `probe`: a probe is out, the next one waits for an answer or the next heartbeat's. */
+  /** In `probe`, whether a probe is in flight. The next one waits for its response or a heartbeat response. */
   probeSent = false;
-  /** An append is due even if it has neither entries nor a new commit index: the answer is what is wanted. */
+  /** Forces an append even without new entries or a new commit index, in order to get a response. */
   appendOwed = true;
-  /** The highest commit index told to the member. */
+  /** The highest commit index sent to the follower. */
   commitSent = 0;
-  /** The member waits to hear that entries up to this one are committed: its clients' proposals, or reads of theirs. */
+  /** The commit index that the follower is waiting for, because of its forwarded proposals or reads. */
   commitAwaited = 0;
-  /** The commit index that the member will know after a crash, as far as it has said. Never falls. */
-  commitKept = 0;
-  /** The newest quorum round the member has answered. Never falls. */
+  /** The highest commit index that the follower has reported as durable. Never decreases. */
+  durableCommit = 0;
+  /** The latest ReadIndex round that the follower has acknowledged. Never decreases. */
   roundAcked = 0;
-  /** The tick at which the member was last heard. */
+  /** The tick of the last message from the follower. */
   contactTicks: number;
 
   constructor(options: ProgressOptions) {
@@ -62,7 +62,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // A snapshot that has arrived moves the probe behind it even when the acknowledgement is still under way.
+    // Probe after a delivered snapshot, even if its acknowledgement has not arrived yet.
     if (this.state === "snapshot") this.installing = this.pendingSnapshot;
     this.next = this.neededAfter + 1;
     this.#enter("probe");
@@ -84,9 +84,9 @@ export class Progress {
     this.appendOwed = false;
   }
 
-  /** Notes an append with entries up to `lastIndex`, or without entries (`sizeBytes` 0, `lastIndex` = `next - 1`). */
+  /** Records a sent append. For an empty one, `sizeBytes` is 0 and `lastIndex` is `next - 1`. */
   appendSent(lastIndex: number, sizeBytes: number, commit: number): void {
-    assert(this.state !== "snapshot", () => `an append was sent to ${this.id} while a snapshot is on its way`);
+    assert(this.state !== "snapshot", () => `sent an append to ${this.id} in snapshot state`);
     const hasEntries = lastIndex >= this.next;
     if (this.state === "probe") this.probeSent = true;
     else if (hasEntries) {
@@ -97,7 +97,7 @@ export class Progress {
     this.commitSent = Math.max(this.commitSent, commit);
   }
 
-  /** Takes note that the member holds everything up to `index`. Returns whether that is news. */
+  /** Records that the follower's log matches up to `index`. Returns whether `match` advanced. */
   accepted(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -107,19 +107,19 @@ export class Progress {
   }
 
   /**
-   * Takes note that the member refused an append after `rejected`, and that `sharedMax` is the highest index at which
-   * the logs may agree. Returns false when the rejection is stale: doubled, or overtaken by later answers.
+   * Records that the follower rejected the append after index `rejected`. `sharedMax` is the highest index at which the
+   * logs may match. Returns false if the rejection is stale: duplicated, or superseded by later responses.
    */
   rejected(rejected: number, sharedMax: number): boolean {
     if (this.state === "snapshot") return false;
     if (this.state === "replicate") {
       if (rejected <= this.match) return false;
-      // An append before this one was lost. What the member has is known: start again right behind it.
+      // An earlier append was lost. Resume after the match index.
       this.becomeProbe();
       return true;
     }
     if (this.next - 1 !== rejected) return false;
-    // It does not have the snapshot either: a crash came before it was installed.
+    // The follower does not have the snapshot either: it crashed before installing it.
     this.installing = 0;
     this.next = Math.max(Math.min(rejected, sharedMax + 1), this.match + 1);
     this.probeSent = false;
@@ -127,18 +127,18 @@ export class Progress {
     return true;
   }
 
-  /** Notes whether the member keeps up with a log that ends at `lastIndex`: all of it was sent, and little of it is owed. */
+  /** Ends recovery once all entries up to `lastIndex` have been sent and few bytes are unacknowledged. */
   noteKeepingUp(lastIndex: number): void {
     if (this.state === "replicate" && this.next > lastIndex && this.inflights.bytes <= keepingUpBytesMax)
       this.isRecovering = false;
   }
 
-  /** Of the log, the member needs what comes after this entry, as far as its leader knows. */
+  /** The follower needs the entries after this index, as far as the leader knows. */
   get neededAfter(): number {
     return Math.max(this.match, this.installing, this.pendingSnapshot);
   }
 
-  /** The member answers again or still: a probe that was lost may be repeated. */
+  /** Called on a heartbeat response. Allows another probe, since the last one may have been lost. */
   answered(): void {
     this.probeSent = false;
   }

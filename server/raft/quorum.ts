@@ -1,28 +1,25 @@
-// The arithmetic of majorities, plain and joint: what is committed, who won a vote. Pure functions over sets of ids.
+// Quorum calculations for majority and joint configurations: the commit index and the result of a vote.
 import type { MemberId } from "./types.ts";
 
-/** Members that decide by majority. Sorted, without doubles. Empty decides nothing and stands in nobody's way. */
+/** A set of voters, sorted and without duplicates. An empty set agrees with every decision. */
 export type MajorityConfig = readonly MemberId[];
 
-/** Two majorities that must both agree (Raft §6). With `outgoing` empty: a plain majority of `incoming`. */
+/** Two majorities that must both agree (Raft §6). If `outgoing` is empty, only `incoming` decides. */
 export type JointConfig = { readonly incoming: MajorityConfig; readonly outgoing: MajorityConfig };
 
 export type VoteResult = "pending" | "won" | "lost";
 
-/** How many members make a majority. */
 export function majoritySize(memberCount: number): number {
   return Math.floor(memberCount / 2) + 1;
 }
 
 /**
- * The highest value that a majority has reached. Members without a value count as 0. An empty configuration gives
- * Infinity, so that it never holds back the other half of a joint one.
- *
- * The value may be a log index (what is committed), the number of a quorum round or a time in ticks.
+ * Returns the highest value that a majority has reached: a log index, a ReadIndex round or a tick. An empty
+ * configuration returns Infinity, so that it never holds back the other half of a joint configuration.
  */
 export function majorityReached(config: MajorityConfig, reached: (id: MemberId) => number): number {
   if (config.length === 0) return Number.POSITIVE_INFINITY;
-  // Configurations have a handful of members and this runs for every acknowledgement: insertion sort, descending.
+  // Insertion sort, descending: configurations are small, and this runs for every acknowledgement.
   const sorted: number[] = [];
   for (const id of config) {
     const value = reached(id);
@@ -36,14 +33,14 @@ export function majorityReached(config: MajorityConfig, reached: (id: MemberId) 
   return sorted[majoritySize(config.length) - 1] as number;
 }
 
-/** The highest value that a majority of either half has reached. */
+/** Returns the highest value that a majority has reached in both halves. */
 export function jointReached(config: JointConfig, reached: (id: MemberId) => number): number {
   return Math.min(majorityReached(config.incoming, reached), majorityReached(config.outgoing, reached));
 }
 
 /**
- * How a vote stands. `votes` gives a member's vote, or `undefined` while it has not voted. An empty configuration has
- * always won, so that it never holds back the other half of a joint one.
+ * Returns the result of a vote. `votes` returns undefined for a member that has not voted yet. An empty configuration
+ * always wins, so that it never holds back the other half of a joint configuration.
  */
 export function majorityVote(config: MajorityConfig, votes: (id: MemberId) => boolean | undefined): VoteResult {
   if (config.length === 0) return "won";
@@ -59,7 +56,7 @@ export function majorityVote(config: MajorityConfig, votes: (id: MemberId) => bo
   return granted + missing >= needed ? "pending" : "lost";
 }
 
-/** Won when both halves have won, lost as soon as one half has lost. */
+/** A joint vote is won when both halves are won, and lost as soon as either is lost. */
 export function jointVote(config: JointConfig, votes: (id: MemberId) => boolean | undefined): VoteResult {
   const incoming = majorityVote(config.incoming, votes);
   const outgoing = majorityVote(config.outgoing, votes);

@@ -1,56 +1,56 @@
-// The whole log as raft sees it: the durable part read through the host's LogReader, the unsaved tail behind it, and
-// the cursors commit, handed-out and applied. Knows no roles and no quorums.
+// The Raft log: the durable part, read through `LogReader`, followed by the unstable tail, with the committed, applying
+// and applied indexes. Independent of roles and quorums.
 import { assert } from "../lib/assert.ts";
 import type { LogGap, LogReader } from "./log-reader.ts";
-import { SaveLedger } from "./pending-saves.ts";
+import { PendingSaves } from "./pending-saves.ts";
 import type { Save } from "./ready.ts";
 import { type Entry, type EntryId, entrySizeBytes, type HardState, type MemberId, type SnapshotMeta } from "./types.ts";
 import { Unstable } from "./unstable.ts";
 
-/** How much is read at once when a node looks through its log. */
+/** Batch size for scanning the log at startup. */
 const scanBytesMax = 1024 * 1024;
 
-/** What an acknowledged save changed. */
+/** The effects of an acknowledged save. */
 export type SaveOutcome = {
   readonly hardState: HardState;
-  /** A snapshot that the log begins with now. */
+  /** The snapshot that the log now starts from, if the save contained one. */
   readonly beginning: SnapshotMeta | undefined;
 };
 
 /**
- * Order of the cursors: `applied <= applying <= committed <= lastIndex`, and `applying <= durable`: what is applied
- * here is durable here, or the state could survive a crash that its own log did not. While a snapshot is being installed
- * `applied` lies before the beginning of the log.
+ * Invariants: `applied <= applying <= committed <= lastIndex` and `applying <= durable`. Only locally durable entries
+ * are applied; otherwise the state machine could be ahead of the log after a crash. While a snapshot is being
+ * installed, `applied` precedes the start of the log.
  *
- * A membership change is a special case. Once its entry counts anywhere, members may leave for good on the strength of
- * it. So a member neither applies one nor tells others that it is committed before it will know so after a crash.
+ * Configuration changes are special, because members may shut down permanently once one takes effect anywhere. A member
+ * therefore neither applies one nor reports it as committed until its own commit index for that entry is durable.
  */
 export class RaftLog {
   readonly #reader: LogReader;
   readonly #unstable: Unstable;
-  readonly #ledger = new SaveLedger();
+  readonly #ledger = new PendingSaves();
   #committed: number;
   #applying: number;
   #applied: number;
-  /** The commit index this member will know after a crash. */
+  /** The commit index in the last durable hard state. */
   #durableCommit: number;
-  /** The indexes of the membership changes after `#applied`, rising. */
+  /** Indexes of the configuration changes after `#applied`, ascending. */
   #confChanges: number[] = [];
-  // The last entry's term, read for every append, election and proposal.
+  // Cached because every append, election and proposal reads it.
   #lastTerm: number;
 
   constructor(reader: LogReader, commit: number, applied: number) {
     this.#reader = reader;
     const lastIndex = reader.lastIndex();
     const compacted = reader.firstIndex() - 1;
-    assert(compacted <= lastIndex, () => `the log starts at ${compacted + 1} and ends at ${lastIndex}`);
-    assert(applied <= lastIndex, () => `state is applied up to ${applied}, but the log ends at ${lastIndex}`);
-    // What was applied was committed, even if no save recorded it, and so was what a snapshot stands for.
+    assert(compacted <= lastIndex, () => `invalid log range [${compacted + 1}, ${lastIndex}]`);
+    assert(applied <= lastIndex, () => `applied index ${applied} exceeds last index ${lastIndex}`);
+    // Applied and compacted entries are committed, even if no hard state recorded that.
     this.#applying = Math.max(applied, compacted);
     this.#committed = Math.max(commit, this.#applying);
     assert(
       this.#committed <= lastIndex,
-      () => `${commit} was committed, but the log ends at ${lastIndex}: data is lost`,
+      () => `commit index ${commit} exceeds last index ${lastIndex}: entries were lost`,
     );
     this.#applied = applied;
     this.#durableCommit = this.#committed;
@@ -58,7 +58,7 @@ export class RaftLog {
     this.#lastTerm = this.#knownTerm(lastIndex);
     for (let low = this.#applying + 1; low <= lastIndex; ) {
       const entries = reader.entries(low, lastIndex + 1, scanBytesMax);
-      assert(typeof entries !== "string", () => `entry ${low}, which is not applied yet, cannot be read: ${entries}`);
+      assert(typeof entries !== "string", () => `failed to read unapplied entry ${low}: ${entries}`);
       this.#noteConfChanges(entries);
       low += entries.length;
     }
@@ -68,19 +68,22 @@ export class RaftLog {
     return this.#committed;
   }
 
-  /** The commit index that others may be told. */
+  /**
+   * The commit index that may be sent to other members. Stops before a configuration change until its commit is
+   * durable.
+   */
   get announcedCommit(): number {
     if (this.#confChanges.length === 0) return this.#committed;
     const held = this.#confChanges.find((index) => index > this.#durableCommit);
     return held === undefined ? this.#committed : Math.min(this.#committed, held - 1);
   }
 
-  /** The commit index this member will know after a crash. */
+  /** The commit index in the last durable hard state. */
   get durableCommit(): number {
     return this.#durableCommit;
   }
 
-  /** Everything up to it was handed out for applying. */
+  /** The last index that was returned for applying. */
   get applying(): number {
     return this.#applying;
   }
@@ -89,7 +92,7 @@ export class RaftLog {
     return this.#applied;
   }
 
-  /** Everything up to it is durable. 0 while a snapshot is being installed. */
+  /** The last durable index. 0 while a snapshot is being saved. */
   get durable(): number {
     return this.#unstable.snapshot === undefined ? this.#unstable.offset - 1 : 0;
   }
@@ -105,7 +108,7 @@ export class RaftLog {
   /** The last entry known to be committed. */
   get committedId(): EntryId {
     const term = this.term(this.#committed);
-    assert(typeof term === "number", () => `the term of the committed entry ${this.#committed} is not known`);
+    assert(typeof term === "number", () => `term of committed entry ${this.#committed} is unavailable`);
     return { index: this.#committed, term };
   }
 
@@ -113,19 +116,19 @@ export class RaftLog {
     return this.#lastTerm;
   }
 
-  /** The oldest entry that can be read. */
+  /** Index of the oldest readable entry. */
   get firstIndex(): number {
     const snapshot = this.#unstable.snapshot;
     return snapshot === undefined ? this.#reader.firstIndex() : snapshot.index + 1;
   }
 
-  /** The index of the snapshot that the log begins with, while the state is still an older one. */
+  /** Index of the snapshot that the log starts from, until the state machine has installed it. */
   get installing(): number | undefined {
     const beginning = this.firstIndex - 1;
     return this.#applied < beginning ? beginning : undefined;
   }
 
-  /** A snapshot to send. */
+  /** The snapshot to send to followers. Undefined while this member is installing one. */
   get snapshotToSend(): SnapshotMeta | undefined {
     return this.installing === undefined ? this.#reader.snapshot() : undefined;
   }
@@ -139,23 +142,23 @@ export class RaftLog {
     return this.#reader.term(index);
   }
 
-  /** Whether the log holds the entry `id`. A term that is not known matches nothing. */
+  /** Whether the log contains the entry `id`. An unavailable term never matches. */
   matches(id: EntryId): boolean {
     return this.term(id.index) === id.term;
   }
 
-  /** Whether a log that ends with `last` has at least all this one has that may be committed (Raft §5.4.1). */
+  /** Whether a log that ends with `last` is at least as up to date as this one (Raft §5.4.1). */
   isUpToDate(last: EntryId): boolean {
     return last.term > this.#lastTerm || (last.term === this.#lastTerm && last.index >= this.lastIndex);
   }
 
   /**
-   * The last entry at or before `index` whose term is at most `term`. It bounds where two logs may part: terms never
-   * fall along a log, so a bisection finds it.
+   * Returns the last entry at or before `index` whose term is at most `term`: an upper bound for where two logs match.
+   * Terms never decrease along a log, so this is a binary search.
    */
   lastWithTermAtMost(index: number, term: number): EntryId {
     const floor = this.firstIndex - 1;
-    // `low` fits or is the floor; everything above `high` does not fit.
+    // Invariant: `low` qualifies or is the floor, and no index above `high` qualifies.
     let low = Math.min(floor, index);
     let high = Math.min(index, this.lastIndex);
     while (low < high) {
@@ -168,7 +171,7 @@ export class RaftLog {
     return { index: low, term: typeof found === "number" ? found : 0 };
   }
 
-  /** Appends a leader's own entry. */
+  /** Appends a new entry on the leader. */
   append(entry: Entry): void {
     this.#unstable.push(entry);
     this.#lastTerm = entry.term;
@@ -176,9 +179,9 @@ export class RaftLog {
   }
 
   /**
-   * Takes a leader's entries after `previous` (Raft §5.3, receiver steps 2 to 4). Returns the index up to which the log
-   * now equals the leader's, or `undefined` when it does not hold `previous`. Entries that are there already stay:
-   * a late message must not cut off what came after it.
+   * Appends the leader's entries after `previous` (Raft §5.3, receiver steps 2 to 4). Returns the index up to which the
+   * log now matches the leader's, or undefined if it does not contain `previous`. Existing matching entries are kept,
+   * so that a delayed message cannot truncate later ones.
    */
   tryAppend(previous: EntryId, entries: readonly Entry[]): number | undefined {
     if (!this.matches(previous)) return undefined;
@@ -192,22 +195,22 @@ export class RaftLog {
     if (first.index <= this.lastIndex) {
       assert(
         first.index > this.#committed,
-        () => `entry ${first.index} of term ${first.term} contradicts a committed one (commit ${this.#committed})`,
+        () => `entry ${first.index} of term ${first.term} conflicts with a committed entry (commit ${this.#committed})`,
       );
       this.#unstable.truncateFrom(first.index);
       this.#ledger.truncatedFrom(first.index);
       this.#confChanges = this.#confChanges.filter((index) => index < first.index);
     }
-    assert(first.index === this.lastIndex + 1, () => `entry ${first.index} leaves a hole after ${this.lastIndex}`);
+    assert(first.index === this.lastIndex + 1, () => `gap in the log: entry ${first.index} follows ${this.lastIndex}`);
     for (const entry of entries) this.#unstable.push(entry);
     this.#lastTerm = (entries.at(-1) as Entry).term;
     this.#noteConfChanges(entries);
   }
 
   /**
-   * A leader proposes a membership change only after it has applied the one before. So of two in any log, the earlier
-   * is committed, whether anybody said so or not. Without this a member could campaign under a configuration two
-   * changes old, whose majorities need not meet the present ones.
+   * A leader proposes a configuration change only after applying the previous one, so a change in the log implies that
+   * the previous one is committed. Without this inference, a member could campaign under a configuration that is two
+   * changes old, whose majorities need not overlap the current ones.
    */
   #noteConfChanges(entries: readonly Entry[]): void {
     for (const { kind, index } of entries) {
@@ -218,31 +221,33 @@ export class RaftLog {
     }
   }
 
-  /** Whether a committed membership change was not applied yet, so that the present configuration is an old one. */
+  /** Whether a committed configuration change is unapplied, which means that the current configuration is outdated. */
   get hasUnappliedConfChange(): boolean {
     const first = this.#confChanges[0];
     return first !== undefined && first <= this.#committed;
   }
 
-  /** Whether a membership change is committed that a hard state with `commit` does not tell of. */
+  /** Whether a configuration change after index `commit` is committed. */
   hasConfChangeCommittedAfter(commit: number): boolean {
     return (
       this.#confChanges.length > 0 && this.#confChanges.some((index) => index > commit && index <= this.#committed)
     );
   }
 
-  /** Moves the commit index up, never down. Returns whether it moved. */
+  /** Advances the commit index, never decreasing it. Returns whether it changed. */
   commitTo(index: number): boolean {
     if (index <= this.#committed) return false;
     assert(
       index <= this.lastIndex,
-      () => `${index} is committed, but this log ends at ${this.lastIndex}: it lost what it had acknowledged`,
+      () => `commit index ${index} exceeds last index ${this.lastIndex}: acknowledged entries were lost`,
     );
     this.#committed = index;
     return true;
   }
 
-  /** Puts a snapshot in place of the log. What was handed out for applying before is the host's to finish or drop. */
+  /**
+   * Replaces the log with a snapshot. The application must finish or drop entries that it was already given to apply.
+   */
   restore(snapshot: SnapshotMeta): void {
     assert(snapshot.index > this.#committed, () => `snapshot ${snapshot.index} is not ahead of ${this.#committed}`);
     this.#unstable.restore(snapshot);
@@ -253,11 +258,11 @@ export class RaftLog {
     this.#lastTerm = snapshot.term;
   }
 
-  /** Entries from `low` up to and without `high`, at least one and at most `bytesMax`, from wherever they are. */
+  /** Returns durable and unstable entries in [low, high), limited to `bytesMax`, but always at least one. */
   entries(low: number, high: number, bytesMax: number): readonly Entry[] | LogGap {
     assert(
       low < high && high <= this.lastIndex + 1,
-      () => `no entries ${low}..${high} in a log up to ${this.lastIndex}`,
+      () => `range [${low}, ${high}) is out of bounds (last index ${this.lastIndex})`,
     );
     const offset = this.#unstable.offset;
     if (low >= offset) return this.#unstable.slice(low, high, bytesMax);
@@ -270,28 +275,28 @@ export class RaftLog {
     return room < entrySizeBytes(first) ? durable : [...durable, ...this.#unstable.slice(offset, high, room)];
   }
 
-  // --- What is handed to the host, and what it reports back.
+  // --- Output for the application, and its acknowledgements.
 
   get hasUnsaved(): boolean {
     return this.#unstable.hasNew;
   }
 
-  /** All that was handed out is known to be durable. */
+  /** Whether all issued saves have been acknowledged. */
   get savesSettled(): boolean {
     return this.#ledger.settled;
   }
 
   /**
-   * Opens a save of everything new. With a snapshot it holds that alone; entries behind it follow in the next one.
-   * `commitHanded` is the commit index of the save before.
+   * Issues a save of all new state. A snapshot is saved on its own; later entries follow in the next save. `prevCommit`
+   * is the commit index of the previous save.
    */
-  handOutForSave(term: number, vote: MemberId | undefined, commitHanded: number): Omit<Save, "messagesAfter"> {
+  handOutForSave(term: number, vote: MemberId | undefined, prevCommit: number): Omit<Save, "messagesAfter"> {
     const { snapshot, entries } = this.#unstable.handOut();
     const lastIndex = snapshot?.index ?? this.lastIndex;
     const first = entries[0];
     const commit =
       snapshot !== undefined
-        ? commitHanded
+        ? prevCommit
         : first === undefined
           ? this.#committed
           : Math.min(this.#committed, first.index - 1);
@@ -299,7 +304,7 @@ export class RaftLog {
     return { id: this.#ledger.issue(lastIndex, snapshot?.index, hardState), hardState, snapshot, entries };
   }
 
-  /** Save `id` and all before it are durable. `undefined` when that was known. */
+  /** Records that save `id` and all earlier ones are durable. Returns undefined if that was already known. */
   saved(id: number): SaveOutcome | undefined {
     const saved = this.#ledger.acknowledge(id);
     if (saved === undefined) return undefined;
@@ -309,7 +314,7 @@ export class RaftLog {
     return { hardState: saved.hardState, beginning };
   }
 
-  /** There are committed and durable entries that were not handed out for applying. */
+  /** Whether there are committed, durable entries that have not been returned for applying. */
   get hasUnapplied(): boolean {
     return this.#applyMax > this.#applying && this.installing === undefined;
   }
@@ -318,7 +323,7 @@ export class RaftLog {
     return Math.min(this.announcedCommit, this.durable);
   }
 
-  /** Hands out the next entries to apply, at most `bytesMax`. None when the durable log cannot be read just now. */
+  /** Returns the next entries to apply, limited to `bytesMax`. Empty if the durable log is temporarily unavailable. */
   handOutForApply(bytesMax: number): readonly Entry[] {
     if (!this.hasUnapplied) return [];
     const found = this.entries(this.#applying + 1, this.#applyMax + 1, bytesMax);
@@ -331,14 +336,14 @@ export class RaftLog {
   /** The state machine has applied everything up to `index`. */
   appliedTo(index: number): void {
     if (index <= this.#applied) return;
-    assert(index <= this.#applying, () => `${index} is applied, but only ${this.#applying} was handed out`);
+    assert(index <= this.#applying, () => `applied index ${index} exceeds applying index ${this.#applying}`);
     this.#applied = index;
     while (this.#confChanges[0] !== undefined && this.#confChanges[0] <= index) this.#confChanges.shift();
   }
 
   #knownTerm(index: number): number {
     const term = this.#reader.term(index);
-    assert(typeof term === "number", () => `the log cannot tell the term of entry ${index}: ${term}`);
+    assert(typeof term === "number", () => `failed to read the term of entry ${index}: ${term}`);
     return term;
   }
 }

@@ -1,31 +1,33 @@
-// One member's state and its changes of role. Plain fields, shared by the files that step each role; nothing outside this
-// folder sees them. How messages drive the changes is in raft.ts and the step files.
+// The state of one Raft node and its role transitions. The fields are shared by raft.ts and the step files, which
+// handle messages, and are private to this directory.
 import { assert } from "../lib/assert.ts";
 import type { Random } from "../lib/random.ts";
 import { type RaftConfig, type RaftOptions, resolveOptions } from "./config.ts";
 import { ForwardLedger, ForwardQueue } from "./forwarding.ts";
 import type { Message } from "./message.ts";
-import { queuePromise } from "./messages-after-append.ts";
+import { queueAfterAppend } from "./messages-after-append.ts";
 import { RaftLog } from "./raft-log.ts";
 import { LocalReads, ReadQueue } from "./read-only.ts";
 import { Tracker } from "./tracker.ts";
 import { type EntryKind, entrySizeBytes, type MemberId, noBytes, type Role } from "./types.ts";
 
-/** What only a leader has. Made anew for each term. */
+/** Leader-only state, recreated for each term. */
 export type Leadership = {
-  /** The index of the no-op that opened the term. */
+  /** Index of the no-op entry that started the term. */
   readonly openedAt: number;
-  /** No membership change may be proposed before this index is applied: it holds the last one, or the term's no-op. */
+  /** Index of the last configuration change, or of the term's no-op. No change may be proposed until it is applied. */
   confChangeIndex: number;
-  /** The sum of the sizes of this term's entries that were not handed out for applying. */
+  /** Total size of this term's entries that have not been returned for applying. */
   uncommittedBytes: number;
-  /** The member that leadership is being handed to. */
+  /** The target of the leadership transfer in progress. */
   transferee: MemberId | undefined;
   transferTicks: number;
   heartbeatElapsed: number;
-  /** The host wants everybody to know by now that entries up to this one are committed. */
-  commitCalled: number;
-  /** The membership change by which this leader is no voter any more; it leads on until others can go on without it. */
+  /** The commit index that the application has asked to be sent to all followers. */
+  commitToAnnounce: number;
+  /**
+   * Index of the change that removed this leader from the voters. It stays leader until the others no longer need it.
+   */
   removedAt: number | undefined;
 };
 
@@ -42,25 +44,25 @@ export class RaftState {
   leader: MemberId | undefined;
   leadership: Leadership | undefined;
 
-  /** Leave with the next `Ready`. */
+  /** Messages to send with the next `Ready`. */
   outbox: Message[] = [];
-  /** Leave when everything of the next `Ready` is durable. */
-  promises: Message[] = [];
-  /** Something happened after which members may be sent appends; looked at when the next `Ready` is made. */
+  /** Messages to send once the save of the next `Ready` is durable. */
+  messagesAfterAppend: Message[] = [];
+  /** Set when appends may need to be sent. Checked when the next `Ready` is built. */
   appendsDue = false;
 
   nowTicks = 0;
   electionElapsed = 0;
-  /** Drawn anew with each wait, so that members seldom ask for votes at the same time (Raft §5.2). */
+  /** Randomized on every reset, so that members rarely campaign at the same time (Raft §5.2). */
   electionTimeoutTicks = 0;
 
   readonly reads = new ReadQueue();
   readonly localReads: LocalReads;
   readonly forwards: ForwardQueue;
   readonly forwardLedger = new ForwardLedger();
-  /** Members removed for good. Their requests are ignored (dissertation §4.2.3). */
+  /** Permanently removed members. Their requests are ignored (dissertation §4.2.3). */
   readonly removed: Set<MemberId>;
-  /** Messages that were not for this member, came from nowhere, or made no sense. */
+  /** Number of messages dropped as misaddressed, from an unknown sender, or malformed. */
   ignoredMessages = 0;
 
   constructor(config: RaftConfig) {
@@ -73,7 +75,7 @@ export class RaftState {
     this.log = new RaftLog(config.log, commit, config.appliedIndex);
     assert(
       this.log.lastTerm <= term,
-      () => `the log ends with term ${this.log.lastTerm}, but the saved term is ${term}: a hard state was lost`,
+      () => `last log term ${this.log.lastTerm} exceeds the saved term ${term}: a hard state was lost`,
     );
     this.tracker = new Tracker(this.options);
     this.tracker.reconfigure(config.confState, this.log.lastIndex + 1, 0);
@@ -84,35 +86,36 @@ export class RaftState {
     this.restartElectionTimer();
   }
 
-  /** Whether this member may ask for votes at all: a voter, and one that could serve if it won. */
+  /** Whether this member may campaign: it is a voter and is not installing a snapshot. */
   get promotable(): boolean {
     return this.tracker.isVoter(this.id) && this.log.installing === undefined;
   }
 
-  /** Whether there is nobody else, not even a learner. */
+  /** Whether this is the only member, with no learners either. */
   get alone(): boolean {
     return this.tracker.members.length === 1 && this.tracker.isVoter(this.id);
   }
 
-  /** A leader was heard recently, or this is one: no reason to help anybody to an election (dissertation §6.2, §4.2.3). */
+  /** Whether this member is leader or has heard from one within the election timeout (dissertation §6.2, §4.2.3). */
   get leaderIsAlive(): boolean {
     if (this.role === "leader") return true;
     return this.leader !== undefined && this.electionElapsed < this.options.electionTicks;
   }
 
-  /** Queues a message that may leave at once. */
+  /** Queues a message that may be sent immediately. */
   send(message: Message): void {
     this.outbox.push(message);
   }
 
-  /** Queues a message that states that something is durable. */
-  promise(message: Message): void {
-    queuePromise(this.promises, message);
+  /** Queues a message that may be sent only after the current state is durable. */
+  sendAfterAppend(message: Message): void {
+    queueAfterAppend(this.messagesAfterAppend, message);
   }
 
   /**
-   * Follows, whether or not anybody leads. A higher term alone does not make the member wait anew: one that asks over
-   * and over and cannot win, its log being too short, would keep the one that can from ever asking (Raft §5.2).
+   * Becomes a follower, with or without a known leader. A higher term alone does not reset the election timer:
+   * otherwise a candidate with an outdated log could, by campaigning repeatedly, keep an eligible member from ever
+   * campaigning (Raft §5.2).
    */
   becomeFollower(term: number, leader: MemberId | undefined): void {
     const led = this.role === "leader";
@@ -120,16 +123,24 @@ export class RaftState {
     if (led || leader !== undefined) this.restartElectionTimer();
   }
 
-  /** Asks around before an election. Neither term nor vote change, so nobody is disturbed (dissertation §9.6). */
+  /**
+   * Starts a pre-vote. The term and the vote stay unchanged, so other members are not disrupted (dissertation §9.6).
+   */
   becomePreCandidate(): void {
-    assert(this.role !== "leader", () => `leader ${this.id} of term ${this.term} was to ask for votes`);
+    assert(
+      this.role !== "leader",
+      () => `invalid transition from leader to pre-candidate (member ${this.id}, term ${this.term})`,
+    );
     this.#changeRole("pre-candidate", this.term, undefined);
     this.restartElectionTimer();
     this.tracker.clearVotes();
   }
 
   becomeCandidate(): void {
-    assert(this.role !== "leader", () => `leader ${this.id} of term ${this.term} was to start an election`);
+    assert(
+      this.role !== "leader",
+      () => `invalid transition from leader to candidate (member ${this.id}, term ${this.term})`,
+    );
     this.#changeRole("candidate", this.term + 1, undefined);
     this.restartElectionTimer();
     this.vote = this.id;
@@ -137,13 +148,13 @@ export class RaftState {
   }
 
   /**
-   * Takes up leadership and opens the term with a no-op: entries of earlier terms are committed by the first one of
-   * this term that is (Raft §5.4.2, §8).
+   * Becomes leader and appends a no-op entry. Entries of earlier terms are committed together with the first entry of
+   * this term (Raft §5.4.2, §8).
    */
   becomeLeader(): void {
     assert(
       this.role === "candidate",
-      () => `${this.role} ${this.id} was to lead term ${this.term} without an election`,
+      () => `invalid transition from ${this.role} to leader (member ${this.id}, term ${this.term})`,
     );
     this.#changeRole("leader", this.term, this.id);
     const openedAt = this.log.lastIndex + 1;
@@ -154,19 +165,19 @@ export class RaftState {
       transferee: undefined,
       transferTicks: 0,
       heartbeatElapsed: 0,
-      commitCalled: 0,
+      commitToAnnounce: 0,
       removedAt: undefined,
     };
     this.forwardLedger.open(this.term);
     this.tracker.reset(openedAt, this.nowTicks);
     const own = this.tracker.progress(this.id);
-    assert(own !== undefined, () => `${this.id} leads, but is no member`);
+    assert(own !== undefined, () => `leader ${this.id} is not in the configuration`);
     own.becomeReplicate();
     own.accepted(this.log.durable);
     this.appendEntry(this.leadership, "no-op", noBytes);
   }
 
-  /** Appends an entry of the leader's own. Returns its index. */
+  /** Appends an entry in the current term and returns its index. */
   appendEntry(leadership: Leadership, kind: EntryKind, data: Uint8Array): number {
     const index = this.log.lastIndex + 1;
     const entry = { term: this.term, index, kind, data };
@@ -177,7 +188,7 @@ export class RaftState {
   }
 
   #changeRole(role: Role, term: number, leader: MemberId | undefined): void {
-    assert(term >= this.term, () => `the term was to fall from ${this.term} to ${term}`);
+    assert(term >= this.term, () => `term must not decrease from ${this.term} to ${term}`);
     if (term !== this.term || leader !== this.leader) this.localReads.dropAll();
     if (term !== this.term) this.vote = undefined;
     this.reads.clear();
@@ -187,7 +198,7 @@ export class RaftState {
     this.leadership = undefined;
   }
 
-  /** A leader made itself known in the present term. */
+  /** Records a message from the leader of the current term. */
   followLeader(leader: MemberId): void {
     if (this.role !== "follower") this.becomeFollower(this.term, leader);
     assert(
@@ -199,9 +210,9 @@ export class RaftState {
   }
 
   /**
-   * Waits anew before asking for votes. From just above `electionTicks`, so that when the first member asks, the others
-   * have given the leader up as well. Who is asking already has no leader to spare and tries again sooner: a split vote
-   * should not cost a second wait.
+   * Resets and randomizes the election timeout. A follower waits more than `electionTicks`, so that the other members'
+   * leader leases have expired when it campaigns. A candidate has no leader to protect and retries sooner, which
+   * shortens the recovery from a split vote.
    */
   restartElectionTimer(): void {
     const { electionTicks } = this.options;

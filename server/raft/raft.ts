@@ -1,5 +1,5 @@
-// The door for messages and time: terms are compared here, once, for every message (Raft §5.1); votes are granted
-// here, as every role does it alike; all else goes to the file of the present role.
+// Entry points for messages and ticks. Terms are compared here for every message (Raft §5.1), and vote requests are
+// handled here for every role. Everything else is dispatched to the step file of the current role.
 
 import { checkAcknowledged } from "./lost-entries.ts";
 import { adoptConfState, maybeLeaveJoint } from "./membership.ts";
@@ -11,27 +11,27 @@ import { stepFollower, stepFromLeader } from "./step-follower.ts";
 import { countOwnSave, receiveForwarded, stepLeader, tickLeader } from "./step-leader.ts";
 import type { MemberId } from "./types.ts";
 
-/** One tick of time. */
+/** Advances the logical clock by one tick. */
 export function tick(raft: RaftState): void {
   raft.nowTicks++;
   if (raft.leadership !== undefined) {
     tickLeader(raft, raft.leadership);
     return;
   }
-  if (raft.nowTicks % raft.options.heartbeatTicks === 0) raft.localReads.repeatUnanswered();
+  if (raft.nowTicks % raft.options.heartbeatTicks === 0) raft.localReads.retryUnanswered();
   if (++raft.electionElapsed < raft.electionTimeoutTicks) return;
   raft.restartElectionTimer();
-  // Whoever may not ask for votes waits for a new leader; that the old one is gone holds for it as well.
+  // A member that cannot campaign still forgets the old leader, and waits for a new one.
   if (campaign(raft, false) !== undefined) raft.becomeFollower(raft.term, undefined);
 }
 
-/** Handles a message from another member. What is not for this member, or makes no sense, is counted and ignored. */
+/** Handles a message from another member. Misaddressed and malformed messages are counted and ignored. */
 export function step(raft: RaftState, message: Message): void {
   if (message.to !== raft.id || message.from === raft.id || message.from === 0n || !isWellFormed(message)) {
     raft.ignoredMessages++;
     return;
   }
-  // A leader may have been removed: what it sends in its office still counts.
+  // A removed member may still be leader, and its leader messages remain valid.
   const isOfficial = isFromLeader(message) || message.type === "timeout-now";
   if (raft.removed.has(message.from) && !isOfficial) {
     raft.ignoredMessages++;
@@ -47,7 +47,7 @@ export function step(raft: RaftState, message: Message): void {
     case "append":
     case "heartbeat":
     case "snapshot":
-      // Two leaders in one term cannot be. A message that says so is not followed, or this member would lead no more.
+      // A term has at most one leader. Ignore a message that claims otherwise rather than step down.
       if (raft.role === "leader" || (raft.leader !== undefined && raft.leader !== message.from)) raft.ignoredMessages++;
       else stepFromLeader(raft, message);
       return;
@@ -61,7 +61,7 @@ export function step(raft: RaftState, message: Message): void {
   }
 }
 
-/** Compares terms. Afterwards this member's term is at least the message's, except for pre-votes. False: ignore it. */
+/** Compares terms, and adopts a higher one except for pre-votes. Returns false if the message must be ignored. */
 function passTermGate(raft: RaftState, message: Message): boolean {
   if (message.term < raft.term) {
     answerOldTerm(raft, message);
@@ -69,10 +69,10 @@ function passTermGate(raft: RaftState, message: Message): boolean {
   }
   if (message.term === raft.term) return true;
   const asks = message.type === "pre-vote-request" || (message.type === "vote-request" && !message.transfer);
-  // While the leader is heard, nobody can depose it by asking: not a member that was cut off, and not one that was
-  // removed and does not know (dissertation §4.2.3).
+  // Ignore vote requests while the leader is alive, so that neither a formerly partitioned member nor a removed one can
+  // depose it (dissertation §4.2.3).
   if (asks && raft.leaderIsAlive) return false;
-  // A pre-vote is about a term that has not begun, and so is its granting answer.
+  // A pre-vote request and a granting response carry a future term, which must not be adopted.
   if (message.type === "pre-vote-request") return true;
   if (message.type === "pre-vote-response" && message.granted) return true;
   raft.becomeFollower(message.term, isFromLeader(message) ? message.from : undefined);
@@ -84,8 +84,8 @@ function isFromLeader(message: Message): boolean {
 }
 
 /**
- * Answers where silence would leave the sender stuck: a leader that was replaced must learn it even if this member,
- * being ahead in terms, will never be asked anything else; a candidate of an old term would ask in vain.
+ * Responds to a message from an older term if the sender would otherwise be stuck: a deposed leader may have no other
+ * way to learn this member's term, and a stale candidate would keep campaigning.
  */
 function answerOldTerm(raft: RaftState, message: Message): void {
   if (isFromLeader(message)) raft.send({ type: "newer-term", from: raft.id, to: message.from, term: raft.term });
@@ -106,8 +106,8 @@ function refusal(raft: RaftState, request: VoteRequestMessage | PreVoteRequestMe
 }
 
 /**
- * Grants a vote to the first candidate of a term whose log has all that may be committed (Raft §5.2, §5.4.1). A learner
- * votes like everybody else: it may be a voter by now and not know it yet, and its vote may be the one that is missing.
+ * Grants the vote to the first candidate of a term whose log is up to date (Raft §5.2, §5.4.1). Learners vote too: a
+ * learner may have been promoted without knowing it yet, and its vote may be needed for a quorum.
  */
 function answerVoteRequest(raft: RaftState, message: VoteRequestMessage | PreVoteRequestMessage): void {
   const { from: to, last } = message;
@@ -124,7 +124,7 @@ function answerVoteRequest(raft: RaftState, message: VoteRequestMessage | PreVot
   }
   raft.vote = to;
   raft.restartElectionTimer();
-  raft.promise({ type: "vote-response", ...answer });
+  raft.sendAfterAppend({ type: "vote-response", ...answer });
 }
 
 function isVoteFree(raft: RaftState, candidate: MemberId): boolean {
@@ -132,18 +132,19 @@ function isVoteFree(raft: RaftState, candidate: MemberId): boolean {
   return raft.vote === undefined && raft.leader === undefined;
 }
 
-/** Save `id` and all before it are durable. */
+/** Records that save `id` and all earlier ones are durable. */
 export function saved(raft: RaftState, id: number): void {
   const outcome = raft.log.saved(id);
   if (outcome === undefined) return;
-  // Not when the snapshot arrived: until now, changes from before it might still be applied here.
+  // Adopt the configuration only now, not on receipt: until now, changes that precede the snapshot could still be
+  // applied.
   if (outcome.beginning !== undefined) adoptConfState(raft, outcome.beginning.confState);
   const { term, vote } = outcome.hardState;
   if (raft.role === "candidate" && term === raft.term && vote === raft.id) countOwnVote(raft);
   else if (raft.role === "leader") countOwnSave(raft);
 }
 
-/** The state machine has applied everything up to `index`. */
+/** Records that the state machine has applied all entries up to `index`. */
 export function applied(raft: RaftState, index: number): void {
   raft.log.appliedTo(index);
   maybeLeaveJoint(raft);

@@ -1,12 +1,12 @@
-// A member of a raft cluster, for its host: everything goes in through the methods and comes out through `ready()`.
-// Synchronous and deterministic: the same calls and the same random source give the same outputs.
+// The public interface of a Raft node. Input arrives through its methods, and output is collected with `ready()`.
+// Synchronous and deterministic: the same calls and the same random source produce the same output.
 import { assertSafeInteger } from "../lib/assert.ts";
 import type { ConfChange } from "./conf-change.ts";
 import { encodeConfChange } from "./conf-change-codec.ts";
 import type { RaftConfig } from "./config.ts";
 import { Inflights } from "./inflights.ts";
 import { applyConfChange } from "./membership.ts";
-import type { Message, Proposal, ProposalRefusal } from "./message.ts";
+import type { Message, Proposal, ProposalRejection } from "./message.ts";
 import { applied, saved, step, tick } from "./raft.ts";
 import { RaftState } from "./raft-state.ts";
 import type { Ready, Save } from "./ready.ts";
@@ -20,20 +20,20 @@ import {
   stragglerOf,
 } from "./replication.ts";
 import { type Status, statusOf } from "./status.ts";
-import { type CampaignRefusal, campaign } from "./step-candidate.ts";
-import { proposeAsLeader, type TransferRefusal, transferLeader } from "./step-leader.ts";
-import { heirOf } from "./transferee.ts";
+import { type CampaignRejection, campaign } from "./step-candidate.ts";
+import { proposeAsLeader, type TransferRejection, transferLeader } from "./step-leader.ts";
+import { pickTransferee } from "./transferee.ts";
 import { type ConfState, type Entry, entrySizeBytes, type HardState, type MemberId, type RoleState } from "./types.ts";
 
 export type ProposeOutcome =
-  /** In this leader's log. It is committed if the entry at `index` still has `term` when it comes to be applied. */
+  /** Appended to this leader's log. The proposal is committed if the entry applied at `index` has this `term`. */
   | { readonly kind: "accepted"; readonly index: number; readonly term: number }
-  /** Sent to the leader with the next `Ready`. It may get lost; a refusal comes back with `sequence`. */
+  /** Will be sent to the leader with the next `Ready`. It may be lost; a rejection refers to it by `sequence`. */
   | { readonly kind: "forwarded"; readonly to: MemberId; readonly sequence: number }
-  | { readonly kind: "refused"; readonly reason: ProposalRefusal };
+  | { readonly kind: "refused"; readonly reason: ProposalRejection };
 
 export type ReadRequestOutcome =
-  /** The answer comes as a `ReadState` with this id: when a quorum is there, or when leadership moves. */
+  /** A `ReadState` with this ID follows when a quorum confirms the read or the leader changes. */
   | { readonly kind: "accepted"; readonly id: number }
   | { readonly kind: "refused"; readonly reason: "no-leader" | "too-many-reads" };
 
@@ -44,14 +44,14 @@ const acceptedOutcome = { kind: "accepted" } as const;
 
 export class RawNode {
   readonly #raft: RaftState;
-  /** What was handed out and not reported as applied. */
+  /** Entries that were returned for applying and not yet reported as applied. */
   readonly #applyWindow: Inflights;
   #handedHardState: HardState;
   #handedRoleState: RoleState;
-  /** The durable log could not be read for applying. Not asked again before the next tick, or hosts would spin. */
+  /** Set when committed entries were unreadable. Cleared on the next tick, so that the application does not spin. */
   #applyBlocked = false;
 
-  /** Throws a RangeError for settings that make no sense, and an InvariantError when what was on disk does not fit. */
+  /** @throws RangeError if a setting is invalid; InvariantError if the persisted state is inconsistent. */
   constructor(config: RaftConfig) {
     const raft = new RaftState(config);
     this.#raft = raft;
@@ -62,37 +62,39 @@ export class RawNode {
 
   // --- Inputs.
 
-  /** Lets one tick of time pass. After a pause of the process the host passes one tick, not all it missed. */
+  /** Advances the logical clock by one tick. After a process pause, call it once rather than for every missed tick. */
   tick(): void {
     this.#applyBlocked = false;
     tick(this.#raft);
   }
 
-  /** Takes in a message from another member. Any message may come at any time, twice or late. */
+  /** Handles a message from another member. Messages may arrive at any time, duplicated or delayed. */
   step(message: Message): void {
     step(this.#raft, message);
   }
 
-  /** Proposes bytes of the host's. They must not change afterwards. */
+  /** Proposes appending `data` to the log. The bytes must not be modified afterwards. */
   propose(data: Uint8Array): ProposeOutcome {
     return this.#propose("normal", data);
   }
 
-  /** Proposes a membership change. When its entry is handed out for applying, the host calls `applyConfChange`. */
+  /** Proposes a configuration change. The application must call `applyConfChange` when it applies the entry. */
   proposeConfChange(change: ConfChange): ProposeOutcome {
     return this.#propose("conf-change", encodeConfChange(change));
   }
 
   /**
-   * Makes the change in a committed `conf-change` entry the membership of this node, and returns what it is now. To be
-   * called when the entry is applied, before `onApplied`; a host that voids a change when applying it must do so on
-   * every member, and calls nothing.
+   * Applies a committed `conf-change` entry to this node and returns the new configuration. Call it when the entry is
+   * applied, before `onApplied`. The application may cancel a change by not calling this, but must then do so on every
+   * member.
    */
   applyConfChange(entry: Entry): ConfState {
     return applyConfChange(this.#raft, entry);
   }
 
-  /** Asks from which applied index on a read made here is current. Costs a round trip to a quorum, shared by a turn. */
+  /**
+   * Requests a read index for a linearizable read. Requests before the next `Ready` share one round trip to a quorum.
+   */
   readIndex(): ReadRequestOutcome {
     const raft = this.#raft;
     if (raft.leader === undefined) return { kind: "refused", reason: "no-leader" };
@@ -108,51 +110,51 @@ export class RawNode {
     return { kind: "accepted", id };
   }
 
-  /** Asks for votes now instead of after an election timeout. A member without any others leads when this returns. */
-  campaign(): Outcome<CampaignRefusal> {
+  /** Campaigns without waiting for the election timeout. A single-member cluster has its leader when this returns. */
+  campaign(): Outcome<CampaignRejection> {
     return outcomeOf(campaign(this.#raft, false));
   }
 
   /**
-   * The member that is furthest behind of those that the log serves. What it needs should stay readable, or it needs a
-   * snapshot, and while that travels, the log behind it.
+   * The slowest follower that can still catch up from the log. The entries that it needs should be retained; otherwise
+   * it needs a snapshot, as well as the entries appended during the transfer.
    */
   get straggler(): Straggler | undefined {
     return stragglerOf(this.#raft);
   }
 
-  /** The index of the snapshot that is to take the place of the state here, until it has. */
+  /** Index of the snapshot that the state machine has yet to install. */
   get installing(): number | undefined {
     return this.#raft.log.installing;
   }
 
-  /** The voter to hand leadership to when this leader is to go; undefined when there is none, or it does not lead. */
+  /** The best target for a leadership transfer. Undefined if there is none or this member is not leader. */
   get heir(): MemberId | undefined {
-    return this.#raft.leadership === undefined ? undefined : heirOf(this.#raft);
+    return this.#raft.leadership === undefined ? undefined : pickTransferee(this.#raft);
   }
 
-  /** Begins to hand leadership to another voter. That it worked shows in a later `roleState`. */
-  transferLeader(target: MemberId): Outcome<TransferRefusal> {
+  /** Starts a leadership transfer to another voter. Success shows up in a later `roleState`. */
+  transferLeader(target: MemberId): Outcome<TransferRejection> {
     return outcomeOf(transferLeader(this.#raft, target));
   }
 
   /**
-   * With `holdCommits`: the commit index, when some members will not hear of it before something else is sent to them.
-   * The host is to call `announceCommit` with it after a moment, or they hear of it with a heartbeat.
+   * With `holdCommits`, the commit index if some followers have not been sent it. The application should pass it to
+   * `announceCommit` after a short delay; otherwise it is sent with the next append or heartbeat.
    */
   get heldCommit(): number | undefined {
     return heldCommit(this.#raft);
   }
 
-  /** Lets everybody know, with the next `Ready`, that entries up to `commit` are committed. */
+  /** Sends the commit index, with the next `Ready`, to all followers that have not been sent `commit`. */
   announceCommit(commit: number): void {
     const { leadership } = this.#raft;
     if (leadership === undefined) return;
-    leadership.commitCalled = Math.max(leadership.commitCalled, commit);
+    leadership.commitToAnnounce = Math.max(leadership.commitToAnnounce, commit);
     this.#raft.appendsDue = true;
   }
 
-  /** Messages to this member do not get through, so those sent before may be lost. */
+  /** Reports that a member is unreachable, so earlier messages to it may have been lost. */
   reportUnreachable(id: MemberId): void {
     const progress = this.#raft.tracker.progress(id);
     if (progress?.state === "replicate") progress.becomeProbe();
@@ -160,25 +162,26 @@ export class RawNode {
   }
 
   /**
-   * How the transfer of a snapshot that a `snapshot` message asked for ended. Every such message needs one report; until
-   * then the member gets nothing else. `finished`: handed over to the member complete.
+   * Reports the result of a snapshot transfer. Must be called once for every `snapshot` message; until then, no appends
+   * are sent to that member. `finished` means that the member received the complete snapshot.
    */
   reportSnapshot(id: MemberId, status: "finished" | "failed"): void {
     const progress = this.#raft.tracker.progress(id);
     if (progress?.state !== "snapshot") return;
     if (status === "failed") progress.pendingSnapshot = 0;
     progress.becomeProbe();
-    // Not at once: after success the acknowledgement is on its way, after a failure the next try would fail as well.
+    // Pause probing: after a success the acknowledgement is in flight, and after a failure an immediate retry would
+    // fail too.
     progress.probeSent = true;
   }
 
-  /** Save `id`, and with it all saves before, are durable. Repeating this is fine, an id not handed out is not. */
+  /** Reports that save `id` and all earlier ones are durable. Idempotent, but `id` must have been issued. */
   onSaved(id: number): void {
     assertSafeInteger(id, "save id");
     saved(this.#raft, id);
   }
 
-  /** The state machine has applied everything up to `index`, or a snapshot of that index has taken its place. */
+  /** Reports that the state machine has applied all entries up to `index`, or installed a snapshot at that index. */
   onApplied(index: number): void {
     assertSafeInteger(index, "applied index");
     applied(this.#raft, index);
@@ -187,12 +190,12 @@ export class RawNode {
 
   // --- Outputs.
 
-  /** Whether `ready()` has something. */
+  /** Whether `ready()` has any output. */
   hasReady(): boolean {
     const raft = this.#raft;
     return (
       raft.outbox.length > 0 ||
-      (raft.promises.length > 0 && raft.log.savesSettled) ||
+      (raft.messagesAfterAppend.length > 0 && raft.log.savesSettled) ||
       raft.log.hasUnsaved ||
       this.#hasWorkToApply ||
       this.#hardStateChanged ||
@@ -203,7 +206,7 @@ export class RawNode {
     );
   }
 
-  /** Everything to be done since the last call. Each part must be dealt with; see `Ready`. */
+  /** Returns the output since the last call. The application must process every part of it; see `Ready`. */
   ready(): Ready {
     const raft = this.#raft;
     this.#flush();
@@ -248,18 +251,18 @@ export class RawNode {
     return raft.appendsDue;
   }
 
-  /** Turns what is due into messages. */
+  /** Turns pending appends, reads and forwarded proposals into messages. */
   #flush(): void {
     const raft = this.#raft;
     const { id: from, leader, term, forwards, localReads } = raft;
     if (raft.leadership !== undefined) {
       if (raft.appendsDue) sendAppends(raft);
       if (raft.reads.roundDue) startReadRound(raft);
-      forwards.refuseAll("not-leader");
+      forwards.rejectAll("not-leader");
       return;
     }
     if (leader === undefined) {
-      forwards.refuseAll("no-leader");
+      forwards.rejectAll("no-leader");
       return;
     }
     const id = localReads.takeUnsent();
@@ -280,8 +283,8 @@ export class RawNode {
     return this.#handedRoleState;
   }
 
-  // A new commit index alone is no reason to save: every later save carries it, and it can be found again. But for
-  // membership changes: members that were removed may not be there to find it with.
+  // A new commit index alone does not require a save: later saves include it, and it can be learned again from the
+  // leader. Configuration changes are the exception, because the members to learn it from may have been removed.
   get #hardStateChanged(): boolean {
     const { term, vote, commit } = this.#handedHardState;
     return term !== this.#raft.term || vote !== this.#raft.vote || this.#raft.log.hasConfChangeCommittedAfter(commit);
@@ -289,21 +292,21 @@ export class RawNode {
 
   #takeSave(): Save | undefined {
     const raft = this.#raft;
-    const { log, promises } = raft;
+    const { log, messagesAfterAppend } = raft;
     if (!log.hasUnsaved && !this.#hardStateChanged) {
-      // All that is promised is durable already, or will be with the saves under way; no other one is made for it.
-      if (promises.length > 0 && log.savesSettled) {
-        for (const message of promises) raft.send(message);
-        raft.promises = [];
+      // The state that these messages depend on is durable or being saved, so they need no save of their own.
+      if (messagesAfterAppend.length > 0 && log.savesSettled) {
+        for (const message of messagesAfterAppend) raft.send(message);
+        raft.messagesAfterAppend = [];
       }
       return undefined;
     }
     const { id, hardState, snapshot, entries } = log.handOutForSave(raft.term, raft.vote, this.#handedHardState.commit);
     this.#handedHardState = hardState;
-    // A snapshot goes alone. What is promised may be about the entries behind it, so it waits for the save with those.
+    // A snapshot is saved on its own. The messages may refer to entries after it, so they wait for the save of those.
     const complete = !log.hasUnsaved;
-    if (complete) raft.promises = [];
-    return { id, hardState, snapshot, entries, messagesAfter: complete ? promises : noMessages };
+    if (complete) raft.messagesAfterAppend = [];
+    return { id, hardState, snapshot, entries, messagesAfter: complete ? messagesAfterAppend : noMessages };
   }
 
   get #hasWorkToApply(): boolean {

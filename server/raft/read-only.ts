@@ -1,24 +1,23 @@
-// Reads that want to be current without writing to the log (dissertation §6.4): the leader's queue of reads waiting
-// for a quorum round, and every member's list of its own reads that wait for an answer.
+// ReadIndex: linearizable reads without writing to the log (dissertation §6.4). Contains the leader's queue of reads
+// that wait for a quorum, and each member's list of its own pending reads.
 import type { ReadState } from "./ready.ts";
 import type { MemberId } from "./types.ts";
 
-/** A read somebody asked for: the member itself or one of its followers. */
+/** A read issued by the leader itself or by a follower. */
 export type ReadRequest = { readonly from: MemberId; readonly session: number; readonly id: number };
 
-/** A read with the index it will be answered with, and the first round whose quorum confirms it. */
+/** A read, its read index, and the first heartbeat round that can confirm it. */
 type QueuedRead = { readonly request: ReadRequest; readonly index: number; readonly round: number };
 
 /**
- * A leader's reads. Rounds are numbered and never used twice. A read is confirmed by a quorum that answered a round
- * which began *after* the read came in: such answers prove that at that time nobody else had been elected, so the commit
- * index noted with the read includes every write acknowledged before it. Answers to earlier rounds, however late they
- * come, prove nothing for it.
+ * The leader's pending reads. Round numbers are never reused. A read is confirmed when a quorum acknowledges a round
+ * that started *after* the read arrived. That proves that no other leader had been elected, so the read index covers
+ * every write acknowledged before the read. Responses to earlier rounds never confirm it, however late they arrive.
  */
 export class ReadQueue {
-  /** The newest round that was started. */
+  /** The latest round that was started. */
   round = 0;
-  /** Came in before the leader had committed an entry of its own term: its commit index may be behind (§6.4, step 1). */
+  /** Reads that arrived before the leader committed an entry in its term, when its commit index may be stale (§6.4). */
   #early: ReadRequest[] = [];
   #queue: QueuedRead[] = [];
 
@@ -26,7 +25,7 @@ export class ReadQueue {
     return this.#early.length + this.#queue.length;
   }
 
-  /** Reads wait for a round that was not started yet. */
+  /** Whether any read is waiting for a round that has not been started. */
   get roundDue(): boolean {
     return this.#queue.length > 0 && (this.#queue.at(-1) as QueuedRead).round > this.round;
   }
@@ -36,24 +35,24 @@ export class ReadQueue {
     else this.#enqueue(request, commit);
   }
 
-  /** The leader has committed an entry of its term: the early reads may be counted now. */
+  /** Queues the early reads, now that the leader has committed an entry in its term. */
   termCommitted(commit: number): void {
     for (const request of this.#early) this.#enqueue(request, commit);
     this.#early = [];
   }
 
-  /** Starts a round for everything queued and returns its number. */
+  /** Starts a round for all queued reads and returns its number. */
   startRound(): number {
     return ++this.round;
   }
 
-  /** Takes out the reads that a quorum's answers to `round` confirm. */
+  /** Removes and returns the reads that are confirmed once a quorum has acknowledged `round`. */
   confirmedTo(round: number): readonly { readonly request: ReadRequest; readonly index: number }[] {
     const waiting = this.#queue.findIndex((read) => read.round > round);
     return this.#queue.splice(0, waiting === -1 ? this.#queue.length : waiting);
   }
 
-  /** Forgets all reads: whoever asked is told by its own node, or asks again. The round numbers go on. */
+  /** Drops all reads; each requester's own node reports or retries them. The round counter is kept. */
   clear(): void {
     this.#early = [];
     this.#queue = [];
@@ -64,14 +63,14 @@ export class ReadQueue {
   }
 }
 
-/** This member's own reads. Ids rise and are never used twice in a session. */
+/** This member's own pending reads. IDs increase and are never reused within a session. */
 export class LocalReads {
-  /** Tells this life of the process from others, so that an answer to a former life's read confirms nothing. */
+  /** Changes with each restart, so that a response to a read from before the restart confirms nothing. */
   readonly session: number;
   #idLast = 0;
-  /** The newest id that was sent to a leader. */
+  /** The latest ID sent to a leader. */
   #idSent = 0;
-  /** What `#idSent` was when it was last looked at. */
+  /** The value of `#idSent` at the previous call of `retryUnanswered`. */
   #idWatched = 0;
   #open: number[] = [];
   #states: ReadState[] = [];
@@ -88,14 +87,14 @@ export class LocalReads {
     return this.#states.length > 0;
   }
 
-  /** Opens a read under a fresh id. */
+  /** Starts a read and returns its ID. */
   open(): number {
     const id = ++this.#idLast;
     this.#open.push(id);
     return id;
   }
 
-  /** The newest open read's id, when it was not sent yet. One request for it answers all before it. */
+  /** Returns the ID of the latest read if it has not been sent. A request for it covers all earlier reads. */
   takeUnsent(): number | undefined {
     const newest = this.#open.at(-1);
     if (newest === undefined || newest <= this.#idSent) return undefined;
@@ -104,21 +103,21 @@ export class LocalReads {
   }
 
   /**
-   * To be called now and then. When the newest request is the same as the last time and not answered yet, it or its
-   * answer may be lost: one more is sent. The reads keep their ids: every request for them was sent after they were
-   * asked for, so an answer to any is good.
+   * Call periodically. If the latest request has been pending since the previous call, it or its response may have been
+   * lost, so it is sent again. The reads keep their IDs: every request was sent after they were issued, so a response
+   * to any of them is valid.
    */
-  repeatUnanswered(): void {
+  retryUnanswered(): void {
     if (this.#open.length > 0 && this.#idSent > 0 && this.#idSent === this.#idWatched) this.#idSent = 0;
     this.#idWatched = this.#idSent;
   }
 
-  /** There is an open read that no request was sent for. */
+  /** Whether a pending read has not been sent to the leader. */
   get hasUnsent(): boolean {
     return this.#open.length > 0 && (this.#open.at(-1) as number) > this.#idSent;
   }
 
-  /** An answer: reads up to `id` are current at `index`. Answers to reads that are no longer open are ignored. */
+  /** Confirms all pending reads up to `id` with the read index `index`. */
   confirmed(session: number, id: number, index: number): void {
     if (session !== this.session) return;
     const rest = this.#open.findIndex((open) => open > id);
@@ -126,7 +125,7 @@ export class LocalReads {
       this.#states.push({ kind: "confirmed", id: open, index });
   }
 
-  /** The leader who was to answer is gone. */
+  /** Drops all pending reads after a change of leader or term. */
   dropAll(): void {
     for (const id of this.#open) this.#states.push({ kind: "dropped", id });
     this.#open = [];

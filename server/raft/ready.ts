@@ -1,65 +1,71 @@
-// The contract between raft and its host: what `RawNode.ready()` hands out and what the host owes for it. Raft does no
-// I/O; all it wants from the world is in here. DESIGN.md tells the whole turn as a story.
-import type { Message, ProposalRefusal } from "./message.ts";
+// The contract between Raft and the application: what `RawNode.ready()` returns and what the application must do with
+// it. Raft performs no I/O itself. DESIGN.md walks through one iteration.
+import type { Message, ProposalRejection } from "./message.ts";
 import type { Entry, HardState, RoleState, SnapshotMeta } from "./types.ts";
 
 /**
- * What must become durable, as one unit. Saves are numbered and the host completes them in order; it need not wait for
- * one before it asks for the next `Ready`, and one sync may complete many.
+ * State to persist. The application must complete saves in order of their IDs. It may request the next `Ready` before a
+ * save is durable, and one fsync may complete several saves.
  *
- * After a crash the log must hold the saves that were reported, in full, and of later ones a prefix in this order: hard
- * state, then snapshot, then entries one by one. An entry must never survive without the hard state of its save: with
- * it goes the term it was accepted in, and the knowledge which membership changes before it were committed.
+ * After a crash, the log must contain all acknowledged saves, followed by a prefix of the later ones in this order:
+ * hard state, snapshot, then each entry. An entry must never survive without the hard state of its save, which records
+ * the term in which it was accepted and which earlier configuration changes are committed.
  */
 export type Save = {
-  /** Hand this to `onSaved` when this save and all earlier ones are durable. */
+  /** Pass this to `onSaved` once this save and all earlier ones are durable. */
   readonly id: number;
   /**
-   * Replaces the former one. Its `commit` speaks of entries of earlier saves only: should a crash cut off `entries`, what
-   * they were to overwrite must not pass for committed.
+   * Replaces the previous hard state. Its `commit` covers only entries of earlier saves: if a crash loses `entries`,
+   * the entries that they would have overwritten must not count as committed.
    */
   readonly hardState: HardState;
   /**
-   * The log is to begin anew: afterwards `firstIndex` is `snapshot.index + 1`, and no entry is left. The save is durable
-   * only when the contents that came with the snapshot message of this index and term are, too: from then on they stand
-   * for the log before them. Entries that were handed out for applying are applied before `onSaved` or not at all. Then the
-   * host puts the contents in place of its state, in one step, and calls `onApplied(snapshot.index)`. However long that
-   * takes, the member votes and takes entries; it is given none to apply. Never together with entries.
+   * Resets the log: afterwards it has no entries and `firstIndex` is `snapshot.index + 1`. A save never has both a
+   * snapshot and entries.
+   *
+   * The save is durable only when the snapshot's data is durable too, because that data replaces the earlier log.
+   * Entries already returned for applying must be applied before `onSaved` or dropped. The application then replaces
+   * its state atomically and calls `onApplied(snapshot.index)`. Until then the member votes and accepts entries, but is
+   * given none to apply.
    */
   readonly snapshot: SnapshotMeta | undefined;
   /**
-   * To be appended. When the first index is not one after the log's last, the log is cut before it first: what is
-   * there and further on was never committed.
+   * Entries to append. If the log already contains the first index, it must be truncated there first; the truncated
+   * entries were never committed.
    */
   readonly entries: readonly Entry[];
-  /** Promises made in view of this save: must not leave before it is durable. In order. */
+  /** Messages to send, in order, only after this save is durable. */
   readonly messagesAfter: readonly Message[];
 };
 
-/** The end of a `readIndex()`. */
+/** The result of a `readIndex()` call. */
 export type ReadState =
-  /** The read is current once `index` is applied here. */
+  /** The read is linearizable once `index` has been applied locally. */
   | { readonly kind: "confirmed"; readonly id: number; readonly index: number }
-  /** Leadership moved meanwhile. Nothing is known; ask again, with a new id. */
+  /** The leader changed. Retry with a new `readIndex()` call. */
   | { readonly kind: "dropped"; readonly id: number };
 
-/** Proposals that this member forwarded and the leader refused: numbers `sequence` up to `sequence + count - 1`. */
-export type ForwardRefusal = { readonly sequence: number; readonly count: number; readonly reason: ProposalRefusal };
+/** Forwarded proposals that were rejected: `count` sequence numbers starting at `sequence`. */
+export type ForwardRejection = {
+  readonly sequence: number;
+  readonly count: number;
+  readonly reason: ProposalRejection;
+};
 
-/** One turn's output. Every part must be dealt with; the next `ready()` never repeats it. */
+/** The output of one iteration. Every part must be processed, because `ready()` never returns it again. */
 export type Ready = {
-  /** When role, term or leader changed since the last one. */
+  /** Set if the role, term or leader changed since the previous `Ready`. */
   readonly roleState: RoleState | undefined;
-  /** May leave at once, before anything of this `Ready` is saved. In order. */
+  /** Messages that may be sent immediately, in order, without waiting for `save`. */
   readonly messages: readonly Message[];
   readonly save: Save | undefined;
   /**
-   * Committed and durable here; to be applied in order, followed by `onApplied`. A `conf-change` entry is applied by
-   * `applyConfChange` before `onApplied` reaches it.
+   * Committed and locally durable entries. Apply them in order, then call `onApplied`. For a `conf-change` entry, call
+   * `applyConfChange` before `onApplied` reaches its index.
    */
   readonly committed: readonly Entry[];
-  /** The newest commit index known. Saves carry it; the host may also keep it lazily to replay more after a restart. */
+  /** The latest known commit index. The application may persist it lazily, in order to replay more after a restart. */
   readonly commit: number;
   readonly readStates: readonly ReadState[];
-  readonly refusals: readonly ForwardRefusal[];
+  readonly refusals: readonly ForwardRejection[];
 };

@@ -1,6 +1,5 @@
-// A leader's sending side: appends, snapshots, heartbeats, and the commit index that follows from what came back.
-// Nothing is sent while a message is handled; everything that is due goes out once, when the next `Ready` is made, so
-// that a thousand proposals of one turn travel in one append.
+// The leader's sending side: appends, snapshots, heartbeats and advancing the commit index. Appends are not sent while
+// a message is being handled but when the next `Ready` is built, which batches many proposals into one append.
 import { membersOf } from "./conf-change.ts";
 import type { Progress } from "./progress.ts";
 import type { RaftState } from "./raft-state.ts";
@@ -13,7 +12,7 @@ export function sendAppends(raft: RaftState): void {
     if (progress.id !== raft.id) while (isAppendDue(raft, progress) && sendAppend(raft, progress));
 }
 
-/** Whether `sendAppends` would send something. */
+/** Whether `sendAppends` would send anything. */
 export function hasAppendsDue(raft: RaftState): boolean {
   return raft.tracker.members.some((progress) => progress.id !== raft.id && isAppendDue(raft, progress));
 }
@@ -25,36 +24,36 @@ function isAppendDue(raft: RaftState, progress: Progress): boolean {
   return progress.next <= raft.log.lastIndex || isCommitDue(raft, progress);
 }
 
-/** Whether the member is to be told the commit index even if there is nothing else to send. */
+/** Whether the commit index must be sent to the follower even without new entries. */
 function isCommitDue(raft: RaftState, progress: Progress): boolean {
   if (progress.commitSent >= raft.log.announcedCommit) return false;
   if (!raft.options.holdCommits) return true;
-  return progress.commitSent < Math.max(progress.commitAwaited, raft.leadership?.commitCalled ?? 0);
+  return progress.commitSent < Math.max(progress.commitAwaited, raft.leadership?.commitToAnnounce ?? 0);
 }
 
-/** The commit index, when somebody was not told it yet for want of a message to send it with. */
+/** Returns the commit index if it is being held back from a follower until there is another message to send. */
 export function heldCommit(raft: RaftState): number | undefined {
   const commit = raft.log.announcedCommit;
-  if (!raft.options.holdCommits || raft.leadership === undefined || raft.leadership.commitCalled >= commit)
+  if (!raft.options.holdCommits || raft.leadership === undefined || raft.leadership.commitToAnnounce >= commit)
     return undefined;
   const isHeld = ({ id, state, commitSent }: Progress): boolean =>
     id !== raft.id && state === "replicate" && commitSent < commit;
   return raft.tracker.members.some(isHeld) ? commit : undefined;
 }
 
-/** Notes that a member waits for the commit index to reach `index`. */
+/** Records that a follower is waiting for the commit index to reach `index`. */
 export function awaitCommit(raft: RaftState, progress: Progress, index: number): void {
   progress.commitAwaited = Math.max(progress.commitAwaited, index);
   raft.appendsDue = true;
 }
 
-/** The member that is furthest behind of those that the log serves, and the entry after which it needs the log. */
+/** The slowest follower that can still catch up from the log, and the index after which it needs entries. */
 export type Straggler = { readonly id: MemberId; readonly after: number };
 
 /**
- * Undefined when there is none. Silent members do not count, or a dead one would keep the log for ever; but one that was
- * given a snapshot does until it keeps up: what it is sent may fill its link for longer than an election timeout, and
- * without the log it would need another one.
+ * Returns undefined if there is no such follower. Inactive followers are ignored, so that a dead one does not retain
+ * the log forever. The exception is a follower that is recovering from a snapshot: the transfer may saturate its link
+ * for longer than an election timeout, and without the log it would need another snapshot.
  */
 export function stragglerOf(raft: RaftState): Straggler | undefined {
   if (raft.leadership === undefined) return undefined;
@@ -62,23 +61,23 @@ export function stragglerOf(raft: RaftState): Straggler | undefined {
   for (const { id, neededAfter: after, isRecovering, contactTicks } of raft.tracker.members) {
     const isSilent = raft.nowTicks - contactTicks >= raft.options.electionTicks;
     if (id === raft.id || (isSilent && !isRecovering)) continue;
-    // What one needs that is gone already keeps nothing.
+    // Skip followers whose entries are already compacted; retaining the log does not help them.
     if (after < raft.log.firstIndex - 1 || after >= (straggler?.after ?? Number.POSITIVE_INFINITY)) continue;
     straggler = { id, after };
   }
   return straggler;
 }
 
-/** Queues one append, or a snapshot when the log no longer reaches back far enough. False: nothing can be sent now. */
+/** Queues one append, or a snapshot if the entries were compacted. Returns false if nothing can be sent now. */
 function sendAppend(raft: RaftState, progress: Progress): boolean {
   const { log, options } = raft;
   const previousIndex = progress.next - 1;
   const previousTerm = log.term(previousIndex);
   let entries: readonly Entry[] = [];
   let gap = typeof previousTerm === "string" ? previousTerm : undefined;
-  // A full window still lets an empty append through: only its answer can tell that appends were lost.
+  // An empty append is sent even if the window is full, because only its response reveals that appends were lost.
   if (gap === undefined && progress.next <= log.lastIndex && !progress.inflights.full) {
-    // A probe looks for the place where the logs part; what it carries is mostly refused, so it carries one entry.
+    // Probes are usually rejected, so they carry only one entry.
     const found = log.entries(
       progress.next,
       log.lastIndex + 1,
@@ -109,10 +108,10 @@ function sendAppend(raft: RaftState, progress: Progress): boolean {
 }
 
 function sendSnapshot(raft: RaftState, progress: Progress): boolean {
-  // A member that does not answer would only keep a transfer busy. It is asked for signs of life by heartbeats.
+  // Do not start a transfer to an inactive follower. Heartbeats detect when it is back.
   const silent = raft.nowTicks - progress.contactTicks >= raft.options.electionTicks;
   const snapshot = silent ? undefined : raft.log.snapshotToSend;
-  // A state from before the member was added would tell it that it does not belong; the next one will do.
+  // The follower would ignore a snapshot whose configuration does not include it. Wait for a newer one.
   if (snapshot === undefined || !membersOf(snapshot.confState).includes(progress.id)) {
     wait(progress);
     return false;
@@ -122,18 +121,18 @@ function sendSnapshot(raft: RaftState, progress: Progress): boolean {
   return true;
 }
 
-/** Nothing can be sent for the moment: try again when the member answers the next heartbeat. */
+/** Pauses appends to the follower until its next heartbeat response. */
 function wait(progress: Progress): void {
   if (progress.state === "replicate") progress.becomeProbe();
   progress.probeSent = true;
 }
 
-/** Queues a heartbeat to everybody, learners too: they learn the commit index from it and answer to be counted alive. */
+/** Queues a heartbeat to every member, including learners, which also need the commit index and liveness tracking. */
 export function sendHeartbeats(raft: RaftState): void {
   for (const progress of raft.tracker.members) if (progress.id !== raft.id) sendHeartbeat(raft, progress);
 }
 
-/** Starts the quorum round that waiting reads need, and closes it at once when nobody else has a vote. */
+/** Starts a heartbeat round for the pending reads. With a single voter, they are confirmed immediately. */
 export function startReadRound(raft: RaftState): void {
   raft.reads.startRound();
   for (const progress of raft.tracker.members)
@@ -142,7 +141,7 @@ export function startReadRound(raft: RaftState): void {
 }
 
 function sendHeartbeat(raft: RaftState, progress: Progress): void {
-  // Not beyond what the member is known to hold: it takes the index on trust.
+  // The follower adopts this commit index without checking its log, so it must not exceed the match index.
   const commit = Math.min(progress.match, raft.log.announcedCommit);
   progress.commitSent = Math.max(progress.commitSent, commit);
   raft.send({
@@ -155,7 +154,7 @@ function sendHeartbeat(raft: RaftState, progress: Progress): void {
   });
 }
 
-/** Answers the reads that a quorum has confirmed. */
+/** Responds to the reads that a quorum has confirmed. */
 export function confirmReads(raft: RaftState): void {
   if (raft.reads.length === 0) return;
   const round = raft.tracker.reachedByQuorum((progress) =>
@@ -173,14 +172,15 @@ export function confirmReads(raft: RaftState): void {
   }
 }
 
-/** Whether the leader has committed an entry of its own term. Only then does it know how far the commit index is. */
+/** Whether the leader has committed an entry in its own term. Until then, its commit index may be stale. */
 export function hasCommittedInTerm(raft: RaftState): boolean {
   return raft.leadership !== undefined && raft.log.committed >= raft.leadership.openedAt;
 }
 
 /**
- * Moves the commit index to what a quorum holds durably. Only entries of the present term are committed by counting;
- * earlier ones go along with them (Raft §5.4.2, figure 8). Returns whether it moved.
+ * Advances the commit index to the highest index that is durable on a quorum. Only entries of the current term are
+ * committed by counting replicas; earlier ones are committed with them (Raft §5.4.2, figure 8). Returns whether the
+ * index advanced.
  */
 export function advanceCommit(raft: RaftState): boolean {
   const index = raft.tracker.reachedByQuorum((progress) => progress.match);

@@ -1,4 +1,4 @@
-// A look inside a node, for metrics, for the cluster service's answers and for tests. Not for decisions.
+// A point-in-time view of a node's state, for metrics, status responses, health checks and tests.
 import type { ProgressState } from "./progress.ts";
 import type { RaftState } from "./raft-state.ts";
 import type { ConfState, MemberId, Role } from "./types.ts";
@@ -11,7 +11,7 @@ export type ProgressStatus = {
   readonly pendingSnapshot: number;
   readonly inflightMessages: number;
   readonly inflightBytes: number;
-  /** Ticks since the member was last heard. 0 for the leader itself. */
+  /** Ticks since the last message from the member. 0 for the leader itself. */
   readonly silentTicks: number;
 };
 
@@ -28,16 +28,16 @@ export type Status = {
   readonly commit: number;
   readonly applied: number;
   readonly confState: ConfState;
-  /** The index of a snapshot that is being installed here. */
+  /** Index of the snapshot that this member is installing. */
   readonly installing: number | undefined;
-  /** The member leadership is being handed to. Leader only. */
+  /** The target of the leadership transfer in progress. Set only on the leader. */
   readonly transferee: MemberId | undefined;
-  /** Bytes that count against `uncommittedBytesMax`. 0 unless leader. */
+  /** Bytes that count against `uncommittedBytesMax`. 0 except on the leader. */
   readonly uncommittedBytes: number;
-  /** Reads of this member and, on a leader, of its followers that wait for an answer. */
+  /** Number of pending reads. On the leader, this includes those of followers. */
   readonly waitingReads: number;
   readonly ignoredMessages: number;
-  /** One per member, sorted by id. Empty unless leader. */
+  /** One element per member, sorted by ID. Empty except on the leader. */
   readonly progress: readonly ProgressStatus[];
 };
 

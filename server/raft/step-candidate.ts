@@ -1,19 +1,19 @@
-// Elections: asking for pre-votes and votes, and counting the answers.
+// Elections: requesting pre-votes and votes, and counting the responses.
 import type { Message } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 import type { EntryId } from "./types.ts";
 
-/** Why a member does not ask for votes. */
-export type CampaignRefusal = "already-leader" | "not-promotable" | "conf-change-pending";
+/** Reason why a member cannot campaign. */
+export type CampaignRejection = "already-leader" | "not-promotable" | "conf-change-pending";
 
 /**
- * Asks for votes, or for pre-votes first. With `transfer` the leader itself has asked for it: no pre-vote, and members
- * that still hear the leader grant their vote as well.
+ * Starts a pre-vote or an election. `transfer` means that the leader requested it: the pre-vote is skipped, and voters
+ * respond even though they have a live leader.
  */
-export function campaign(raft: RaftState, transfer: boolean): CampaignRefusal | undefined {
+export function campaign(raft: RaftState, transfer: boolean): CampaignRejection | undefined {
   if (raft.role === "leader") return "already-leader";
   if (!raft.promotable) return "not-promotable";
-  // It would count votes under a configuration that is known to be an old one.
+  // Votes would be counted under a configuration that is known to be outdated.
   if (raft.log.hasUnappliedConfChange) return "conf-change-pending";
   if (raft.options.preVote && !transfer && !raft.alone) startPreVote(raft);
   else startElection(raft, transfer);
@@ -30,21 +30,29 @@ function startPreVote(raft: RaftState): void {
 
 function startElection(raft: RaftState, transfer: boolean): void {
   raft.becomeCandidate();
-  // Nobody else hears of the term before its first entries are durable, and the vote with them.
+  // A single member need not wait for the save: nothing observes the term until its first entries, and the vote, are
+  // durable.
   if (raft.alone) {
     raft.tracker.recordVote(raft.id, true);
     raft.becomeLeader();
     return;
   }
   for (const id of votersToAsk(raft))
-    raft.promise({ type: "vote-request", from: raft.id, to: id, term: raft.term, last: raft.log.lastId, transfer });
+    raft.sendAfterAppend({
+      type: "vote-request",
+      from: raft.id,
+      to: id,
+      term: raft.term,
+      last: raft.log.lastId,
+      transfer,
+    });
 }
 
 function votersToAsk(raft: RaftState) {
   return raft.tracker.members.map(({ id }) => id).filter((id) => id !== raft.id && raft.tracker.isVoter(id));
 }
 
-/** Handles a message of the present term, or a granted pre-vote for the next one. */
+/** Handles a message of the current term, or a granted pre-vote for the next term. */
 export function stepCandidate(raft: RaftState, message: Message): void {
   if (message.type !== "pre-vote-response" && message.type !== "vote-response") return;
   learnCommit(raft, message.committed);
@@ -59,8 +67,8 @@ export function stepCandidate(raft: RaftState, message: Message): void {
 }
 
 /**
- * An entry that another member knows to be committed is committed here as well, if it is here. When that shows that the
- * configuration is an old one, the election is off until the new one is applied.
+ * Advances the commit index to an entry that a voter reports as committed, if this log contains it. If that commits a
+ * configuration change, the election is abandoned until the change is applied.
  */
 function learnCommit(raft: RaftState, committed: EntryId): void {
   if (!raft.log.matches(committed) || !raft.log.commitTo(committed.index)) return;
@@ -73,17 +81,17 @@ function countPreVotes(raft: RaftState): void {
   else if (result === "lost") raft.becomeFollower(raft.term, undefined);
 }
 
-/** This member's own vote is durable. */
+/** Counts the candidate's own vote, which has become durable. */
 export function countOwnVote(raft: RaftState): void {
   raft.tracker.recordVote(raft.id, true);
   countVotes(raft);
 }
 
 /**
- * A candidate waits for its own vote even when it has a majority without it, and its requests leave after the save.
- * Otherwise it could lead, send entries, lose the term in a crash, be elected for the same term once more (its voters
- * would grant again) and put other entries at the same places of the same term. Or a vote granted to its log could
- * elect what is left of that log after a crash.
+ * A candidate becomes leader only after its own vote is durable, even if it has a majority without it. Otherwise it
+ * could send entries, lose the term in a crash, be elected again for the same term by the same voters, and write
+ * different entries at the same indexes. Vote requests also wait for the save, so that a vote granted for its log
+ * cannot elect what remains of that log after a crash.
  */
 function countVotes(raft: RaftState): void {
   const result = raft.tracker.voteResult();

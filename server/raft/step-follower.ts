@@ -1,11 +1,11 @@
-// What a follower does with its leader's messages: entries, heartbeats, snapshots, and the call to take over.
+// Message handling on a follower: appends, heartbeats, snapshots and `timeout-now`.
 
 import { membersOf } from "./conf-change.ts";
 import type { AppendMessage, HeartbeatMessage, Message, SnapshotMessage } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 import { campaign } from "./step-candidate.ts";
 
-/** Handles a message of the present term that does not come from the leader's office: those are `stepFromLeader`'s. */
+/** Handles current-term messages other than those that `stepFromLeader` handles. */
 export function stepFollower(raft: RaftState, message: Message): void {
   switch (message.type) {
     case "timeout-now":
@@ -22,7 +22,7 @@ export function stepFollower(raft: RaftState, message: Message): void {
   }
 }
 
-/** Handles what only the present term's leader sends. */
+/** Handles an append, heartbeat or snapshot from the leader of the current term. */
 export function stepFromLeader(raft: RaftState, message: AppendMessage | HeartbeatMessage | SnapshotMessage): void {
   raft.followLeader(message.from);
   switch (message.type) {
@@ -50,7 +50,7 @@ export function stepFromLeader(raft: RaftState, message: AppendMessage | Heartbe
 
 function handleAppend(raft: RaftState, { from, previous, entries, commit }: AppendMessage): void {
   const { log } = raft;
-  // What is committed here is equal in every leader's log; the leader learns how far that goes.
+  // Committed entries are identical in every leader's log, so acknowledge up to the commit index.
   if (previous.index < log.committed) {
     accept(raft, log.committed);
     return;
@@ -61,14 +61,15 @@ function handleAppend(raft: RaftState, { from, previous, entries, commit }: Appe
     raft.send({ type: "append-rejected", from: raft.id, to: from, term: raft.term, index: previous.index, hint });
     return;
   }
-  // Entries behind `matched` may be a dead leader's: the commit index says nothing about them (Raft figure 2).
+  // Entries after `matched` may be from a former leader, so the commit index does not apply to them (Raft figure 2).
   log.commitTo(Math.min(commit, matched));
   accept(raft, matched);
 }
 
 function accept(raft: RaftState, index: number): void {
   const { id: from, leader: to, term, log } = raft;
-  if (to !== undefined) raft.promise({ type: "append-accepted", from, to, term, index, commit: log.durableCommit });
+  if (to !== undefined)
+    raft.sendAfterAppend({ type: "append-accepted", from, to, term, index, commit: log.durableCommit });
 }
 
 function handleSnapshot(raft: RaftState, { snapshot }: SnapshotMessage): void {
@@ -77,14 +78,14 @@ function handleSnapshot(raft: RaftState, { snapshot }: SnapshotMessage): void {
     accept(raft, log.committed);
     return;
   }
-  // One installation at a time: the leader will find out what is still missing after it.
+  // Install one snapshot at a time. The leader probes again afterwards.
   if (log.installing !== undefined) return;
-  // A snapshot from before this member was added would tell it that it does not belong.
+  // Ignore a snapshot from before this member was added: its configuration does not include this member.
   if (!membersOf(snapshot.confState).includes(raft.id)) {
     raft.ignoredMessages++;
     return;
   }
-  // A log that holds the snapshot's last entry holds everything before it: nothing to install.
+  // The log contains the snapshot's last entry and therefore all earlier ones, so there is nothing to install.
   if (log.matches(snapshot)) {
     log.commitTo(snapshot.index);
     accept(raft, log.committed);

@@ -1,13 +1,13 @@
-// What a leader does with proposals, with answers from its members, and with time.
+// The leader's handling of proposals, follower responses and ticks.
 import { assert } from "../lib/assert.ts";
-import { maybeLeaveJoint, maybeResign, refuseConfChange } from "./membership.ts";
+import { checkConfChange, maybeLeaveJoint, maybeResign } from "./membership.ts";
 import type {
   AppendAcceptedMessage,
   AppendRejectedMessage,
   HeartbeatResponseMessage,
   Message,
   Proposal,
-  ProposalRefusal,
+  ProposalRejection,
   ProposeMessage,
 } from "./message.ts";
 import type { Progress } from "./progress.ts";
@@ -16,21 +16,21 @@ import { advanceCommit, awaitCommit, confirmReads, hasCommittedInTerm, sendHeart
 import { canTakeOver } from "./transferee.ts";
 import { entryOverheadBytes, type MemberId } from "./types.ts";
 
-/** Takes a proposal into the log. Returns the index it got, or why it was refused. */
+/** Appends a proposal to the log. Returns its index, or the reason for rejecting it. */
 export function proposeAsLeader(
   raft: RaftState,
   leadership: Leadership,
   kind: Proposal["kind"],
   data: Uint8Array,
-): number | ProposalRefusal {
+): number | ProposalRejection {
   if (raft.tracker.progress(raft.id) === undefined) return "no-leader";
-  // Entries appended now would keep the target from ever being up to date (dissertation §3.10, step 1).
+  // New entries would keep the transferee from catching up (dissertation §3.10, step 1).
   if (leadership.transferee !== undefined) return "leader-transfer";
   const sizeBytes = data.length + entryOverheadBytes;
   const waiting = leadership.uncommittedBytes;
   if (waiting > 0 && waiting + sizeBytes > raft.options.uncommittedBytesMax) return "uncommitted-full";
   if (kind === "conf-change") {
-    const refusal = refuseConfChange(raft, leadership, data);
+    const refusal = checkConfChange(raft, leadership, data);
     if (refusal !== undefined) return refusal;
   }
   const index = raft.appendEntry(leadership, kind, data);
@@ -38,7 +38,7 @@ export function proposeAsLeader(
   return index;
 }
 
-/** Handles a message of the present term that a leader cares for. */
+/** Handles a current-term message on the leader. */
 export function stepLeader(raft: RaftState, leadership: Leadership, message: Message): void {
   const progress = raft.tracker.progress(message.from);
   if (progress === undefined) {
@@ -61,7 +61,7 @@ export function stepLeader(raft: RaftState, leadership: Leadership, message: Mes
       raft.reads.add(message, raft.log.committed, hasCommittedInTerm(raft));
       return;
     default:
-      // Answers to an election that is over, and what is meant for followers.
+      // Ignore late vote responses and messages meant for followers.
       return;
   }
 }
@@ -72,7 +72,7 @@ function handleAccepted(
   progress: Progress,
   { index, commit }: AppendAcceptedMessage,
 ): void {
-  // No member can hold more of this term's log than its leader.
+  // A follower cannot have matched more entries than the leader has.
   if (index > raft.log.lastIndex) {
     raft.ignoredMessages++;
     return;
@@ -80,14 +80,14 @@ function handleAccepted(
   const news = progress.accepted(index);
   switch (progress.state) {
     case "probe":
-      // Also without news: a member that has everything already shows by its answer where the logs agree.
+      // Even if `match` did not advance: the response of an up-to-date follower confirms where the logs match.
       if (index === progress.match) progress.becomeReplicate();
       break;
     case "replicate":
       progress.inflights.freeTo(index);
       break;
     case "snapshot":
-      // Not only the snapshot itself: whatever brings the member back into reach of the log will do.
+      // Any acknowledgement that puts the follower within the log ends this state, not only that of the snapshot.
       if (news && progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
       break;
     default:
@@ -101,8 +101,8 @@ function handleAccepted(
 }
 
 function handleRejected(raft: RaftState, progress: Progress, { index, hint }: AppendRejectedMessage): void {
-  // The member's entries after the hint cannot match. Of those up to it, only such can as this log has with a term no
-  // greater: each round trip leaves a whole term of one of the logs behind.
+  // The follower's entries after the hint cannot match. Earlier ones can match only where this log's term is at most
+  // the hint's, so each round trip skips a whole term in one of the logs.
   const sharedMax = raft.log.lastWithTermAtMost(hint.index, hint.term).index;
   if (progress.rejected(index, sharedMax)) raft.appendsDue = true;
 }
@@ -113,7 +113,7 @@ function handleHeartbeatResponse(
   { round, commit }: HeartbeatResponseMessage,
 ): void {
   progress.answered();
-  // Something may have been lost; an append, be it empty, finds out.
+  // Appends may have been lost. Another one, even if empty, detects that.
   if (progress.state !== "snapshot" && (progress.match < raft.log.lastIndex || progress.state === "probe")) {
     progress.appendOwed = true;
     raft.appendsDue = true;
@@ -126,17 +126,17 @@ function handleHeartbeatResponse(
 }
 
 function noteCommitKept(raft: RaftState, progress: Progress, commit: number): void {
-  if (commit <= progress.commitKept) return;
-  progress.commitKept = commit;
+  if (commit <= progress.durableCommit) return;
+  progress.durableCommit = commit;
   maybeResign(raft);
 }
 
-/** Handles proposals that a follower has forwarded, or that reach this member when it leads no more. */
+/** Handles forwarded proposals, on the leader or on a member that has since stepped down. */
 export function receiveForwarded(raft: RaftState, message: ProposeMessage): void {
   const { from, session, sequence, proposals } = message;
   const last = sequence + proposals.length - 1;
   const sender = raft.tracker.progress(from);
-  // Without the whole account of this term, nothing definite can be said: the proposal may be in the log already.
+  // Without the complete record for this term, the proposal may already be in the log, so it must not be rejected.
   const isKnown = raft.forwardLedger.covers(raft.term);
   if (sender === undefined || !isKnown || !raft.forwardLedger.take(from, session, sequence, last)) {
     raft.ignoredMessages++;
@@ -145,17 +145,17 @@ export function receiveForwarded(raft: RaftState, message: ProposeMessage): void
   const { leadership } = raft;
   for (const [i, { kind, data }] of proposals.entries()) {
     const outcome = leadership === undefined ? "not-leader" : proposeAsLeader(raft, leadership, kind, data);
-    if (typeof outcome === "string") refuseForwarded(raft, message, sequence + i, outcome);
+    if (typeof outcome === "string") rejectForwarded(raft, message, sequence + i, outcome);
     else awaitCommit(raft, sender, outcome);
   }
 }
 
-/** Tells the sender. Neighbours refused for the same reason share a message. */
-function refuseForwarded(
+/** Sends a rejection to the follower. Consecutive proposals with the same reason share one message. */
+function rejectForwarded(
   raft: RaftState,
   { from, session }: ProposeMessage,
   sequence: number,
-  reason: ProposalRefusal,
+  reason: ProposalRejection,
 ): void {
   const last = raft.outbox.at(-1);
   const refusal = { type: "propose-refused", from: raft.id, to: from, term: raft.term, session, reason } as const;
@@ -170,20 +170,20 @@ function refuseForwarded(
   else raft.send({ ...refusal, sequence, count: 1 });
 }
 
-/** Why leadership cannot be handed to that member. */
-export type TransferRefusal =
+/** Reason why leadership cannot be transferred to a member. */
+export type TransferRejection =
   | "not-leader"
   | "unknown-member"
   | "not-voter"
   | "already-leader"
-  /** It is silent, or waits for a snapshot: nobody could write meanwhile, and it would not get there in time. */
+  /** The member is inactive or needs a snapshot. The transfer would block writes and then time out. */
   | "not-ready";
 
 /**
- * Begins to hand leadership to `target`: proposals are refused until it has the whole log and took over, or an election
- * timeout has passed (dissertation §3.10). A second call replaces the first one's target.
+ * Starts a leadership transfer to `target`. Proposals are rejected until the target has caught up and taken over, or an
+ * election timeout has passed (dissertation §3.10). A second call replaces the target.
  */
-export function transferLeader(raft: RaftState, target: MemberId): TransferRefusal | undefined {
+export function transferLeader(raft: RaftState, target: MemberId): TransferRejection | undefined {
   const { leadership } = raft;
   if (leadership === undefined) return "not-leader";
   if (target === raft.id) return "already-leader";
@@ -205,10 +205,10 @@ function maybeSendTimeoutNow(raft: RaftState, target: Progress): void {
   raft.send({ type: "timeout-now", from: raft.id, to: target.id, term: raft.term });
 }
 
-/** One tick of a leader: step down without a quorum, give up a transfer that takes too long, speak up. */
+/** Handles a tick on the leader: checks the quorum, times out a leadership transfer and sends heartbeats. */
 export function tickLeader(raft: RaftState, leadership: Leadership): void {
   const { electionTicks, heartbeatTicks } = raft.options;
-  // A leader cut off from its quorum must stop taking itself for one (dissertation §6.2).
+  // CheckQuorum: a leader that is partitioned from its quorum steps down (dissertation §6.2).
   const heard = raft.tracker.reachedByQuorum(({ id, contactTicks }) => (id === raft.id ? raft.nowTicks : contactTicks));
   if (raft.nowTicks - heard >= electionTicks) {
     raft.becomeFollower(raft.term, undefined);
@@ -222,10 +222,10 @@ export function tickLeader(raft: RaftState, leadership: Leadership): void {
   sendHeartbeats(raft);
 }
 
-/** A leader's own entries became durable: only now does it count itself (Raft §5.3; dissertation §10.2.1). */
+/** Updates the leader's own match index once its entries are durable (Raft §5.3; dissertation §10.2.1). */
 export function countOwnSave(raft: RaftState): void {
   const own = raft.tracker.progress(raft.id);
   if (own === undefined) return;
-  assert(raft.role === "leader", () => `${raft.role} ${raft.id} counts itself`);
+  assert(raft.role === "leader", () => `${raft.role} ${raft.id} updated its own progress, but is not leader`);
   if (own.accepted(raft.log.durable)) advanceCommit(raft);
 }

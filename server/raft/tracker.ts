@@ -1,4 +1,4 @@
-// Everybody's progress under the current configuration, and the questions a leader asks of all of them together.
+// Tracks the current configuration, each member's progress and the votes, and computes quorums over them.
 import { assert } from "../lib/assert.ts";
 import { isVoter, membersOf, normalizeConfState } from "./conf-change.ts";
 import { Progress } from "./progress.ts";
@@ -11,7 +11,7 @@ export class Tracker {
   readonly #options: TrackerOptions;
   #confState: ConfState = emptyConfState;
   #quorum: JointConfig = { incoming: [], outgoing: [] };
-  /** Sorted by id: whatever runs over the members runs in the same order everywhere. */
+  /** Sorted by ID, so that iteration order is deterministic. */
   #members: readonly Progress[] = [];
   readonly #byId = new Map<MemberId, Progress>();
   readonly #votes = new Map<MemberId, boolean>();
@@ -24,7 +24,7 @@ export class Tracker {
     return this.#confState;
   }
 
-  /** Voters of both halves and learners, sorted by id. */
+  /** Incoming voters, outgoing voters and learners, sorted by ID. */
   get members(): readonly Progress[] {
     return this.#members;
   }
@@ -38,8 +38,8 @@ export class Tracker {
   }
 
   /**
-   * Takes over a configuration. Members that stay keep their progress; new ones start with a probe at `next` and count
-   * as heard at `nowTicks`, or a leader would step down over a member that had no time to answer.
+   * Switches to a configuration. Existing members keep their progress. New members are probed at `next` and count as
+   * active at `nowTicks`; otherwise the leader could step down before they have had time to respond.
    */
   reconfigure(confState: ConfState, next: number, nowTicks: number): void {
     const normalized = normalizeConfState(confState);
@@ -53,13 +53,13 @@ export class Tracker {
     this.#adopt(members);
   }
 
-  /** Forgets all progress: a new leader knows nothing of the others. */
+  /** Resets all progress and votes for a new leader. */
   reset(next: number, nowTicks: number): void {
     this.#votes.clear();
     this.#adopt(this.#members.map(({ id }) => new Progress({ id, next, nowTicks, ...this.#options })));
   }
 
-  /** The highest value reached by a quorum. Learners do not count. */
+  /** Returns the highest value that a quorum of voters has reached. */
   reachedByQuorum(value: (progress: Progress) => number): number {
     return jointReached(this.#quorum, (id) => {
       const progress = this.#byId.get(id);
@@ -71,7 +71,7 @@ export class Tracker {
     this.#votes.clear();
   }
 
-  /** Notes a vote; the first one of a member counts. */
+  /** Records a vote. Only a member's first vote counts. */
   recordVote(id: MemberId, granted: boolean): void {
     if (!this.#votes.has(id)) this.#votes.set(id, granted);
   }

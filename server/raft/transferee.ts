@@ -1,16 +1,16 @@
-// Who is to lead next when a leader goes by its own choice.
+// Selects the target of a leadership transfer.
 import type { Progress } from "./progress.ts";
 import type { RaftState } from "./raft-state.ts";
 import type { MemberId } from "./types.ts";
 
-/** A member that has let this many heartbeats pass without an answer comes after those that have not. */
+/** Followers that have missed more heartbeats than this rank below those that have not. */
 const heartbeatsMissedMax = 3;
 
 /**
- * The voter that can take over soonest: it answers, and of those that do it has most of the log. Undefined when every
- * other one is silent or needs a snapshot first: then an election is quicker than waiting for any of them.
+ * Returns the voter that can take over soonest: a responsive one with the highest match index. Returns undefined if all
+ * other voters are inactive or need a snapshot, in which case an election is faster than a transfer.
  */
-export function heirOf(raft: RaftState): MemberId | undefined {
+export function pickTransferee(raft: RaftState): MemberId | undefined {
   const { heartbeatTicks } = raft.options;
   const answers = ({ contactTicks }: Progress): boolean =>
     raft.nowTicks - contactTicks <= heartbeatsMissedMax * heartbeatTicks;
@@ -25,7 +25,7 @@ export function heirOf(raft: RaftState): MemberId | undefined {
   return heir?.id;
 }
 
-/** Whether a member can have the whole log within an election timeout, as far as its leader can tell. */
+/** Whether the follower can be expected to catch up within an election timeout. */
 export function canTakeOver(raft: RaftState, { contactTicks, state }: Progress): boolean {
   return raft.nowTicks - contactTicks < raft.options.electionTicks && state !== "snapshot";
 }

@@ -1,59 +1,59 @@
-// The plain values raft speaks in: entries, hard state, membership, snapshots, roles. All of them are readonly and are
-// shared freely: an entry that was handed out is never changed. No wire format here; codecs convert at the edge.
+// Raft's value types: entries, hard state, configuration, snapshots and roles. They are immutable and shared without
+// copying. Serialization is left to the codecs of the WAL and the peer transport.
 
-/** A member of the cluster. Zero names nobody. */
+/** A member ID. 0 is not a valid ID. */
 export type MemberId = bigint;
 
-/** What an entry is for. Raft makes `no-op` entries itself, one at the start of each term; the host skips them. */
+/** Raft appends one `no-op` entry at the start of each term. The application skips those. */
 export type EntryKind = "normal" | "conf-change" | "no-op";
 
-/** One slot of the log. `index` starts at 1 and has no gaps; `term` never falls from one entry to the next. */
+/** A log entry. Indexes start at 1 and are consecutive; terms never decrease along the log. */
 export type Entry = {
   readonly term: number;
   readonly index: number;
   readonly kind: EntryKind;
-  /** For `normal` the host's bytes; for `conf-change` see conf-change-codec.ts; empty for `no-op`. */
+  /** Application data for `normal`, an encoded change for `conf-change` (conf-change-codec.ts), empty for `no-op`. */
   readonly data: Uint8Array;
 };
 
 /**
- * Names an entry. Two logs that hold the same id hold the same entry and the same entries before it (Raft §5.3, Log
- * Matching). `{ index: 0, term: 0 }` is the place before the first entry.
+ * Identifies an entry. Two logs that contain the same ID are identical up to that entry (Raft §5.3, Log Matching). `{
+ * index: 0, term: 0 }` is the position before the first entry.
  */
 export type EntryId = { readonly index: number; readonly term: number };
 
-/** What a member must not forget across a crash (Raft figure 2, "persistent state"), and the commit index it knew. */
+/** The state that must survive a crash (Raft figure 2, "persistent state"), plus the commit index. */
 export type HardState = {
   readonly term: number;
-  /** The member that got this member's vote in `term`. */
+  /** The candidate that this member voted for in `term`. */
   readonly vote: MemberId | undefined;
-  /** A lower bound of what is committed. */
+  /** A lower bound for the commit index. */
   readonly commit: number;
 };
 
 /**
- * Who belongs to the cluster, as of some applied index. Every list is sorted and without doubles.
+ * The cluster configuration at some applied index. Each list is sorted and has no duplicates.
  *
- * While `votersOutgoing` is not empty the configuration is *joint*: every decision needs a majority of `voters` and a
- * majority of `votersOutgoing` (Raft §6, dissertation §4.3).
+ * While `votersOutgoing` is not empty, the configuration is *joint*: every decision requires a majority of `voters` and
+ * a majority of `votersOutgoing` (Raft §6, dissertation §4.3).
  */
 export type ConfState = {
   readonly voters: readonly MemberId[];
   readonly votersOutgoing: readonly MemberId[];
-  /** Receive the log, do not vote and are not counted. Disjoint from both voter lists. */
+  /** Members that replicate the log but do not count toward quorums. Disjoint from both voter lists. */
   readonly learners: readonly MemberId[];
-  /** Outgoing voters that turn into learners when the joint configuration is left. */
+  /** Outgoing voters that become learners when the joint configuration is left. */
   readonly learnersNext: readonly MemberId[];
-  /** The leader leaves the joint configuration by itself as soon as it may. */
+  /** Whether the leader leaves the joint configuration automatically. */
   readonly autoLeave: boolean;
 };
 
-/** A snapshot as raft sees it: the state after applying `index`. Its contents never pass through raft. */
+/** Metadata of a snapshot of the state after applying `index`. The snapshot's data never passes through Raft. */
 export type SnapshotMeta = EntryId & { readonly confState: ConfState };
 
 export type Role = "follower" | "pre-candidate" | "candidate" | "leader";
 
-/** What is known about leadership. It is volatile: nothing of it is saved. */
+/** The node's current role, term and leader. Not persisted. */
 export type RoleState = { readonly role: Role; readonly term: number; readonly leader: MemberId | undefined };
 
 export const noEntryId: EntryId = { index: 0, term: 0 };
@@ -70,10 +70,10 @@ export const emptyHardState: HardState = { term: 0, vote: undefined, commit: 0 }
 
 export const noBytes: Uint8Array = new Uint8Array(0);
 
-/** What an entry counts for in every limit in bytes: its data and a flat share for the rest, so that empty ones count. */
+/** Size of an entry for all byte limits: its data plus a fixed overhead, so that empty entries count too. */
 export function entrySizeBytes(entry: { readonly data: Uint8Array }): number {
   return entry.data.length + entryOverheadBytes;
 }
 
-/** About what term, index, kind and framing take on the wire and on disk. */
+/** Approximate size of an entry's term, index, kind and framing on the wire and on disk. */
 export const entryOverheadBytes = 24;

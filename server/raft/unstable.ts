@@ -1,31 +1,33 @@
-// The end of the log that is not known to be durable: entries and possibly a snapshot, handed out for saving step by
-// step and dropped once saved.
+// The tail of the log that is not yet known to be durable: entries and possibly a snapshot. They are returned for
+// saving and dropped once the save is acknowledged.
 import { assert } from "../lib/assert.ts";
 import { type Entry, entrySizeBytes, type SnapshotMeta } from "./types.ts";
 
 /**
- *   log:  ... 7 8 | 9 10 11 | 12 13
- *        durable  | handed  | new        `offset` is 9, `handedTo` is 11
+ * Layout:
  *
- * With a snapshot, it stands in place of everything before `offset`, which is one after its index.
+ *     log:  ... 7 8 | 9 10 11     | 12 13
+ *           durable | in progress | new        `offset` is 9, `inProgressTo` is 11
+ *
+ * A snapshot, if present, replaces everything before `offset`, which is its index plus one.
  */
 export class Unstable {
-  // `#entries[#start]` has index `offset`; what is before `#start` was dropped and waits for the array to be cut, so that
-  // dropping a few of many costs nothing.
+  // `#entries[#start]` has index `offset`. Elements before `#start` were dropped and are removed in batches, which
+  // makes dropping O(1) amortized.
   #entries: Entry[] = [];
   #start = 0;
   #offset: number;
-  #handedTo: number;
+  #inProgressTo: number;
   #snapshot: SnapshotMeta | undefined;
   #snapshotHanded = false;
 
   /** `lastDurable` is the index of the last durable entry. */
   constructor(lastDurable: number) {
     this.#offset = lastDurable + 1;
-    this.#handedTo = lastDurable;
+    this.#inProgressTo = lastDurable;
   }
 
-  /** The index of the first entry that is not known to be durable, or the one it would get. */
+  /** The first index that is not known to be durable. */
   get offset(): number {
     return this.#offset;
   }
@@ -38,20 +40,23 @@ export class Unstable {
     return this.#snapshot;
   }
 
-  /** There is something that was not handed out yet. */
+  /** Whether there are entries or a snapshot that have not been returned for saving. */
   get hasNew(): boolean {
-    return this.#handedTo < this.lastIndex || (this.#snapshot !== undefined && !this.#snapshotHanded);
+    return this.#inProgressTo < this.lastIndex || (this.#snapshot !== undefined && !this.#snapshotHanded);
   }
 
   entry(index: number): Entry {
     const entry = this.#entries[index - this.#offset + this.#start];
-    assert(entry !== undefined, () => `entry ${index} is not in the unsaved tail ${this.#offset}..${this.lastIndex}`);
+    assert(
+      entry !== undefined,
+      () => `entry ${index} is outside the unstable range [${this.#offset}, ${this.lastIndex}]`,
+    );
     return entry;
   }
 
-  /** The entries from `low` up to and without `high`: the first one always, then as many as fit into `bytesMax`. */
+  /** Returns the entries in [low, high), limited to `bytesMax`, but always at least one. */
   slice(low: number, high: number, bytesMax: number): Entry[] {
-    assert(low >= this.#offset && high <= this.lastIndex + 1, () => `${low}..${high} leaves the unsaved tail`);
+    assert(low >= this.#offset && high <= this.lastIndex + 1, () => `[${low}, ${high}) is outside the unstable range`);
     const from = low - this.#offset + this.#start;
     const end = high - this.#offset + this.#start;
     if (bytesMax === Number.POSITIVE_INFINITY) return this.#entries.slice(from, end);
@@ -65,56 +70,55 @@ export class Unstable {
     this.#entries.push(entry);
   }
 
-  /** Cuts the log so that `index` is the next one. It may lie in the durable part, which is then to be overwritten. */
+  /**
+   * Truncates the log so that `index` is the next entry. If `index` is in the durable part, that will be overwritten.
+   */
   truncateFrom(index: number): void {
     assert(
       this.#snapshot === undefined || index > this.#snapshot.index,
-      () => `the log was to be cut at ${index}, inside the snapshot ${this.#snapshot?.index}`,
+      () => `cannot truncate at ${index}, which is within snapshot ${this.#snapshot?.index}`,
     );
     if (index <= this.#offset) {
       this.#entries = [];
       this.#start = 0;
       this.#offset = index;
     } else this.#entries.length = index - this.#offset + this.#start;
-    this.#handedTo = Math.min(this.#handedTo, index - 1);
+    this.#inProgressTo = Math.min(this.#inProgressTo, index - 1);
   }
 
-  /** Puts a snapshot in place of the whole log. */
+  /** Replaces the whole log with a snapshot. */
   restore(snapshot: SnapshotMeta): void {
     this.#entries = [];
     this.#start = 0;
     this.#offset = snapshot.index + 1;
-    this.#handedTo = snapshot.index;
+    this.#inProgressTo = snapshot.index;
     this.#snapshot = snapshot;
     this.#snapshotHanded = false;
   }
 
-  /** What was not handed out yet: a snapshot alone, or entries. */
+  /** Returns what has to be saved next, either the snapshot or entries, and marks it as in progress. */
   handOut(): { readonly snapshot: SnapshotMeta | undefined; readonly entries: readonly Entry[] } {
     if (this.#snapshot !== undefined && !this.#snapshotHanded) {
       this.#snapshotHanded = true;
       return { snapshot: this.#snapshot, entries: [] };
     }
-    const entries = this.slice(this.#handedTo + 1, this.lastIndex + 1, Number.POSITIVE_INFINITY);
-    this.#handedTo = this.lastIndex;
+    const entries = this.slice(this.#inProgressTo + 1, this.lastIndex + 1, Number.POSITIVE_INFINITY);
+    this.#inProgressTo = this.lastIndex;
     return { snapshot: undefined, entries };
   }
 
-  /** Drops the snapshot at `index` and returns it: it is installed. */
+  /** Drops and returns the snapshot at `index`, which has been saved. */
   snapshotSaved(index: number): SnapshotMeta {
     const snapshot = this.#snapshot;
-    assert(
-      snapshot?.index === index,
-      () => `snapshot ${index} is installed, but the one under way is ${snapshot?.index}`,
-    );
+    assert(snapshot?.index === index, () => `saved snapshot ${index}, but the pending snapshot is ${snapshot?.index}`);
     this.#snapshot = undefined;
     return snapshot;
   }
 
-  /** Drops the entries up to `index`: they are durable. */
+  /** Drops the entries up to `index`, which are durable. */
   savedTo(index: number): void {
     if (index < this.#offset) return;
-    assert(index <= this.#handedTo, () => `${index} is saved, but only ${this.#handedTo} was handed out`);
+    assert(index <= this.#inProgressTo, () => `saved index ${index} exceeds in-progress index ${this.#inProgressTo}`);
     this.#start += index + 1 - this.#offset;
     this.#offset = index + 1;
     if (this.#start === this.#entries.length) {

@@ -1,6 +1,6 @@
-// Applies committed entries one after the other, tells watchers, then answers whoever waits. What takes longer than a
-// turn of the event loop is applied in steps; meanwhile readers see the state before it, and behind a wide deletion
-// further entries are applied, too.
+// Applies committed entries in order, notifies watchers, then responds to the proposers. Large commands are applied
+// incrementally over several event loop turns, during which readers see the previous state. Later entries may be
+// applied while an incremental delete is running.
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
@@ -23,41 +23,41 @@ export interface ApplyLoopOptions {
   readonly clock: Clock;
   readonly metrics: Metrics;
   /**
-   * Watchers are told before the caller is answered: whoever saw its write acknowledged finds it on its watch. Only what
-   * is applied while a wide deletion is carried out is told after it, since revisions are told in their order.
+   * Called before the proposer gets its response, so an acknowledged write has already been queued to watchers. The
+   * exception is entries applied during an incremental delete: their events follow the delete's, in revision order.
    */
   readonly onEvents: (batch: AppliedBatch) => void;
-  /** A command's outcome, for this member's own duties. */
+  /** Called with the outcome of each applied command. */
   readonly onOutcome: (outcome: ApplyOutcome, entry: Entry) => void;
-  /** Applies a change of membership, state machine included. */
+  /** Applies a configuration change to both Raft and the state machine. */
   readonly applyConfChange: (entry: Entry) => { readonly id: ProposalId; readonly outcome: ApplyOutcome } | undefined;
-  /** An entry of this place in the log was applied, whoever proposed it. */
+  /** Called for every applied entry, whichever member proposed it. */
   readonly onEntry: (entry: Entry, id: ProposalId | undefined) => void;
-  /** Everything up to `index` was applied. */
+  /** Called when all entries up to `index` have been applied. */
   readonly onApplied: (index: number) => void;
-  /** While it answers true nothing is applied; {@link ApplyLoop.resume} says when to look again. */
+  /** No new entry is applied while this returns true. Call {@link ApplyLoop.resume} when that may have changed. */
   readonly isPaused: () => boolean;
-  /** One command that takes this long to apply, or what is applied in one turn, is reported. Default: 100. */
+  /** A warning is logged if one command or one batch takes this long to apply. Default: 100. */
   readonly slowMs: number | undefined;
   readonly logger: Logger;
-  /** An entry could not be applied. The state cannot be trusted any more, so the process must stop. */
+  /** Called if an entry could not be applied. The state may be inconsistent, so the process must exit. */
   readonly onFailed: (error: unknown) => void;
 }
 
-/** As etcd has it. */
+/** Same as etcd's default. */
 const slowMsDefault = 100;
-/** Work done before the event loop gets its turn: applying what is next, and carrying out a wide deletion. */
+/** Time budgets per event loop turn: for applying entries, and for an incremental delete. */
 const batchMs = 4;
 const deletionMs = 2;
-/** Rows of a step that begins to find out how many it can do in its time. */
+/** Initial and minimum rows per step. The step size then adapts to `stepMs`. */
 const stepRowsMin = 32;
 const stepMs = 1;
-/** The clock is looked at once in this many bytes of entries. */
+/** The clock is read once per this many bytes of entries. */
 const clockCheckBytes = 32 * 1024;
-/** Revisions that watchers may have to wait for. Beyond it nothing is applied until they have been told. */
-const untoldMax = 100_000;
+/** Maximum number of revisions with undelivered events. Beyond this, applying waits for their delivery. */
+const pendingEventsMax = 100_000;
 
-/** An entry whose command is not over, and who asked for it. */
+/** A command that is being applied incrementally. */
 interface Unfinished {
   readonly entry: Entry;
   readonly id: ProposalId;
@@ -65,13 +65,13 @@ interface Unfinished {
   readonly beganMs: number;
 }
 
-/** What watchers have still to be told of a revision; nothing yet while its deletion is carried out. */
-interface Untold {
+/** The undelivered events of one revision. `batch` is undefined while its incremental delete is running. */
+interface PendingEvents {
   batch: AppliedBatch | undefined;
 }
 
-/** Revisions that were told before the list of those to be told is made shorter. */
-const toldRowsMax = 4096;
+/** Delivered elements are removed from the pending event list in batches of this size. */
+const deliveredRowsMax = 4096;
 
 export class ApplyLoop {
   readonly #options: ApplyLoopOptions;
@@ -81,14 +81,14 @@ export class ApplyLoop {
   readonly #deletionStepSize: StepSize;
   #queue: Entry[] = [];
   #head = 0;
-  /** A command that is applied in steps, before anything else. */
+  /** The incremental command in progress. It blocks later entries. */
   #stepping: Unfinished | undefined;
-  /** A deletion that is carried out while others are applied, and its place among what is told. */
-  #deleting: (Unfinished & { readonly untold: Untold }) | undefined;
-  /** Changes that watchers hear of later, in the order of their revisions: those of a deletion, and what came after it. */
-  #untold: Untold[] = [];
-  #toldCount = 0;
-  /** Whoever waits for a moment between two commands. */
+  /** The incremental delete in progress, which does not block later entries, and its slot in the pending events. */
+  #deleting: (Unfinished & { readonly pendingEvents: PendingEvents }) | undefined;
+  /** Undelivered events in revision order: those of an incremental delete and of the entries after it. */
+  #pendingEvents: PendingEvents[] = [];
+  #deliveredCount = 0;
+  /** Resolved at the next command boundary. */
   #quiet: Deferred<void> | undefined;
   #isScheduled = false;
   #isClosed = false;
@@ -102,14 +102,14 @@ export class ApplyLoop {
     this.#slowApplies = options.metrics.counter("etcd_server_slow_apply_total");
   }
 
-  /** Entries that were handed in and not applied. */
+  /** Number of committed entries that have not been applied. */
   get backlog(): number {
     return this.#queue.length - this.#head;
   }
 
-  /** Takes committed entries, in order, and applies what it may at once. */
+  /** Queues committed entries, in order, and starts applying them synchronously. */
   add(entries: readonly Entry[]): void {
-    // What was applied goes, also from a queue that never runs empty.
+    // Drop applied entries, even if the queue never becomes empty.
     if (this.#head === this.#queue.length || this.#head > 4096) {
       this.#queue = this.#queue.slice(this.#head);
       this.#head = 0;
@@ -118,15 +118,16 @@ export class ApplyLoop {
     if (!this.#isScheduled) this.#run();
   }
 
-  /** Goes on after a pause. */
+  /** Resumes applying after a pause. */
   resume(): void {
     if (this.backlog > 0 && !this.#isScheduled) this.#schedule();
   }
 
   /**
-   * Undefined when no command is half done and watchers know all that was applied; else resolves when that comes about, and
-   * is to be asked again.
-   * @throws ReplicaError `stopped` when it will not come about.
+   * Returns undefined if no command is partially applied and all events have been delivered. Otherwise returns a
+   * promise for that moment, after which the caller must check again.
+   *
+   * @throws ReplicaError `stopped` if the loop was closed in the middle of a command.
    */
   betweenCommands(): Promise<void> | undefined {
     if (this.#isQuiet || (this.#isClosed && this.#options.machine.isAtCommandBoundary)) return undefined;
@@ -135,13 +136,13 @@ export class ApplyLoop {
     return this.#quiet.promise;
   }
 
-  /** Resolves when {@link ApplyLoop.betweenCommands} has nothing to wait for. */
+  /** Resolves when {@link ApplyLoop.betweenCommands} would return undefined. */
   async settle(): Promise<void> {
     for (let wait = this.betweenCommands(); wait !== undefined; wait = this.betweenCommands()) await wait;
   }
 
   get #isQuiet(): boolean {
-    return this.#stepping === undefined && this.#isTold;
+    return this.#stepping === undefined && this.#isDelivered;
   }
 
   #schedule(): void {
@@ -156,19 +157,19 @@ export class ApplyLoop {
     const { clock, machine } = this.#options;
     if (this.#isClosed || (this.#isQuiet && (this.backlog === 0 || this.#options.isPaused()))) return;
     const startedMs = clock.nowMs();
-    let canGoOn: boolean;
+    let canContinue: boolean;
     try {
-      canGoOn = this.#applyNext(startedMs + batchMs);
+      canContinue = this.#applyNext(startedMs + batchMs);
       if (this.#deleting !== undefined) this.#deleteNext(this.#deleting, clock.nowMs() + deletionMs);
-      this.#tellNext(startedMs + batchMs + deletionMs);
+      this.#deliverNext(startedMs + batchMs + deletionMs);
     } catch (error) {
       this.close();
       this.#options.onFailed(error);
       return;
     }
-    this.#noteTime(clock.nowMs() - startedMs, "what was due in one turn");
+    this.#noteTime(clock.nowMs() - startedMs, "batch of entries");
     this.#appliedGauge.set(machine.appliedIndex);
-    if (!this.#isQuiet || (this.backlog > 0 && canGoOn)) this.#schedule();
+    if (!this.#isQuiet || (this.backlog > 0 && canContinue)) this.#schedule();
     if (this.#isQuiet && this.#quiet !== undefined) {
       this.#quiet.resolve();
       this.#quiet = undefined;
@@ -176,7 +177,7 @@ export class ApplyLoop {
     this.#options.onApplied(machine.appliedIndex);
   }
 
-  /** Applies until the time is over. Returns whether more could be applied in the next turn. */
+  /** Applies entries until `endMs`. Returns whether there is more to apply in the next turn. */
   #applyNext(endMs: number): boolean {
     const { clock, machine } = this.#options;
     let unchecked = 0;
@@ -195,10 +196,10 @@ export class ApplyLoop {
         }
         unchecked = clockCheckBytes;
       } else {
-        // Whoever waits for a quiet moment would wait for ever if one large command followed another.
+        // Stop at the boundary if a caller is waiting for one. Back-to-back large commands would otherwise starve it.
         if (this.#quiet !== undefined && this.#isQuiet) return true;
         if (this.#head >= this.#queue.length || this.#options.isPaused()) return false;
-        if (this.#untold.length - this.#toldCount >= untoldMax) return true;
+        if (this.#pendingEvents.length - this.#deliveredCount >= pendingEventsMax) return true;
         const entry = this.#queue[this.#head] as Entry;
         if (!this.#begin(entry)) return true;
         this.#head++;
@@ -211,7 +212,7 @@ export class ApplyLoop {
     return false;
   }
 
-  /** Returns whether the entry was taken; one that must wait for a deletion was not. */
+  /** Starts applying an entry. Returns false if it has to wait for an incremental delete. */
   #begin(entry: Entry): boolean {
     const { machine, proposals } = this.#options;
     if (entry.kind === "no-op") {
@@ -226,8 +227,8 @@ export class ApplyLoop {
       return true;
     }
     const { id, principal: author, command } = proposals.envelopeOf(entry.data);
-    // Who has not been told yet may need what would be compacted.
-    if (command.kind === "compact" && !this.#isTold) return false;
+    // Undelivered events may refer to revisions that the compaction would remove.
+    if (command.kind === "compact" && !this.#isDelivered) return false;
     // Followers and WAL replay have no client to respond to.
     const maxResponseBytes = proposals.isWaiting(id) ? this.#options.memory?.responseBytesMax() : 0;
     const begun = machine.begin(entry.index, entry.term, command, author, this.#stepSize.rows, maxResponseBytes);
@@ -236,15 +237,15 @@ export class ApplyLoop {
     if (isUnderWay) proposals.begin(id);
     if (begun === "stepping") this.#stepping = { entry, id, ...this.#beginning(command.kind) };
     else if (begun === "deleting") {
-      const untold = { batch: undefined };
-      this.#untold.push(untold);
-      this.#deleting = { entry, id, untold, ...this.#beginning(command.kind) };
+      const pendingEvents = { batch: undefined };
+      this.#pendingEvents.push(pendingEvents);
+      this.#deleting = { entry, id, pendingEvents, ...this.#beginning(command.kind) };
       this.#options.onEntry(entry, id);
     } else this.#finish(entry, id, begun);
     return true;
   }
 
-  /** Of a command that takes more than a turn. */
+  /** Records the kind and start time of an incremental command, for the slow apply warning. */
   #beginning(kind: string): Pick<Unfinished, "kind" | "beganMs"> {
     return { kind, beganMs: this.#options.clock.nowMs() };
   }
@@ -262,20 +263,23 @@ export class ApplyLoop {
 
   #finish(entry: Entry, id: ProposalId, outcome: ApplyOutcome): void {
     if (outcome.events !== undefined) {
-      if (this.#isTold) this.#options.onEvents(outcome.events);
-      else this.#untold.push({ batch: outcome.events });
+      if (this.#isDelivered) this.#options.onEvents(outcome.events);
+      else this.#pendingEvents.push({ batch: outcome.events });
     }
     this.#options.onOutcome(outcome, entry);
     this.#options.onEntry(entry, id);
     this.#options.proposals.resolve(id, outcome);
   }
 
-  /** Whether watchers know of everything that was applied before. */
-  get #isTold(): boolean {
-    return this.#untold.length === 0;
+  /** Whether the events of all applied entries have been delivered. */
+  get #isDelivered(): boolean {
+    return this.#pendingEvents.length === 0;
   }
 
-  #deleteNext({ entry, id, untold, kind, beganMs }: Unfinished & { readonly untold: Untold }, endMs: number): void {
+  #deleteNext(
+    { entry, id, pendingEvents, kind, beganMs }: Unfinished & { readonly pendingEvents: PendingEvents },
+    endMs: number,
+  ): void {
     const { clock, machine, proposals } = this.#options;
     let nowMs = clock.nowMs();
     for (let steps = 0; steps < machine.options.turnSteps && nowMs < endMs; steps++) {
@@ -286,30 +290,38 @@ export class ApplyLoop {
         this.#deletionStepSize.note(nowMs - fromMs);
         continue;
       }
-      assert(outcome.events !== undefined, "a wide deletion that deleted nothing");
+      assert(outcome.events !== undefined, "incremental delete produced no events");
       this.#noteTime(clock.nowMs() - beganMs, kind);
-      untold.batch = outcome.events;
+      pendingEvents.batch = outcome.events;
       this.#deleting = undefined;
-      this.#tellNext(endMs);
+      this.#deliverNext(endMs);
       this.#options.onOutcome(outcome, entry);
       proposals.resolve(id, outcome);
       return;
     }
   }
 
-  /** Tells watchers what they had to wait for, up to a deletion that is not over. */
-  #tellNext(endMs: number): void {
-    for (let next = this.#untold[this.#toldCount]; next?.batch !== undefined; next = this.#untold[this.#toldCount]) {
-      this.#toldCount++;
+  /** Delivers pending events, stopping at an unfinished incremental delete. */
+  #deliverNext(endMs: number): void {
+    for (
+      let next = this.#pendingEvents[this.#deliveredCount];
+      next?.batch !== undefined;
+      next = this.#pendingEvents[this.#deliveredCount]
+    ) {
+      this.#deliveredCount++;
       this.#options.onEvents(next.batch);
       if (this.#options.clock.nowMs() >= endMs) break;
     }
-    if (this.#toldCount === 0 || (this.#toldCount < this.#untold.length && this.#toldCount < toldRowsMax)) return;
-    this.#untold = this.#untold.slice(this.#toldCount);
-    this.#toldCount = 0;
+    if (
+      this.#deliveredCount === 0 ||
+      (this.#deliveredCount < this.#pendingEvents.length && this.#deliveredCount < deliveredRowsMax)
+    )
+      return;
+    this.#pendingEvents = this.#pendingEvents.slice(this.#deliveredCount);
+    this.#deliveredCount = 0;
   }
 
-  /** Forgets what was handed in and not begun: a snapshot is about to take its place. */
+  /** Drops the queued entries, because a snapshot is about to replace them. */
   drop(): void {
     this.#queue = [];
     this.#head = 0;

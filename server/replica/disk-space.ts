@@ -1,7 +1,8 @@
-// Decides whether the data volume counts as full, and keeps the reserve that deletion, compaction and defragmentation need then.
+// Detects a full data volume, and maintains a reserve file for the space that deletion, compaction and defragmentation
+// then need.
 //
-// The disk counts as full while there is still room for the reserve, so a store that fills its own disk stops in time. The
-// reserve file keeps that room from other processes, and is deleted when it is needed.
+// The disk counts as full while there is still space for the reserve, so a store that fills its own disk stops in time.
+// The reserve file protects that space from other processes, and is deleted when the space is needed.
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -12,14 +13,16 @@ import { ReserveFile } from "../wal/reserve-file.ts";
 export interface DiskSpaceOptions {
   readonly disk: Disk;
   /** The member's directory on the data volume. */
-  readonly folder: string;
+  readonly dir: string;
   readonly backend: Pick<Backend, "sizeBytes" | "memoryBytes">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
   /** Whether a write to the store or the WAL is failing for lack of space. Covers quotas and a separate WAL volume. */
   readonly isWriteFailing: () => boolean;
-  /** Called when the disk has become full, after the reserve was released: a flush now lets WAL files go. */
+  /**
+   * Called when the disk has become full, after the reserve was released. A flush then allows deleting WAL segments.
+   */
   readonly onFull: () => void;
 }
 
@@ -35,14 +38,14 @@ export class DiskSpace {
   readonly #reserve: ReserveFile;
   readonly #freeGauge: Gauge;
   #isFull = false;
-  /** Whether the reserve's space is in use by a defragmentation. */
+  /** Whether a defragmentation is using the reserve's space. */
   #isLent = false;
   #nextGrowMs = 0;
   #lastError = "";
 
   constructor(options: DiskSpaceOptions) {
     this.#options = options;
-    this.#reserve = new ReserveFile(options.disk, `${options.folder}/reserve`);
+    this.#reserve = new ReserveFile(options.disk, `${options.dir}/reserve`);
     this.#freeGauge = options.metrics.gauge("quorate_disk_free_bytes");
     this.#reserve.adopt().catch((error: unknown) => this.#warn("failed to open the disk reserve", error));
   }
@@ -52,12 +55,12 @@ export class DiskSpace {
     return this.#isFull || this.#options.isWriteFailing();
   }
 
-  /** To be called several times a second. */
+  /** Call several times per second. */
   check(): void {
-    const { disk, folder } = this.#options;
+    const { disk, dir } = this.#options;
     let volume: { readonly freeBytes: number; readonly totalBytes: number };
     try {
-      volume = { freeBytes: disk.freeBytes(folder), totalBytes: disk.totalBytes(folder) };
+      volume = { freeBytes: disk.freeBytes(dir), totalBytes: disk.totalBytes(dir) };
     } catch (error) {
       // Failing writes still reveal a full disk.
       this.#warn("failed to read the free disk space", error);
@@ -70,13 +73,13 @@ export class DiskSpace {
   }
 
   #update(freeBytes: number, reserveBytes: number): void {
-    const { backend, clock, logger, folder, isWriteFailing, onFull } = this.#options;
+    const { backend, clock, logger, dir, isWriteFailing, onFull } = this.#options;
     const marginBytes = reserveBytes / 4;
     const wasFull = this.#isFull;
-    // Twice the margin ends the state, so that it does not flap.
+    // Hysteresis: leaving the full state requires twice the margin.
     const minBytes = wasFull ? 2 * marginBytes : marginBytes;
     const availableBytes = freeBytes + this.#reserve.sizeBytes;
-    // Free pages inside the store's file are as good as free space for the store, but not for the WAL.
+    // Free pages in the store's file count as free space for the store, but not for the WAL.
     const missingBytes = reserveBytes + minBytes + backend.memoryBytes - availableBytes;
     const size = missingBytes > 0 ? backend.sizeBytes() : undefined;
     const isStoreShort = size !== undefined && size.total - size.inUse < missingBytes;
@@ -89,7 +92,7 @@ export class DiskSpace {
     }
 
     if (this.#isFull === wasFull) return;
-    const fields = { path: folder, "free-bytes": availableBytes };
+    const fields = { path: dir, "free-bytes": availableBytes };
     if (this.#isFull) {
       logger.log(
         "error",
@@ -115,14 +118,14 @@ export class DiskSpace {
     }
   }
 
-  /** Logs an error once, although every check meets it. */
+  /** Logs an error only when it changes, because it recurs on every check. */
   #warn(message: string, cause: unknown): void {
     const error = String(cause);
     if (error !== this.#lastError) this.#options.logger.log("warn", message, { error });
     this.#lastError = error;
   }
 
-  /** Runs `work`, one at a time, with the reserve's space available to it. */
+  /** Runs `work` with the reserve's space released. Calls must not overlap. */
   async withReserve(work: () => Promise<void>): Promise<void> {
     this.#isLent = true;
     try {

@@ -1,37 +1,37 @@
-// Why a request could not be carried out by this member, as values with a name. Unlike a StateError they are this
-// member's own and say nothing about the replicated state. services/grpc/errors.ts translates them for the wire.
-import type { ProposalRefusal } from "../raft/message.ts";
+// Errors of this member's replica. Unlike a StateError, they are local and say nothing about the replicated state.
+// services/grpc/errors.ts maps them to gRPC statuses.
+import type { ProposalRejection } from "../raft/message.ts";
 import { StorageError } from "../storage/backend.ts";
 
 /**
- * Definite, nothing was done:
- * - `no-leader`: there is none at the moment.
- * - `too-many-requests`: applying lags too far behind what is committed, or too much waits for a quorum.
+ * Not applied:
+ * - `no-leader`: there is currently no leader.
+ * - `too-many-requests`: apply lags too far behind the commit index, or too many proposals are uncommitted.
  * - `no-memory`: the response to a read does not fit in the memory budget.
- * - `too-large`: the command is larger than a request may be.
- * - `no-space`: the disk, or the quota, has no room.
- * - `stalled`: this member's WAL or apply has stalled, so it could not report the outcome. Another member may.
+ * - `too-large`: the command exceeds the maximum request size.
+ * - `no-space`: the disk is full or the quota is exceeded.
+ * - `stalled`: this member's WAL or apply has stalled, so it could not report the outcome. Try another member.
  * - `disk-full`: this member's disk is full, but another member can take the request.
- * - `no-room`: the disk has no room for what an operator asked for; the message says how much it takes.
+ * - `no-room`: there is not enough disk space for a maintenance operation; the message gives the required amount.
  * - `defragment-failed`: defragmentation was rolled back; the message gives the cause.
- * - `other-history`: there is no leader, and a member runs that has another history of this cluster.
+ * - `other-history`: there is no leader, and a member with a diverged history of this cluster is running.
  * - `feature-unavailable`: the command requires a cluster feature version that has not been reached.
- * - `stopped`: the member is stopping, or cannot go on.
- * - `not-leader`: only the leader can do it, and this member does not lead.
- * - `not-for-learners`: a learner does not answer this.
- * - `member-urls-invalid`: a peer URL makes no sense.
- * - `not-enough-started`: after the change too few members would be running for a quorum.
+ * - `stopped`: the member is shutting down or has failed.
+ * - `not-leader`: the operation requires the leader, and this member is not the leader.
+ * - `not-for-learners`: learners do not serve this request.
+ * - `member-urls-invalid`: a peer URL is invalid.
+ * - `not-enough-started`: after the change, too few members would be started to form a quorum.
  * - `unhealthy`: too few members are connected for the change to be safe.
  * - `learner-not-ready`: the learner is too far behind to be promoted.
- * - `bad-transferee`: leadership cannot go to that member, at least not now.
+ * - `bad-transferee`: leadership cannot currently be transferred to that member.
  *
  * Applied:
  * - `response-dropped`: the response did not fit in the memory budget.
  *
- * Unknown, it may have been done or still be:
- * - `timed-out`: no outcome within the request timeout.
- * - `transfer-timed-out`: the other member has not taken leadership over yet.
- * - `leader-changed`: leadership moved on before the outcome was known, or is moving just now.
+ * Unknown; the request may have been applied, or may still be:
+ * - `timed-out`: there was no outcome within the request timeout.
+ * - `transfer-timed-out`: the transferee has not become leader yet.
+ * - `leader-changed`: the leader changed before the outcome was known, or a transfer is in progress.
  * - `stopped-waiting`: the member stopped before the outcome was known.
  */
 export type ReplicaErrorCode =
@@ -70,8 +70,8 @@ export class ReplicaError extends Error {
   }
 }
 
-/** A proposal that raft refused; it is in nobody's log. */
-export function refusalError(reason: ProposalRefusal): ReplicaError {
+/** Maps Raft's rejection of a proposal to an error. The proposal is not in any log. */
+export function refusalError(reason: ProposalRejection): ReplicaError {
   switch (reason) {
     case "no-leader":
       return new ReplicaError("no-leader");
@@ -79,7 +79,7 @@ export function refusalError(reason: ProposalRefusal): ReplicaError {
     case "not-leader":
       return new ReplicaError("leader-changed", reason);
     case "conf-change-invalid":
-      // The one change that raft itself finds impossible is to be left without voters.
+      // The only change that passes the replica's checks and is invalid for Raft is removing the last voter.
       return new ReplicaError("not-enough-started");
     case "uncommitted-full":
     case "conf-change-in-flight":
@@ -88,7 +88,7 @@ export function refusalError(reason: ProposalRefusal): ReplicaError {
   }
 }
 
-/** A flush that failed, for one who waited for it: a full disk has refused nothing, what is to be written waits. */
+/** Maps a flush that found the disk full to `timed-out`: the data was not rejected and will be written later. */
 export function fromLateFlush(error: unknown): unknown {
   if (!(error instanceof StorageError) || error.code !== "no-space") return error;
   return new ReplicaError("timed-out", "the disk is full", { cause: error });

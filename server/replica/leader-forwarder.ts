@@ -1,5 +1,5 @@
-// What only the leader can answer, asked at any member: lease times, and the promotion of a learner. A member that
-// does not lead passes the question on, and asks again when leadership moves meanwhile.
+// Handles requests that only the leader can serve: lease renewal, lease TTL and learner promotion. Followers forward
+// them to the leader, and retry if the leader changes.
 import type { Clock } from "../lib/clock.ts";
 import type { RoleState } from "../raft/types.ts";
 import { StateError, type StateErrorCode, stateErrorCodes } from "../state/errors.ts";
@@ -8,33 +8,34 @@ import type { LeaseTime, Lessor } from "./lessor.ts";
 import type { PendingLeaseChanges } from "./pending-lease-changes.ts";
 import type { LeaderRequest, PeerResponse, Transport } from "./transport.ts";
 
-export interface LeaderCallsOptions {
+export interface LeaderForwarderOptions {
   readonly lessor: Lessor;
   readonly transport: Transport;
   readonly clock: Clock;
   readonly timeoutMs: number;
   readonly roleState: () => RoleState;
-  /** Resolves once this member's state is current; undefined when it is. */
+  /** Resolves once a local read is linearizable; undefined if it already is. */
   readonly readBarrier: () => Promise<void> | undefined;
   /** Resolves once a quorum has confirmed the leader, without waiting for apply; undefined for a single member. */
   readonly leadershipBarrier: () => Promise<void> | undefined;
   readonly pendingLeaseChanges: PendingLeaseChanges;
-  /** Promotes a learner, as leader. */
+  /** Promotes a learner. Called only on the leader. */
   readonly promote: (id: bigint) => Promise<void>;
 }
 
-/** How long to wait before the leader is asked again. */
+/** Delay before retrying a request to the leader. */
 const retryMs = 50;
 
-export class LeaderCalls {
-  readonly #options: LeaderCallsOptions;
+export class LeaderForwarder {
+  readonly #options: LeaderForwarderOptions;
 
-  constructor(options: LeaderCallsOptions) {
+  constructor(options: LeaderForwarderOptions) {
     this.#options = options;
   }
 
   /**
-   * Gives a lease its full time again. 0 when there is no such lease.
+   * Renews a lease and returns its TTL in seconds, or 0 if it does not exist.
+   *
    * @throws ReplicaError `no-leader`, `timed-out`
    */
   async renewLease(id: bigint): Promise<number> {
@@ -43,7 +44,8 @@ export class LeaderCalls {
   }
 
   /**
-   * How long a lease has left; undefined when there is no such lease.
+   * Returns a lease's granted and remaining TTL, or undefined if it does not exist.
+   *
    * @throws ReplicaError `no-leader`, `timed-out`
    */
   async leaseTimeToLive(id: bigint): Promise<LeaseTime | undefined> {
@@ -57,7 +59,7 @@ export class LeaderCalls {
     await this.#ask({ kind: "member-promote", id });
   }
 
-  /** Asks whoever leads, until there is an answer or no time left. */
+  /** Sends a request to the current leader, retrying until there is a response or the timeout expires. */
   async #ask(request: LeaderRequest): Promise<PeerResponse> {
     const { clock, transport, roleState } = this.#options;
     const deadlineMs = clock.nowMs() + this.#options.timeoutMs;
@@ -74,7 +76,7 @@ export class LeaderCalls {
     }
   }
 
-  /** Answers a question as leader. Never rejects: a failure is an answer. */
+  /** Handles a request on the leader. Expected errors are returned as a `failed` response. */
   async answer(request: LeaderRequest): Promise<PeerResponse> {
     const { lessor, readBarrier, promote } = this.#options;
     try {
@@ -82,7 +84,7 @@ export class LeaderCalls {
         const ttlSeconds = await lessor.whileRenewing(request.id, () => this.#renew(request.id));
         return { kind: "lease-renewed", ttlSeconds };
       }
-      // Proof that this member still decides comes before every answer: another one may have let the lease end.
+      // Confirm leadership before responding: a newer leader may already have expired the lease.
       await readBarrier();
       if (!lessor.isPrimary) throw new ReplicaError("not-leader");
       switch (request.kind) {
@@ -95,7 +97,7 @@ export class LeaderCalls {
           return { kind: "done" };
       }
     } catch (error) {
-      // Only a member that does not lead is rejected as stalled, and older builds do not know that code.
+      // Only followers reject requests as `stalled`, and older builds do not know that code.
       if (error instanceof ReplicaError && error.code === "stalled") return toFailure(new ReplicaError("not-leader"));
       return toFailure(error);
     }
@@ -112,8 +114,8 @@ export class LeaderCalls {
 }
 
 /**
- * No answer came. A time can be asked for again; a promotion may have happened, and may be told neither as one that was
- * not tried nor made twice.
+ * Maps a transport error to a response. Lease requests are safe to retry. A promotion may have been applied, so it is
+ * reported as `leader-changed` (outcome unknown) and is not retried.
  */
 function unanswered({ kind }: LeaderRequest, error: unknown): ReturnType<typeof toFailure> {
   const failure = toFailure(error);

@@ -1,9 +1,9 @@
-// The leader's half of leases: the clock. It decides when a lease has run out and proposes to revoke it; every member
-// then applies that like any other command. Nothing here is replicated, and a new leader starts with generous times:
-// a lease may live longer than asked for, never shorter.
+// Lease expiry on the leader. The lessor tracks deadlines and proposes a revoke when a lease expires; every member
+// applies that like any other command. Deadlines are not replicated, so a new leader extends all leases: a lease may
+// outlive its TTL, but never expires early.
 //
-// Lease time is this process's monotonic time without the stretches in which the process stood still: keepalives that
-// arrived meanwhile lie unread in the sockets, and a lease must not end because its server did not look.
+// Lease time is the process's monotonic time minus the periods in which the process was paused. Keepalives sent during
+// a pause are still unread in the sockets, and a lease must not expire because of that.
 import type { Clock, Timer } from "../lib/clock.ts";
 import { Heap } from "../lib/heap.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -20,46 +20,46 @@ export interface LessorOptions {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly electionTimeoutMs: number;
-  /** What a lease lives longer than its TTL, as a part of it. Default: a tenth. */
+  /** Fraction of its TTL by which a lease is extended to allow for clock drift. Default: 0.1. */
   readonly slack?: number | undefined;
-  /** Proposes to revoke a lease that ran out, as leader of `term`. Rejects when that did not work out. */
+  /** Proposes revoking an expired lease, as leader of `term`. Rejects if the proposal fails. */
   readonly revoke: (id: bigint, term: number) => Promise<unknown>;
-  /** Proposes to write down how long leases have left. */
+  /** Proposes a checkpoint of the leases' remaining TTLs. */
   readonly checkpoint: (checkpoints: readonly LeaseCheckpoint[]) => Promise<unknown>;
 }
 
-/** What the leader's and a client's clocks may differ in rate, on top of the TTL. */
+/** Tolerated difference between the clock rates of the leader and a client. */
 const slackDefault = 0.1;
 const checkMs = 500;
-/** A check that comes this late says that the process stood still. */
+/** A check that fires this late indicates that the process was paused. */
 const stallMs = 200;
-/** Revokes per check and under way at once: a hundred thousand leases that end together must not crowd out writes. */
+/** Rate limits for revokes, per check and in flight, so that a mass expiry does not starve client writes. */
 const revokesPerCheckMax = 500;
 const revokesPendingMax = 64;
-/** After a revoke that failed, the next try. */
+/** Delay before retrying a failed revoke. */
 const revokeRetryMs = 1000;
-/** The next look while no further revoke may be under way. */
+/** Delay before the next check while the limit of in-flight revokes is reached. */
 const revokesFullMs = 20;
 const checkpointIntervalMs = 5 * 60 * 1000;
 const checkpointsPerCommandMax = 1000;
 
-/** A revoke that is due, or a renewed lease whose place is looked up, costs about a microsecond. */
+/** Maximum heap operations per check. Each costs about a microsecond. */
 const looksPerCheckMax = 5000;
 
-/** When a lease ends, in lease time. */
+/** The deadline of a lease, in lease time. */
 interface LeaseEnd {
   readonly id: bigint;
-  /** What clients and the next leader are told. */
+  /** The deadline reported to clients and used for checkpoints. */
   promisedMs: number;
-  /** The same with the slack on top: not before then is it revoked. */
+  /** `promisedMs` plus the slack. The lease is not revoked before this. */
   endMs: number;
-  /** Where it stands among the others: at `endMs` or, since a renewal need not move it at once, before. */
+  /** The key in the heap: `endMs` or earlier, because renewals update the heap lazily. */
   rankMs: number;
 }
 
 export interface LeaseTime {
   readonly grantedTtlSeconds: number;
-  /** Whole seconds left, 0 when it is about to be revoked. */
+  /** Remaining TTL, rounded down. 0 if the lease is about to be revoked. */
   readonly remainingSeconds: number;
 }
 
@@ -67,26 +67,26 @@ export class Lessor {
   readonly #options: LessorOptions;
   readonly #renewed: Counter;
   readonly #expired: Counter;
-  /** When each lease ends. Empty unless this member leads. */
+  /** The deadline of each lease. Empty except on the leader. */
   readonly #ends = new Map<bigint, LeaseEnd>();
-  /** The same by `rankMs`, which says when to look at one again. */
+  /** The same deadlines, ordered by `rankMs`. */
   readonly #order = new Heap<LeaseEnd>();
-  /** Leases whose revoke is proposed and may still be applied: they are as good as gone. */
+  /** Leases with a proposed revoke that may still be applied. They cannot be renewed. */
   readonly #revoking = new Set<bigint>();
   /**
-   * Leases for which less than their full time was proposed to be written down, with a number for each time. Whether
-   * that was applied yet or not, the next leader is to count from it, unless the full time is written down again.
+   * Leases with a proposed checkpoint below their full TTL, mapped to a sequence number of that checkpoint. Whether or
+   * not it has been applied yet, the next leader may use it until the full TTL is checkpointed again.
    */
   readonly #shortened = new Map<bigint, number>();
   #shortenedLast = 0;
   /** The number of renewals in progress, by lease ID. */
   readonly #renewals = new Map<bigint, number>();
-  /** The term that this member was elected in, and the one that it decides about leases in. */
+  /** The term in which this member was elected, and the term in which it is the primary lessor. */
   #electedTerm: number | undefined;
   #leaderTerm: number | undefined;
   #stalledMs = 0;
   #timer: Timer | undefined;
-  /** When the timer should fire, by the process's time. */
+  /** When the timer is due, in process time. */
   #dueMs = Number.POSITIVE_INFINITY;
   #nextCheckpointMs = 0;
   #isClosed = false;
@@ -109,14 +109,14 @@ export class Lessor {
   }
 
   /**
-   * Entries up to one of `term` were applied. Only with an entry of its own term behind it does a leader know what the
-   * ones before it promised: until then leases stand as they were, and it must neither renew nor end any.
+   * Called with the term of the last applied entry. A leader becomes primary only after applying an entry of its own
+   * term. Until then its lease state may be incomplete, so it must neither renew nor expire leases.
    */
   onApplied(term: number): void {
     if (this.#leaderTerm === undefined && term === this.#electedTerm) this.#promote(term);
   }
 
-  /** Starts every lease anew: with what was left at its last checkpoint, and an election's time on top. */
+  /** Restarts every lease with the remaining TTL of its last checkpoint, plus one election timeout. */
   #promote(term: number): void {
     this.#leaderTerm = term;
     for (const { id, remainingTtlSeconds } of this.#options.leases.list()) {
@@ -126,9 +126,10 @@ export class Lessor {
     this.#schedule();
   }
 
-  /** Lets a lease live for `ttlSeconds` from now by any clock that is not too far off, and `extraMs` longer. */
+  /** Sets a lease's deadline to `ttlSeconds` plus `extraMs` from now, plus the slack. */
   #extend(id: bigint, ttlSeconds: number, extraMs = 0): void {
-    // A renewal may be the first thing that is handled after a stall: noticed later, it would be added to the lease.
+    // A renewal may be the first event after a pause. If the pause were detected later, it would be added to this
+    // deadline.
     this.#noteStall();
     const promisedMs = this.#nowMs + extraMs + ttlSeconds * 1000;
     const endMs = promisedMs + ttlSeconds * 1000 * (this.#options.slack ?? slackDefault);
@@ -141,7 +142,8 @@ export class Lessor {
     }
     known.promisedMs = promisedMs;
     known.endMs = endMs;
-    // Most renewals only put the end off. Moving it can wait until the old end has come, when most are put off again.
+    // A later deadline updates the heap lazily, when the old one is reached. By then most leases have been renewed
+    // again.
     if (endMs < known.rankMs) this.#rank(known);
   }
 
@@ -167,7 +169,7 @@ export class Lessor {
     this.#dueMs = Number.POSITIVE_INFINITY;
   }
 
-  /** Follows what was applied. */
+  /** Tracks applied grants and revokes. */
   onResult(result: CommandResult): void {
     if (this.#leaderTerm === undefined) return;
     if (result.kind === "lease-grant") {
@@ -181,14 +183,15 @@ export class Lessor {
     }
   }
 
-  /** Whether this member decides about leases. */
+  /** Whether this member is responsible for renewing and expiring leases. */
   get isPrimary(): boolean {
     return this.#leaderTerm !== undefined;
   }
 
   /**
-   * Keeps a lease from expiring while `renewal` runs, and restarts its TTL afterwards even if the renewal failed: the
-   * client was alive and waiting for this member. Extending a lease is always safe; only promising it needs a quorum.
+   * Keeps a lease from expiring while `renewal` runs, and restarts its TTL afterwards even if the renewal failed,
+   * because the client was alive and waiting for this member. Extending a lease is always safe; only confirming the
+   * extension to the client requires a quorum.
    */
   async whileRenewing<T>(id: bigint, renewal: () => Promise<T>): Promise<T> {
     this.#renewals.set(id, (this.#renewals.get(id) ?? 0) + 1);
@@ -206,9 +209,10 @@ export class Lessor {
   }
 
   /**
-   * Gives a lease its full time again, counted from now. The caller has made sure since it got the request that this
-   * member still leads. Undefined when there is no such lease, or its end was decided already.
-   * @throws ReplicaError `not-leader` when leadership went meanwhile, and what proposing a checkpoint may throw.
+   * Resets a lease to its full TTL. The caller must have confirmed leadership after receiving the request. Returns
+   * undefined if the lease does not exist or is being revoked.
+   *
+   * @throws ReplicaError `not-leader` if leadership was lost meanwhile, or any error from proposing a checkpoint.
    */
   async renew(id: bigint): Promise<{ readonly ttlSeconds: number } | undefined> {
     const term = this.#leaderTerm;
@@ -218,11 +222,11 @@ export class Lessor {
     this.#extend(id, ttlSeconds);
     if (this.#isShort(lease)) {
       const shortened = this.#shortened.get(id);
-      // The next leader counts from the last checkpoint. Before the full time is promised, it must say so.
+      // The next leader resumes from the last checkpoint, so checkpoint the full TTL before confirming it.
       await this.#options.checkpoint([{ id, remainingTtlSeconds: ttlSeconds }]);
       if (this.#leaderTerm !== term) throw new ReplicaError("not-leader");
       if (this.#renewable(id) === undefined) return undefined;
-      // What was proposed before the full time stands before it in the log; what came since does not.
+      // Only checkpoints proposed before this one are superseded by it.
       if (this.#shortened.get(id) === shortened) this.#shortened.delete(id);
       this.#extend(id, ttlSeconds);
     }
@@ -231,8 +235,8 @@ export class Lessor {
   }
 
   /**
-   * The same without waiting: the lease's time, or 0 when there is no such lease or its end was decided already.
-   * Undefined, and nothing is done, where {@link Lessor.renew} would have to propose a checkpoint.
+   * Synchronous variant of {@link Lessor.renew}. Returns the TTL, or 0 if the lease does not exist or is being revoked.
+   * Returns undefined, without any effect, if the renewal requires a checkpoint.
    */
   renewAtOnce(id: bigint): number | undefined {
     const lease = this.#renewable(id);
@@ -243,7 +247,7 @@ export class Lessor {
     return lease.ttlSeconds;
   }
 
-  /** Whether the next leader may find less than the full time written down. */
+  /** Whether the next leader may find a checkpoint below the full TTL. */
   #isShort({ id, ttlSeconds, remainingTtlSeconds }: Lease): boolean {
     return remainingTtlSeconds !== ttlSeconds || (this.#shortened.size > 0 && this.#shortened.has(id));
   }
@@ -254,12 +258,12 @@ export class Lessor {
     return this.#options.leases.get(id);
   }
 
-  /** Whether there may be leases whose time has run out: they are gone within moments. */
+  /** Whether any lease may have expired without having been revoked yet. */
   get hasEnded(): boolean {
     return this.#revoking.size > 0 || (this.#order.peek()?.rank ?? Number.POSITIVE_INFINITY) <= this.#nowMs;
   }
 
-  /** Ids of all leases, those that end first in front. */
+  /** Returns the IDs of all leases, earliest deadline first. */
   listByEnd(): bigint[] {
     const endOf = (id: bigint): number => this.#ends.get(id)?.endMs ?? 0;
     return [...this.#options.leases.list()].map(({ id }) => id).sort((a, b) => endOf(a) - endOf(b));
@@ -276,7 +280,7 @@ export class Lessor {
     return Math.max(0, Math.min(remainingMs, ttlSeconds * 1000));
   }
 
-  /** Sets the timer to the next end, or to a moment before, since a process that stands still must be noticed. */
+  /** Sets the timer to the next deadline, but at most `checkMs` ahead, so that process pauses are detected. */
   #schedule(): void {
     this.#noteStall();
     const next = this.#order.peek();
@@ -288,14 +292,17 @@ export class Lessor {
     this.#timer = this.#options.clock.setTimer(delayMs, () => this.#check());
   }
 
-  /** To be called before lease time is used, or the timer set: what is handled first after a stall need not be the timer. */
+  /**
+   * Detects a process pause. Call before reading lease time or setting the timer, since any event may run first after a
+   * pause.
+   */
   #noteStall(): void {
     const nowMs = this.#options.clock.nowMs();
     const lateMs = nowMs - this.#dueMs;
     if (lateMs <= stallMs) return;
     this.#dueMs = nowMs;
     this.#stalledMs += lateMs;
-    this.#options.logger.log("warn", "the process stood still; leases are extended by as much", { lateMs });
+    this.#options.logger.log("warn", "process was paused; extending leases by the pause duration", { lateMs });
   }
 
   #check(): void {
@@ -310,7 +317,7 @@ export class Lessor {
   #revokeEnded(): void {
     const nowMs = this.#nowMs;
     let revokes = 0;
-    for (let looks = 0; looks < looksPerCheckMax && this.#revoking.size < revokesPendingMax; looks++) {
+    for (let samples = 0; samples < looksPerCheckMax && this.#revoking.size < revokesPendingMax; samples++) {
       const next = this.#order.peek();
       if (next === undefined || next.rank > nowMs) return;
       const end = next.item;
@@ -318,8 +325,8 @@ export class Lessor {
         this.#rank(end);
         continue;
       }
-      // Its client has revoked it, and its many keys are still being deleted. A second revoke could come behind a new lease
-      // of the same id, and end that one.
+      // A client has revoked the lease, and its keys are still being deleted. A second revoke could be applied after a
+      // new grant of the same ID, and revoke that lease.
       if (!this.#options.leases.has(end.id)) {
         this.#forget(end);
         continue;
@@ -330,7 +337,7 @@ export class Lessor {
         continue;
       }
       if (revokes++ === revokesPerCheckMax) return;
-      // Should the revoke fail, the next try is due then.
+      // Schedule the retry in case the revoke fails.
       end.endMs = nowMs + revokeRetryMs;
       this.#rank(end);
       if (!this.#revoking.has(end.id)) this.#revoke(end.id, this.#leaderTerm as number);
@@ -338,8 +345,8 @@ export class Lessor {
   }
 
   /**
-   * Without an answer the revoke is still in this leader's log and will be applied sooner or later: until then the lease
-   * must not be renewed, nor be revoked a second time. Only what was refused for certain is tried again.
+   * A revoke that timed out is still in this leader's log and will eventually be applied. Until then the lease must be
+   * neither renewed nor revoked again. Only a definite rejection is retried.
    */
   #revoke(id: bigint, term: number): void {
     this.#revoking.add(id);
@@ -348,26 +355,26 @@ export class Lessor {
       if (this.#leaderTerm === term) this.#revoking.delete(id);
     };
     const work = this.#options.revoke(id, term).then(settle, (error: unknown) => {
-      // Nothing else than a refusal can be meant as long as this member leads in that term: its log only grows.
+      // While this member leads this term its log only grows, so any error other than a timeout is a definite
+      // rejection.
       if (!(error instanceof ReplicaError) || error.code !== "timed-out") settle();
       throw error;
     });
-    this.#tryInBackground(work, "revoking an expired lease");
+    this.#tryInBackground(work, "revoke an expired lease");
   }
 
-  /** Writes down what long leases have left, so that leader changes do not renew them for ever. */
+  /** Checkpoints the remaining TTL of long leases, so that repeated leader changes cannot extend them forever. */
   #checkpointLong(): void {
     const nowMs = this.#nowMs;
     if (nowMs < this.#nextCheckpointMs) return;
     this.#nextCheckpointMs = nowMs + checkpointIntervalMs;
     let checkpoints: LeaseCheckpoint[] = [];
     const send = (): void => {
-      if (checkpoints.length > 0)
-        this.#tryInBackground(this.#options.checkpoint(checkpoints), "writing down lease times");
+      if (checkpoints.length > 0) this.#tryInBackground(this.#options.checkpoint(checkpoints), "checkpoint leases");
       checkpoints = [];
     };
     for (const lease of this.#options.leases.list()) {
-      // Rounded up: no leader change may make a lease shorter.
+      // Round up, so that a leader change never shortens a lease.
       const remainingTtlSeconds = Math.ceil(this.#remainingMs(lease) / 1000);
       if (remainingTtlSeconds * 1000 < checkpointIntervalMs) continue;
       checkpoints.push({ id: lease.id, remainingTtlSeconds });
@@ -379,8 +386,8 @@ export class Lessor {
 
   #tryInBackground(work: Promise<unknown>, what: string): void {
     work.catch((error: unknown) => {
-      // It is tried again in time, by this leader or the next one.
-      if (!this.#isClosed) this.#options.logger.log("warn", `${what} failed`, { error: String(error) });
+      // This leader or the next one retries later.
+      if (!this.#isClosed) this.#options.logger.log("warn", `failed to ${what}`, { error: String(error) });
     });
   }
 

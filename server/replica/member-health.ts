@@ -1,5 +1,6 @@
-// Watches this member's storage and acts when it is full or stalled: reports it, gives leadership to a healthier member, and
-// raises the cluster's NOSPACE alarm if the other members cannot carry on alone. See "Full and stalled disks" in DESIGN.md.
+// Monitors this member's storage. If it is full or stalled, reports that, transfers leadership to a healthier member,
+// and raises the cluster's NOSPACE alarm if the other members cannot continue alone. See "Full and stalled disks" in
+// DESIGN.md.
 import type { Timer } from "../lib/clock.ts";
 import type { Gauge } from "../lib/metrics.ts";
 import type { RawNode } from "../raft/raw-node.ts";
@@ -32,15 +33,20 @@ interface Condition {
 type Peer = Condition & { readonly id: bigint };
 
 const checkIntervalMs = 250;
-/** A stall lasts three election timeouts, and at least this long. Requests time out after five seconds and two elections. */
+/**
+ * Minimum duration of a stall, which is otherwise three election timeouts. It must be shorter than the request timeout.
+ */
 const minStallMs = 3000;
-/** For this long after a stall, a member is not given leadership. Members that stall in turn do not pass it around. */
+/**
+ * A member declines leadership for this long after a stall, so that leadership does not bounce between stalling
+ * members.
+ */
 const quarantineMs = 60_000;
 const probeIntervalMs = 1000;
-/** A transfer that fails holds writes for an election timeout, so the next attempt waits for this many. */
+/** A failed transfer blocks writes for one election timeout, so the next attempt waits this many election timeouts. */
 const transferRetryElections = 5;
 
-/** Leadership moves only to a lower value. */
+/** Leadership is transferred only to a member with a lower severity. */
 const severityOf = ({ isFull, isStalled }: Condition): number => (isStalled ? 2 : Number(isFull));
 
 const stallTexts: { readonly [S in Stall]: string } = {
@@ -74,7 +80,7 @@ export class MemberHealth {
     this.#stalledGauge.set(0);
   }
 
-  /** A sentence that says how storage has stalled; undefined if it has not. */
+  /** Describes how storage has stalled; undefined if it has not. */
   get stall(): string | undefined {
     return this.#stall === undefined ? undefined : `storage stalled: ${stallTexts[this.#stall]}`;
   }
@@ -89,7 +95,7 @@ export class MemberHealth {
     return this.diskSpace.isFull && this.#canOthersWrite;
   }
 
-  /** A sentence that says that the disk is full; undefined if it is not. */
+  /** Describes the full disk; undefined if it is not full. */
   get diskProblem(): string | undefined {
     return this.diskSpace.isFull ? "disk full: this member rejects requests that add data" : undefined;
   }
@@ -138,7 +144,7 @@ export class MemberHealth {
     else logger.log("error", `${this.stall}; check the disk`);
   }
 
-  /** Runs a task unless it is running or ran a moment ago. The next check retries it if it is still needed. */
+  /** Runs a task unless it is already running or ran recently. The next check retries it if it is still needed. */
   #run(task: "transfer" | "alarm", work: () => Promise<void>): void {
     const { clock, logger, electionTimeoutMs, onFailed } = this.#options;
     if (clock.nowMs() < this.#nextRunMs[task]) return;
@@ -182,7 +188,10 @@ export class MemberHealth {
     this.#lastTransferee = undefined;
   }
 
-  /** The replicated alarm stops writes everywhere. One full disk must not do that to a cluster that can tolerate a failure. */
+  /**
+   * The replicated alarm stops writes on all members, so it is raised only if the members with free space lack a
+   * quorum.
+   */
   async #updateAlarm(status: Status): Promise<void> {
     const peers = this.diskSpace.isFull ? await this.#probeVoters(status) : [];
     if (this.#isClosed) return;
@@ -192,7 +201,7 @@ export class MemberHealth {
     else await this.#spaceAlarm.clear();
   }
 
-  /** The other voters that respond within an election timeout. */
+  /** Returns the health of the other voters that respond within an election timeout. */
   async #probeVoters({ id: ownId, confState }: Status): Promise<readonly Peer[]> {
     const { clock, transport, electionTimeoutMs } = this.#options;
     const peers: Peer[] = [];

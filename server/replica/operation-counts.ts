@@ -1,4 +1,4 @@
-// Counts what commands did to keys, as this member applied them.
+// Updates the `etcd_mvcc_*_total` counters for applied commands.
 import type { Counter, Metrics } from "../lib/metrics.ts";
 import type { CommandResult, OperationResult } from "../state/outcome.ts";
 

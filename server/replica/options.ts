@@ -1,4 +1,4 @@
-// What a replica is made of and set to, and the kinds of commands it takes.
+// The replica's dependencies and settings, and the command types that it accepts.
 import type { Clock } from "../lib/clock.ts";
 import type { Disk } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
@@ -10,9 +10,9 @@ import type { Command, MembershipCommand } from "../state/command.ts";
 import type { AppliedBatch } from "../state/mvcc/events.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import type { Backend } from "../storage/backend.ts";
-import type { LogStore } from "../wal/log-store.ts";
 import type { SnapshotStore } from "../wal/snapshot-store.ts";
-import type { UpkeepTimes } from "./maintenance/maintenance-intervals.ts";
+import type { Wal } from "../wal/wal.ts";
+import type { MaintenanceIntervals } from "./maintenance/maintenance-intervals.ts";
 import type { ReceivedSnapshot } from "./snapshot/snapshotter.ts";
 import type { PeerAddress, Transport } from "./transport.ts";
 
@@ -26,21 +26,21 @@ export interface ReplicaMemory {
 }
 
 export interface ReplicaOptions {
-  /** Default: each part's own limit, and none for responses. */
+  /** Default: each component's own limit, and no limit for responses. */
   readonly memory?: ReplicaMemory | undefined;
   readonly memberId: bigint;
-  /** The membership as of the applied index, or of `unfinished`. */
+  /** Raft configuration at the applied index, or that of `unfinished`. */
   readonly confState: ConfState;
-  /** Where to find other members before the state says who they are: a new one starts with nothing. */
+  /** Peer addresses to use while the member list is empty, as on a member that has just joined. */
   readonly initialPeers: readonly PeerAddress[];
   readonly machine: StateMachine;
   readonly backend: Backend;
-  readonly log: LogStore;
+  readonly log: Wal;
   readonly disk: Disk;
   /** The member's directory on the data volume. */
-  readonly folder: string;
+  readonly dir: string;
   readonly snapshots: SnapshotStore;
-  /** The snapshot that the log begins with, where an earlier life did not come to install it. */
+  /** A snapshot that was received but not installed before the restart. The WAL starts from it. */
   readonly unfinished: ReceivedSnapshot | undefined;
   readonly transport: Transport;
   readonly clock: Clock;
@@ -49,37 +49,37 @@ export interface ReplicaOptions {
   readonly metrics: Metrics;
   readonly heartbeatIntervalMs: number;
   readonly electionTimeoutMs: number;
-  /** What a lease lives longer than its TTL, for clocks that run apart, as a part of it. Default: a tenth. */
+  /** Fraction of its TTL by which a lease is extended to allow for clock drift. Default: 0.1. */
   readonly leaseSlack?: number;
-  /** Largest command that is taken, in bytes. */
-  readonly requestBytesMax: number;
-  /** Bytes that the store may use; 0 or less for no limit. */
+  /** Maximum size of a command, in bytes. */
+  readonly maxRequestBytes: number;
+  /** Maximum size of the store, in bytes; 0 or less for no limit. */
   readonly quotaBytes: number;
-  /** Entries kept in the log behind the last flush, for followers that fall behind. */
+  /** Number of entries before the last flush that the WAL retains for lagging followers. */
   readonly catchUpEntries: number;
-  /** Commands that take this long to apply are reported. Default: 100. */
+  /** A warning is logged if a command takes this long to apply. Default: 100. */
   readonly slowApplyMs?: number;
-  /** Refuse changes of membership that could cost the quorum. */
+  /** Rejects membership changes that could cause a loss of quorum. */
   readonly strictReconfigCheck: boolean;
-  /** Ask whether an election can be won before starting one. */
+  /** Enables Raft's Pre-Vote. */
   readonly preVote: boolean;
-  /** When the store is compared and looked through; by default as in maintenance.ts. */
-  readonly upkeepTimes?: UpkeepTimes;
-  /** How long a login counts after its last use on this member. */
+  /** Default: the `maintenanceIntervals` constant. */
+  readonly maintenanceIntervals?: MaintenanceIntervals;
+  /** How long a simple token stays valid after its last use on this member. */
   readonly authTokenTtlMs: number;
-  /** Whether a member runs that has another history of this cluster. */
+  /** Whether a member with a diverged history of this cluster is running. */
   readonly meetsOtherHistory: () => boolean;
-  /** Called with every batch of changes, in order, before whoever made them is answered. */
+  /** Called in order with the events of each applied command, before its proposer gets the response. */
   readonly onEvents: (batch: AppliedBatch) => void;
   readonly onRoleState: (state: RoleState) => void;
-  /** Called when a snapshot has taken the place of the state, before anybody reads it. */
+  /** Called when a snapshot has replaced the state, before any request reads the new state. */
   readonly onStateReplaced: () => void;
-  /** Called once when this member was removed from its cluster; it should stop. */
+  /** Called when this member has been removed from its cluster. It should then stop. */
   readonly onRemoved: () => void;
-  /** Called once when this member cannot go on; the process must stop. */
+  /** Called once on a fatal error. The process must exit. */
   readonly onFailed: (error: unknown) => void;
 }
 
-/** Commands whose request is logged as it came over the wire. */
+/** Commands that are stored in the log in the wire format of their request. */
 export type WireCommand = Extract<Command, { kind: "put" | "delete-range" | "txn" | "compact" }>;
 export type InternalCommand = Exclude<Command, WireCommand | MembershipCommand>;

@@ -1,6 +1,6 @@
 // Dispatches messages, requests and connection events from other members to the parts of the replica.
 import type { RawNode } from "../raft/raw-node.ts";
-import type { LeaderCalls } from "./leader-forwarder.ts";
+import type { LeaderForwarder } from "./leader-forwarder.ts";
 import type { CorruptionChecks } from "./maintenance/corruption-checks.ts";
 import type { MemberHealth } from "./member-health.ts";
 import type { MembershipChanges } from "./membership/changes.ts";
@@ -15,7 +15,7 @@ export interface PeerHandlerOptions {
   readonly readyLoop: ReadyLoop;
   readonly route: ProposalRoute;
   readonly membership: MembershipChanges;
-  readonly leaderCalls: LeaderCalls;
+  readonly leaderForwarder: LeaderForwarder;
   readonly health: MemberHealth;
   readonly checks: CorruptionChecks;
   readonly snapshotter: Snapshotter;
@@ -41,7 +41,7 @@ export function createPeerHandler(options: PeerHandlerOptions): PeerHandler {
     onRequest: async (request) => {
       if (request.kind === "health") return options.health.answerProbe();
       if (request.kind === "snapshot-offer") return snapshotter.answerOffer();
-      return "revision" in request ? options.checks.answer(request) : options.leaderCalls.answer(request);
+      return "revision" in request ? options.checks.answer(request) : options.leaderForwarder.answer(request);
     },
     openSnapshot: (message) => snapshotter.openIncoming(message),
     onSnapshot: (message, file) => {
@@ -56,6 +56,6 @@ export function createPeerHandler(options: PeerHandlerOptions): PeerHandler {
     },
     onConnected: (id) => options.route.onConnected(id),
     onRemoved: options.onRemoved,
-    isDismissed: (id) => options.membership.isDismissed(id),
+    isRemoved: (id) => options.membership.isRemoved(id),
   };
 }

@@ -4,7 +4,7 @@ import type { Entry, RoleState } from "../raft/types.ts";
 import { decodeEnvelope, isGrantOrRevoke } from "../state/command-codec.ts";
 
 export class PendingLeaseChanges {
-  /** The index of the last such entry by lease ID, in ascending order of index. */
+  /** The index of each lease's last pending grant or revoke, in ascending order. */
   readonly #indexes = new Map<bigint, number>();
   #isLeader = false;
 
@@ -22,7 +22,7 @@ export class PendingLeaseChanges {
     for (const { kind, data, index } of entries) {
       if (kind !== "normal" || !isGrantOrRevoke(data)) continue;
       const { command } = decodeEnvelope(data);
-      // An expiry is the lessor's own decision, which it honours before the entry is applied.
+      // Skip expiries: the lessor proposed them, and already rejects renewals of those leases.
       if (command.kind !== "lease-grant" && (command.kind !== "lease-revoke" || command.expiry !== undefined)) continue;
       this.#indexes.delete(command.id);
       this.#indexes.set(command.id, index);

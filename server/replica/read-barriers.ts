@@ -1,4 +1,4 @@
-// The two things that a request can wait for before it is served: a current state, or only a confirmed leader.
+// The two barriers that a request can wait for: a linearizable state, or only confirmed leadership.
 import type { ReadState } from "../raft/ready.ts";
 import { ReadIndex, type ReadIndexOptions } from "./read-index.ts";
 

@@ -1,5 +1,5 @@
-// Lets a read wait until the state of this member is as new as anything acknowledged anywhere when the read began
-// (Raft dissertation §6.4). Reads of one turn share one round trip to a quorum.
+// Implements linearizable reads: waits until this member has applied every write that was acknowledged before the read
+// started (Raft dissertation §6.4). Reads in the same event loop turn share one round trip to a quorum.
 import type { Clock, Timer } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import type { Counter, Metrics } from "../lib/metrics.ts";
@@ -14,32 +14,32 @@ export interface ReadIndexOptions {
   readonly timeoutMs: number;
   readonly appliedIndex: () => number;
   /**
-   * Whether this member alone decides: it leads, has applied an entry of its term, and is the only voter. Then nobody
-   * else can have acknowledged anything, and what it acknowledged it has applied.
+   * Whether this member is the leader and only member, and has applied an entry of its term. Every acknowledged write
+   * has then been applied here, so reads need no round trip.
    */
   readonly leadsAlone: () => boolean;
-  /** Asks for a turn of the ready loop, which calls {@link ReadIndex.request}. */
+  /** Schedules an iteration of the ready loop, which calls {@link ReadIndex.request}. */
   readonly schedule: () => void;
 }
 
-/** Reads that share a fate. */
+/** Reads that share one ReadIndex request. */
 interface Batch {
   readonly deferred: Deferred<void>;
   readonly deadlineMs: number;
 }
 
-/** How long a request may go unanswered before another is sent, as etcd does. */
+/** Time before an unanswered request is retried, as in etcd. */
 const retryMs = 500;
 
 export class ReadIndex {
   readonly #options: ReadIndexOptions;
   readonly #slow: Counter;
   readonly #failed: Counter;
-  /** Reads that no request was sent for yet. */
+  /** Reads for which no request has been sent yet. */
   #unrequested: Batch | undefined;
-  /** By the id of the newest request for them. */
+  /** Reads that wait for a response, keyed by the ID of their latest request. */
   readonly #requested = new Map<number, Batch>();
-  /** Confirmed reads, by the index they wait for. */
+  /** Confirmed reads that wait for their index to be applied. */
   #confirmed: { readonly index: number; readonly batch: Batch }[] = [];
   #timer: Timer | undefined;
   #isClosed = false;
@@ -51,7 +51,8 @@ export class ReadIndex {
   }
 
   /**
-   * Resolves once a read of this member's state is current. Undefined when it is already, which saves a turn.
+   * Resolves once a local read is linearizable. Returns undefined if it already is, which avoids an await.
+   *
    * @throws ReplicaError `timed-out`, `stopped`
    */
   barrier(): Promise<void> | undefined {
@@ -66,12 +67,12 @@ export class ReadIndex {
     return this.#unrequested.deferred.promise;
   }
 
-  /** Sends a request for the reads that came since the last one. Called when the ready loop takes its turn. */
+  /** Sends one request for all reads that arrived since the last one. Called by the ready loop. */
   request(): void {
     const batch = this.#unrequested;
     if (batch === undefined) return;
     const outcome = this.#options.node.readIndex();
-    // Without a leader the reads wait for one; the timer asks again.
+    // Without a leader, the reads keep waiting and the timer retries.
     if (outcome.kind === "refused") return;
     this.#unrequested = undefined;
     this.#requested.set(outcome.id, batch);
@@ -95,7 +96,7 @@ export class ReadIndex {
     for (const { batch } of ready) batch.deferred.resolve();
   }
 
-  /** A request under a new id: an answer to the old one must not count for it. */
+  /** Retries a batch under a new request ID. A late response to the old ID is ignored. */
   #requestAgain(batch: Batch): void {
     const joined = this.#unrequested;
     if (joined === undefined) this.#unrequested = batch;

@@ -1,49 +1,49 @@
-// Drives raft: takes what it has ready and sees that each part gets done in the order its contract asks for. What may
-// leave at once leaves at once; what promises durability leaves after the save it depends on; committed entries go to
-// the apply loop. One turn of the event loop's requests become one save.
+// Drives Raft: takes each `Ready` and processes it in the order that the contract requires. Messages that depend on a
+// save are sent once it is durable, all others immediately, and committed entries go to the apply loop. The proposals
+// of one event loop turn are batched into one save.
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Message, ProposeMessage, SnapshotMessage } from "../raft/message.ts";
-import { queuePromise } from "../raft/messages-after-append.ts";
+import { queueAfterAppend } from "../raft/messages-after-append.ts";
 import type { RawNode } from "../raft/raw-node.ts";
-import type { ForwardRefusal, ReadState, Save } from "../raft/ready.ts";
+import type { ForwardRejection, ReadState, Save } from "../raft/ready.ts";
 import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
-import type { LogStore } from "../wal/log-store.ts";
+import type { Wal } from "../wal/wal.ts";
 import type { Transport } from "./transport.ts";
 
 export interface ReadyLoopOptions {
   readonly node: RawNode;
-  readonly log: Pick<LogStore, "save">;
+  readonly log: Pick<Wal, "save">;
   readonly transport: Transport;
   readonly clock: Clock;
-  /** One tick of raft's time, in milliseconds. */
+  /** Duration of a Raft tick, in milliseconds. */
   readonly tickMs: number;
-  /** Called before a turn's output is taken: the last moment to put something into it. */
+  /** Called just before `Ready` is taken, so that pending input can be included in it. */
   readonly beforeReady: () => void;
-  /** A member is to get a snapshot instead of entries. */
+  /** Called when a follower needs a snapshot instead of entries. */
   readonly onSnapshotMessage: (message: SnapshotMessage) => void;
-  /** The log begins with this snapshot, durably: its state is to take the place of what is here. */
+  /** Called once the WAL durably starts from this snapshot, which must now replace the state. */
   readonly installSnapshot: (snapshot: SnapshotMeta) => void;
   readonly onRoleState: (state: RoleState) => void;
-  /** Entries were added to the log. They are neither durable nor committed yet. */
+  /** Called when entries are appended to the log. They are not yet durable or committed. */
   readonly onAppended: (entries: readonly Entry[]) => void;
   readonly onCommitted: (entries: readonly Entry[], commit: number) => void;
   readonly onReadStates: (states: readonly ReadState[]) => void;
-  /** Proposals leave for the leader. */
+  /** Called when proposals are sent to the leader. */
   readonly onForwarded: (message: ProposeMessage) => void;
-  readonly onRefusals: (refusals: readonly ForwardRefusal[]) => void;
+  readonly onRefusals: (refusals: readonly ForwardRejection[]) => void;
 }
 
 /**
- * How long a commit index may wait for an append to travel with, for members whose clients wait for nothing. Under load
- * the next append is quicker.
+ * How long a commit index may wait to be piggybacked on an append, for followers that are not waiting for it. Under
+ * load, the next append comes sooner.
  */
 const commitDelayMs = 1;
 
 export class ReadyLoop {
   readonly #options: ReadyLoopOptions;
-  /** Messages that wait for their save, oldest first. */
-  readonly #promises: { readonly saveId: number; readonly messages: readonly Message[] }[] = [];
-  /** A snapshot that the log is to begin with, and the save that says so. */
+  /** Messages that wait for their save to be durable, oldest first. */
+  readonly #messagesAfterAppend: { readonly saveId: number; readonly messages: readonly Message[] }[] = [];
+  /** A snapshot that waits for its save to be durable. */
   #beginning: { readonly saveId: number; readonly snapshot: SnapshotMeta } | undefined;
   #isScheduled = false;
   #timer: Timer | undefined;
@@ -66,7 +66,10 @@ export class ReadyLoop {
     this.run();
   }
 
-  /** Runs once the input of this turn is in: many proposals share one save, many reads one round trip. */
+  /**
+   * Schedules a run after this event loop turn's input, which batches proposals into one save and reads into one round
+   * trip.
+   */
   schedule(): void {
     if (this.#isScheduled || this.#isClosed) return;
     this.#isScheduled = true;
@@ -76,12 +79,12 @@ export class ReadyLoop {
     });
   }
 
-  /** To be called with the id of a save that is durable. */
+  /** Call when save `saveId` is durable. */
   onSaved(saveId: number): void {
     if (this.#isClosed) return;
     const due: Message[] = [];
-    while ((this.#promises[0]?.saveId ?? Number.POSITIVE_INFINITY) <= saveId) {
-      for (const message of this.#promises.shift()?.messages ?? []) queuePromise(due, message);
+    while ((this.#messagesAfterAppend[0]?.saveId ?? Number.POSITIVE_INFINITY) <= saveId) {
+      for (const message of this.#messagesAfterAppend.shift()?.messages ?? []) queueAfterAppend(due, message);
     }
     if (due.length > 0) this.#send(due);
     const beginning = this.#beginning;
@@ -109,7 +112,7 @@ export class ReadyLoop {
     if (this.#commitTimer === undefined) this.#watchHeldCommit();
   }
 
-  /** Sees that members hear of a commit index even if nothing else is sent to them. */
+  /** Ensures that followers receive a held commit index even if no append follows. */
   #watchHeldCommit(): void {
     const { node, clock } = this.#options;
     const held = node.heldCommit;
@@ -135,7 +138,7 @@ export class ReadyLoop {
 
   #save(save: Save): void {
     const { id: saveId, messagesAfter, snapshot } = save;
-    if (messagesAfter.length > 0) this.#promises.push({ saveId, messages: messagesAfter });
+    if (messagesAfter.length > 0) this.#messagesAfterAppend.push({ saveId, messages: messagesAfter });
     if (snapshot !== undefined) this.#beginning = { saveId, snapshot };
     this.#options.onAppended(save.entries);
     this.#options.log.save(save);

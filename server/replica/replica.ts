@@ -1,5 +1,5 @@
-// One member of the replicated state machine: puts the parts of this folder together and offers what services need.
-// It decides nothing itself; each duty has a file of its own.
+// One replica of the replicated state machine. Wires up the components in this directory and exposes the operations
+// that the services use. The logic is in the components.
 import type { Counter, Gauge } from "../lib/metrics.ts";
 import { RawNode } from "../raft/raw-node.ts";
 import type { Entry, RoleState, SnapshotMeta } from "../raft/types.ts";
@@ -9,12 +9,12 @@ import type { ApplyOutcome } from "../state/outcome.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { ApplyLoop } from "./apply-loop.ts";
 import { ReplicaError } from "./errors.ts";
-import { LeaderCalls } from "./leader-forwarder.ts";
+import { LeaderForwarder } from "./leader-forwarder.ts";
 import { Lessor } from "./lessor.ts";
 import { Flusher } from "./maintenance/flusher.ts";
-import { Upkeep } from "./maintenance/maintenance.ts";
-import { upkeepTimes } from "./maintenance/maintenance-intervals.ts";
-import { LogRelease } from "./maintenance/wal-retention.ts";
+import { Maintenance } from "./maintenance/maintenance.ts";
+import { maintenanceIntervals } from "./maintenance/maintenance-intervals.ts";
+import { WalRetention } from "./maintenance/wal-retention.ts";
 import { MemberHealth } from "./member-health.ts";
 import { MembershipChanges } from "./membership/changes.ts";
 import { LeaderTransfer } from "./membership/leader-transfer.ts";
@@ -28,26 +28,26 @@ import { ProposalRoute } from "./proposals/route.ts";
 import { type OutcomeWaiter, outcomeOf, ProposalTable } from "./proposals/table.ts";
 import { ReadBarriers } from "./read-barriers.ts";
 import { ReadyLoop } from "./ready-loop.ts";
-import { LoginTable } from "./simple-token-table.ts";
+import { SimpleTokenTable } from "./simple-token-table.ts";
 import { withNewestSnapshot } from "./snapshot/newest-snapshot.ts";
 import { SnapshotInstaller } from "./snapshot/snapshot-installer.ts";
 import { Snapshotter } from "./snapshot/snapshotter.ts";
 import type { PeerHandler } from "./transport.ts";
 
-/** Raft's time is finer than the heartbeat, which spreads the members' random election timeouts apart. */
+/** Ticks are finer than the heartbeat interval, which spreads out the randomized election timeouts. */
 const ticksPerHeartbeat = 10;
 
 export class Replica {
   readonly memberId: bigint;
   readonly machine: StateMachine;
   readonly lessor: Lessor;
-  readonly logins: LoginTable;
-  readonly leaderCalls: LeaderCalls;
+  readonly logins: SimpleTokenTable;
+  readonly leaderForwarder: LeaderForwarder;
   readonly leaderTransfer: LeaderTransfer;
   readonly snapshotter: Snapshotter;
-  readonly upkeep: Upkeep;
+  readonly maintenance: Maintenance;
   readonly health: MemberHealth;
-  /** What the transport brings in goes here. */
+  /** Receives messages and requests from the transport. */
   readonly peerHandler: PeerHandler;
   readonly #options: ReplicaOptions;
   readonly #node: RawNode;
@@ -60,7 +60,7 @@ export class Replica {
   readonly #applyLoop: ApplyLoop;
   readonly #installer: SnapshotInstaller;
   readonly #flusher: Flusher;
-  readonly #logRelease: LogRelease;
+  readonly #walRetention: WalRetention;
   readonly #membership: MembershipChanges;
   readonly #admission: Admission;
   readonly #committedGauge: Gauge;
@@ -80,7 +80,7 @@ export class Replica {
     this.#committedGauge = metrics.gauge("etcd_server_proposals_committed_total");
     this.#leaderChanges = metrics.counter("etcd_server_leader_changes_seen_total");
     this.#operationCounts = new OperationCounts(metrics);
-    // etcd gives a request five seconds and two elections.
+    // Same as etcd's request timeout: five seconds plus two election timeouts.
     const timeoutMs = 5000 + 2 * options.electionTimeoutMs;
     const tickMs = options.heartbeatIntervalMs / ticksPerHeartbeat;
     this.#node = new RawNode({
@@ -145,19 +145,19 @@ export class Replica {
       onFailed: (error) => this.fail(error),
     });
     const { diskSpace } = this.health;
-    this.#logRelease = new LogRelease({
+    this.#walRetention = new WalRetention({
       ...options,
       node: this.#node,
-      logger: logger.child("replica/log-release"),
+      logger: logger.child("replica/wal-retention"),
       storeBytes: () => this.#storeInUseBytes,
       isDiskFull: () => this.#flusher.isDiskFull,
       isLowOnSpace: () => diskSpace.isFull,
       onFailed: (error) => this.fail(error),
     });
-    this.upkeep = new Upkeep({
+    this.maintenance = new Maintenance({
       ...options,
       diskSpace,
-      times: options.upkeepTimes ?? upkeepTimes,
+      times: options.maintenanceIntervals ?? maintenanceIntervals,
       roleState: () => this.#roleState,
       storeBytes: () => this.#storeInUseBytes,
       raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
@@ -200,7 +200,7 @@ export class Replica {
       alarms: machine.alarms,
       featureVersion: () => machine.featureVersion,
       logger: logger.child("replica/admission"),
-      requestBytesMax: options.requestBytesMax,
+      maxRequestBytes: options.maxRequestBytes,
       quotaBytes: options.quotaBytes,
       storeBytes: () => this.#storeInUseBytes + options.backend.memoryBytes,
       backlog: () => this.#applyLoop.backlog,
@@ -243,8 +243,8 @@ export class Replica {
       revoke: (id, term) => this.proposeInternal({ kind: "lease-revoke", id, expiry: { term } }, systemUser),
       checkpoint: (checkpoints) => this.proposeInternal({ kind: "lease-checkpoint", checkpoints }, systemUser),
     });
-    this.logins = new LoginTable(clock, options.authTokenTtlMs);
-    this.leaderCalls = new LeaderCalls({
+    this.logins = new SimpleTokenTable(clock, options.authTokenTtlMs);
+    this.leaderForwarder = new LeaderForwarder({
       lessor: this.lessor,
       transport,
       clock,
@@ -286,9 +286,9 @@ export class Replica {
       readyLoop: this.#readyLoop,
       route: this.#route,
       membership: this.#membership,
-      leaderCalls: this.leaderCalls,
+      leaderForwarder: this.leaderForwarder,
       health: this.health,
-      checks: this.upkeep.checks,
+      checks: this.maintenance.checks,
       snapshotter: this.snapshotter,
       installer: this.#installer,
       isClosed: () => this.#isClosed,
@@ -302,17 +302,17 @@ export class Replica {
     return { index: appliedIndex, term: appliedTerm, confState: this.#membership.confState };
   }
 
-  /** Starts taking part. A member without others leads within a turn. */
+  /** Starts Raft and background maintenance. A sole voter campaigns immediately. */
   start(): void {
     this.#membership.updatePeers();
     if (this.#options.unfinished !== undefined) this.#installer.begin(this.#options.unfinished.meta);
     if (this.#membership.isLoneVoter) this.#node.campaign();
     this.#readyLoop.start();
-    this.upkeep.start();
+    this.maintenance.start();
     this.health.start();
   }
 
-  /** To be wired to the log: a save is durable. */
+  /** Call from the WAL when a save is durable. */
   onSaved(saveId: number): void {
     this.#readyLoop.onSaved(saveId);
   }
@@ -325,20 +325,23 @@ export class Replica {
     return this.#membership.confState.learners.includes(this.memberId);
   }
 
-  /** For status answers and membership checks; not cheap. */
+  /** Returns Raft's status, for status responses and membership checks. Too expensive for hot paths. */
   raftStatus(): ReturnType<RawNode["status"]> {
     return this.#node.status();
   }
 
-  /** Without learners, too: one may have applied, and told a client of, what this member has only committed. */
+  /**
+   * Requires that there are no learners: one may have applied and served an entry that this member has only committed.
+   */
   get #leadsAlone(): boolean {
     const { role, term } = this.#roleState;
     return role === "leader" && this.machine.appliedTerm === term && !this.#isClosed && this.#membership.isAlone;
   }
 
   /**
-   * Resolves once a read of this member's state is linearizable; undefined when it is right now.
-   * @throws ReplicaError `timed-out`, `stalled`, `stopped`; the latter also at once.
+   * Resolves once a local read is linearizable. Returns undefined if it already is.
+   *
+   * @throws ReplicaError `timed-out`, `stalled`, `stopped`. `stopped` may also be thrown synchronously.
    */
   readBarrier(): Promise<void> | undefined {
     this.#assertRunning();
@@ -353,7 +356,8 @@ export class Replica {
   }
 
   /**
-   * To be called before this member's own state is read, however old it is. There is nothing to wait for.
+   * Call before a serializable read. Only checks that the replica is running.
+   *
    * @throws ReplicaError `stopped`
    */
   localBarrier(): undefined {
@@ -361,21 +365,24 @@ export class Replica {
   }
 
   /**
-   * Takes a request of the KV service through the log.
-   * @param request The request as it came over the wire, which `command` was decoded from.
-   * @param author Who asked for it. While accounts are on, a command that has none is refused.
+   * Proposes a KV request and resolves with its outcome once it is applied.
+   *
+   * @param request The wire bytes that `command` was decoded from.
+   * @param principal The authenticated user. With auth enabled, a command without one is rejected.
    * @throws ReplicaError
    */
   propose(command: WireCommand, request: Uint8Array, author?: Principal): Promise<ApplyOutcome> {
     return outcomeOf((waiter) => this.submit(command, request, waiter, author));
   }
 
-  /** The same for a caller that needs no promise: every write would cost several. */
+  /** Callback variant of {@link Replica.propose}. Avoids allocating messagesAfterAppend on the write path. */
   submit(command: WireCommand, request: Uint8Array, waiter: OutcomeWaiter, author?: Principal): void {
     this.#proposer.submit(command, request, author, waiter);
   }
 
-  /** The same for a command that is no request of the KV service; {@link systemUser} is the author of the members' own. */
+  /**
+   * Like {@link Replica.propose}, for non-KV commands. Commands that the member issues itself pass {@link systemUser}.
+   */
   proposeInternal(command: InternalCommand, author?: Principal): Promise<ApplyOutcome> {
     return outcomeOf((waiter) => this.#proposer.submitInternal(command, author, waiter));
   }
@@ -385,15 +392,19 @@ export class Replica {
     this.#admission.check(command, sizeBytes);
   }
 
-  /** @throws ReplicaError `no-space` See {@link Admission.checkQuota}. */
+  /**
+   * See {@link Admission.checkQuota}.
+   *
+   * @throws ReplicaError `no-space`
+   */
   checkQuota(command: Command): void {
     this.#admission.checkQuota(command);
   }
 
-  /** After a failure the state may hold half a command: nobody may see it any more. */
+  /** After a failure the state may contain a partially applied command, which must not be served. */
   #assertRunning(): void {
     if (this.#isClosed || this.#hasFailed) throw new ReplicaError("stopped");
-    // With a leader this member's history is the one that works: an old disk that returns must not stop it.
+    // Only without a leader: a member with an old disk that comes back must not stop a working cluster.
     if (this.#roleState.leader === undefined && this.#options.meetsOtherHistory())
       throw new ReplicaError("other-history");
   }
@@ -421,7 +432,7 @@ export class Replica {
   #onOutcome(outcome: ApplyOutcome): void {
     this.#operationCounts.note(outcome.result);
     this.lessor.onResult(outcome.result);
-    if (outcome.result.kind === "compact") this.upkeep.onCompacted();
+    if (outcome.result.kind === "compact") this.maintenance.onCompacted();
     this.logins.onResult(outcome.result);
   }
 
@@ -443,12 +454,12 @@ export class Replica {
     this.#node.onApplied(snapshot.index);
     this.#readyLoop.schedule();
     this.#barriers.onApplied(snapshot.index);
-    this.upkeep.onStateReplaced();
+    this.maintenance.onStateReplaced();
   }
 
   #onSeal(): SnapshotMeta {
-    // Rows of a command that broke off in the middle must never reach the disk: the log has it whole.
-    if (this.#hasFailed) throw new ReplicaError("stopped", "the state is not to be trusted any more");
+    // Never flush a partially applied command. It is replayed from the WAL.
+    if (this.#hasFailed) throw new ReplicaError("stopped", "the state may be inconsistent after a fatal error");
     this.machine.recordPosition();
     return this.#snapshotMeta();
   }
@@ -456,23 +467,23 @@ export class Replica {
   #onFlushed(index: number): void {
     this.#storeInUseBytes = this.#options.backend.sizeBytes().inUse;
     this.#applyLoop.resume();
-    // The last flush, when everything closes, leaves the files to the next life: an end should be quick.
-    if (!this.#isClosed) this.#logRelease.onFlushed(index);
+    // After the final flush, leave deleting WAL segments to the next start, to keep shutdown fast.
+    if (!this.#isClosed) this.#walRetention.onFlushed(index);
   }
 
-  /** Something that this member cannot do without has failed. To be wired to the log, too. */
+  /** Stops the replica after a fatal error. The WAL reports its failures here too. */
   fail(error: unknown): void {
     if (this.#isClosed || this.#hasFailed) return;
     this.#hasFailed = true;
     // From here on nothing is sent, applied, flushed, read, renewed or revoked.
     this.#readyLoop.close();
     this.#applyLoop.close();
-    this.upkeep.close();
+    this.maintenance.close();
     this.lessor.close();
     this.#options.onFailed(error);
   }
 
-  /** Stops taking part, and puts the applied state on disk so that the next start has little to replay. */
+  /** Stops the replica and flushes the applied state, so that the next start has little to replay. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -480,19 +491,19 @@ export class Replica {
     this.logins.close();
     this.#readyLoop.close();
     this.#applyLoop.close();
-    this.#logRelease.close();
-    this.upkeep.close();
+    this.#walRetention.close();
+    this.maintenance.close();
     this.#route.close();
     this.#proposals.close();
     this.#barriers.close();
     await Promise.all([this.health.close(), this.#options.transport.close()]);
     await this.snapshotter.close();
     await this.#flusher.close();
-    // Half a command must not reach the disk either: the log has it whole.
+    // Never flush a partially applied command. It is replayed from the WAL.
     if (this.#installer.isInstalling || this.#hasFailed || !this.machine.isAtCommandBoundary) return;
     await this.#flusher.flush().catch((error: unknown) => {
-      // The log has it all; the next start takes a little longer.
-      this.#options.logger.log("warn", "the last flush failed", { error: String(error) });
+      // No data is lost; the next start replays more of the WAL.
+      this.#options.logger.log("warn", "failed to flush the store during shutdown", { error: String(error) });
     });
   }
 }

@@ -1,38 +1,38 @@
-// Logins that count on this member: every member hears of each through the log, and each counts for itself how long one was
-// not used. They are not part of the state: a login that a restart loses is made again.
+// The simple auth tokens that are valid on this member. Every member learns of each token through the log and tracks
+// its idle time locally. Tokens are not persisted: after a restart, clients authenticate again.
 import type { ByteString } from "../lib/byte-string.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { CommandResult } from "../state/outcome.ts";
 
 export interface Login {
-  /** The user. */
+  /** The user name. */
   readonly name: ByteString;
-  /** The password that it was made with. With another one it does not count any more. */
+  /** The password hash when the token was issued. Changing the password invalidates the token. */
   readonly passwordHash: string;
-  /** Where it stands in the log; the token names it. */
+  /** Log index of the authentication. The token contains it. */
   readonly index: number;
-  /** When it ends, unless it is used before. */
+  /** When the token expires unless it is used again. */
   endsMs: number;
 }
 
-/** Logins that are kept. With more, the oldest go. */
+/** Maximum number of tokens. Beyond it, the oldest is evicted. */
 const loginsMax = 100_000;
 const sweepMs = 10_000;
 
-export class LoginTable {
+export class SimpleTokenTable {
   readonly #clock: Clock;
   readonly #ttlMs: number;
-  /** By the digest of the token. */
+  /** Keyed by the token's digest. */
   readonly #logins = new Map<ByteString, Login>();
   #timer: Timer | undefined;
 
-  /** @param ttlMs How long a login counts after its last use. */
+  /** @param ttlMs How long a token stays valid after its last use. */
   constructor(clock: Clock, ttlMs: number) {
     this.#clock = clock;
     this.#ttlMs = ttlMs;
   }
 
-  /** A command was applied, whoever proposed it. */
+  /** Call for every applied command, whichever member proposed it. */
   onResult(result: CommandResult): void {
     if (result.kind !== "login") return;
     const { name, passwordHash, tokenDigest } = result.login;
@@ -51,7 +51,7 @@ export class LoginTable {
     return this.#logins.get(tokenDigest);
   }
 
-  /** Gives a login its full time again; false when it has ended. */
+  /** Resets the token's TTL. Returns false if it has already expired. */
   use(login: Login): boolean {
     const nowMs = this.#clock.nowMs();
     if (login.endsMs <= nowMs) return false;

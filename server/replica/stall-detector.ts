@@ -1,9 +1,9 @@
 // Detects that this member's WAL or apply has stalled.
 //
-// The WAL is judged against the other members, not against a deadline: it has stalled when entries stay unsynced here that a
-// quorum has committed without this member. Disks that are all equally slow never look like that.
+// The WAL is compared with the other members rather than with a deadline: it has stalled if entries that a quorum
+// committed without this member remain unsynced here. Equally slow disks therefore never count as stalled.
 //
-// Time is counted in checks, so a process that was paused does not blame its disk.
+// Time is counted in checks, so that a process pause is not mistaken for a disk stall.
 
 export type Stall = "wal" | "apply";
 
@@ -18,13 +18,13 @@ export interface StorageProgress {
 
 export class StallDetector {
   readonly #maxChecks: number;
-  /** A commit index that the WAL has yet to reach, and for how many checks it has not. */
+  /** A commit index that the WAL has yet to reach, and the number of checks since it was recorded. */
   #awaitedIndex = 0;
   #walChecks = 0;
   #applied = 0;
   #applyChecks = 0;
 
-  /** @param maxChecks How many checks in a row make a stall. */
+  /** @param maxChecks Number of consecutive checks without progress that count as a stall. */
   constructor(maxChecks: number) {
     this.#maxChecks = maxChecks;
   }

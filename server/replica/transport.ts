@@ -1,93 +1,95 @@
-// How members reach each other, as the replica sees it: messages that may get lost, questions that get an answer or
-// fail, and snapshots that arrive whole or not at all. peers/ does it over sockets, the simulator in memory, and a
-// member without others needs none.
+// The replica's interface to its peers: Raft messages, which may be lost; requests, which get a response or fail; and
+// snapshots, which arrive completely or not at all. Implemented over TCP by peers/, and in memory by the simulator.
 
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { SnapshotFile, SnapshotWriter } from "../wal/snapshot-store.ts";
 import type { ReplicaErrorCode } from "./errors.ts";
 
-/** Where a member listens for the others. */
+/** A member's ID and peer URLs. */
 export interface PeerAddress {
   readonly id: bigint;
   readonly peerUrls: readonly string[];
 }
 
-/** A question that only the leader can answer. */
+/** A request that only the leader can serve. */
 export type LeaderRequest =
   | { readonly kind: "lease-renew"; readonly id: bigint }
   | { readonly kind: "lease-time-to-live"; readonly id: bigint }
   | { readonly kind: "member-promote"; readonly id: bigint };
 
-/** A question to another member. */
+/** A request to another member. */
 export type PeerRequest =
   | LeaderRequest
-  /** Whether it would take a snapshot now from the member `id`. */
+  /** Checks whether the peer can accept a snapshot from member `id` now. */
   | { readonly kind: "snapshot-offer"; readonly id: bigint }
-  /** Whether its storage is healthy: `done`, or `failed` with a comma-separated list of problems. */
+  /** Probes the peer's storage. The response is `done`, or `failed` with a comma-separated list of problems. */
   | { readonly kind: "health" }
-  /** Its hash of all keys at a revision. A member that has to make it first says so, and is asked again. */
+  /** Requests the hash of all keys at a revision. The response is `key-hash-pending` until it has been computed. */
   | { readonly kind: "key-hash"; readonly revision: number }
-  /** The sum that it made when it compacted to a revision. */
+  /** Requests the hash that the peer computed when it compacted to a revision. */
   | { readonly kind: "compaction-hash"; readonly revision: number };
 
 export type PeerResponse =
-  /** `ttlSeconds` is 0 when there is no such lease. */
+  /** `ttlSeconds` is 0 if the lease does not exist. */
   | { readonly kind: "lease-renewed"; readonly ttlSeconds: number }
-  /** `grantedTtlSeconds` is 0 when there is no such lease. */
+  /** `grantedTtlSeconds` is 0 if the lease does not exist. */
   | { readonly kind: "lease-time"; readonly grantedTtlSeconds: number; readonly remainingSeconds: number }
   | { readonly kind: "done" }
   | {
       readonly kind: "key-hash";
       readonly hash: number;
       readonly revision: number;
-      /** The compact revision that the hash speaks of; -1 for none. */
+      /** The compact revision when the hash was computed, or -1. */
       readonly compactRevision: number;
     }
   | { readonly kind: "key-hash-pending" }
-  /** The other member could not do it, for a reason of its own or of the state. */
+  /** The request failed. `code` is usually a ReplicaError or StateError code. */
   | { readonly kind: "failed"; readonly code: string };
 
 export interface Transport {
-  /** Takes messages to send, in order. They may get lost, and are never waited for. */
+  /** Sends messages in order, without blocking. They may be lost. */
   send(messages: readonly Message[]): void;
   /**
-   * Says who the others are now, and who leads. Connections to those that are gone are closed; but one that was removed
-   * and still leads has to hear that it can go, and to hand over.
+   * Sets the current peers and leader, and closes connections to removed members. The connection to a removed leader
+   * stays open, because it needs acknowledgements in order to step down and transfer leadership.
    */
   setPeers(peers: readonly PeerAddress[], leader?: bigint): void;
   /**
-   * Asks another member.
-   * @throws ReplicaError `no-leader` when it cannot be reached, `timed-out`
+   * Sends a request to a peer.
+   *
+   * @throws ReplicaError `no-leader` if the peer is unreachable, `timed-out`
    */
   call(to: bigint, request: PeerRequest): Promise<PeerResponse>;
-  /** Moves a snapshot to `message.to`, followed by the message itself. Resolves when the other side has it whole. */
+  /** Sends a snapshot and its message to `message.to`. Resolves when the peer has stored it completely. */
   sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void>;
-  /** How long a member has been connected without a break, in milliseconds; undefined when it is not. */
+  /** Returns the age of the connection to a peer, in milliseconds, or undefined if it is disconnected. */
   connectedMs(id: bigint): number | undefined;
-  /** Twice is fine. */
+  /** Idempotent. */
   close(): Promise<void>;
 }
 
-/** What a transport brings in; the replica's side of it. */
+/** The replica's callbacks for everything that a transport receives. */
 export interface PeerHandler {
   onMessage(message: Message): void;
-  /** Answers a question of another member. Never rejects. */
+  /** Handles a request from a peer. Expected errors are returned as a `failed` response. */
   onRequest(request: PeerRequest): Promise<PeerResponse>;
-  /** Where a snapshot that is about to arrive is to be written. Undefined when none is wanted now. */
+  /** Returns the writer for an incoming snapshot, or undefined if none can be accepted now. */
   openSnapshot(message: SnapshotMessage): SnapshotWriter | undefined;
-  /** A snapshot arrived whole and undamaged, and is the replica's to dispose of. */
+  /** Called with a complete, verified snapshot. The replica takes ownership of the file. */
   onSnapshot(message: SnapshotMessage, file: SnapshotFile): void;
-  /** Messages to this member do not get through at the moment. */
+  /** Called when messages to a peer cannot be delivered. */
   onUnreachable(id: bigint): void;
-  /** There is a way to this member, perhaps again: what was sent before may have been lost. What is sent now comes first. */
+  /**
+   * Called on each new connection to a peer. Earlier messages may have been lost; those sent now are delivered first.
+   */
   onConnected(id: bigint): void;
-  /** A member of the cluster says that this one was removed from it. */
+  /** Called when a peer reports that this member was removed from the cluster. */
   onRemoved(): void;
-  /** Whether this member was removed, and is to be told so instead of being heard. While it leads it is heard. */
-  isDismissed(id: bigint): boolean;
+  /** Whether the peer was removed and must be rejected. A removed leader is accepted until it has stepped down. */
+  isRemoved(id: bigint): boolean;
 }
 
-/** For a member that has no others to talk to. */
+/** A transport for a single-member cluster. */
 export const noTransport: Transport = {
   send: () => undefined,
   setPeers: () => undefined,

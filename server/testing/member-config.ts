@@ -1,7 +1,7 @@
 // What a member for tests is started with: a cluster of its own, with the defaults of `quorate start` where a client could
 // notice.
-import { apiVersionDefault, type MemberConfig, quotaBytesDefault } from "../config.ts";
-import { upkeepTimes } from "../replica/maintenance/maintenance-intervals.ts";
+import { defaultApiVersion, defaultQuotaBytes, type MemberConfig } from "../config.ts";
+import { maintenanceIntervals } from "../replica/maintenance/maintenance-intervals.ts";
 import { defaultKeepalive } from "../transport/http2/keepalive.ts";
 import { defaultLimits } from "../transport/limits.ts";
 
@@ -13,8 +13,8 @@ export type TestSettings = Partial<
     | "authTokenTtlMs"
     | "autoCompaction"
     | "quotaBytes"
-    | "requestBytesMax"
-    | "txnOperationsMax"
+    | "maxRequestBytes"
+    | "maxTxnOps"
     | "watchProgressIntervalMs"
   >
 >;
@@ -33,7 +33,7 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     advertiseClientUrls: [clientUrl],
     listenMetricsUrls: [],
     listenPeerUrls: [],
-    reusesPorts: false,
+    reusePort: false,
     initialAdvertisePeerUrls: peerUrls,
     initialCluster: [{ name, peerUrls }],
     initialClusterState: "new",
@@ -41,38 +41,38 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     initialClusterToken: clientUrl,
     forceNewCluster: false,
     strictReconfigCheck: true,
-    learnersMax: 1,
+    maxLearners: 1,
     preVote: true,
     snapshotCatchUpEntries: 5_000,
     keepalive: defaultKeepalive,
-    streamsMax: defaultLimits.maxStreams,
+    maxConcurrentStreams: defaultLimits.maxStreams,
     // It elects itself at once, and has nobody to send heartbeats to: without them, time that a test lets pass has few
     // steps. The election timeout is one at which leases of a second are granted.
     heartbeatIntervalMs: 10_000,
     electionTimeoutMs: 600,
-    txnOperationsMax: 128,
-    requestBytesMax: 1.5 * 1024 * 1024,
+    maxTxnOps: 128,
+    maxRequestBytes: 1.5 * 1024 * 1024,
     slowCallMs: 300,
     slowApplyMs: 100,
     defragmentThresholdMegabytes: 0,
-    quotaBytes: quotaBytesDefault,
+    quotaBytes: defaultQuotaBytes,
     memoryBudgetBytes: 4 * 1024 ** 3,
     watchProgressIntervalMs: 600_000,
     autoCompaction: undefined,
-    hasGateway: true,
-    hasV2: true,
+    enableGrpcGateway: true,
+    enableV2: true,
     httpAccess: { corsOrigins: ["*"], hostWhitelist: ["*"] },
-    upkeepTimes,
-    comparesBeforeServing: false,
+    maintenanceIntervals,
+    initialCorruptCheck: false,
     authToken: { kind: "simple" },
     // The least that bcrypt does: tests log in often, and nobody guesses their passwords.
     bcryptCost: 4,
     authTokenTtlMs: 300_000,
     clientTls: undefined,
     peerTls: undefined,
-    checksPeerAddresses: true,
-    servesProfiles: false,
-    apiVersion: apiVersionDefault,
+    verifyPeerAddresses: true,
+    enablePprof: false,
+    apiVersion: defaultApiVersion,
     ...settings,
   };
 }

@@ -2,7 +2,7 @@
 import { tmpdir } from "node:os";
 import { join, sep } from "node:path";
 import { createRandom } from "../lib/random.ts";
-import type { Ground, MemberFolders } from "../member/env.ts";
+import type { Env, MemberDirs } from "../member/env.ts";
 import { createMemoryImage, type MemoryImage, MemoryStore } from "../storage/memory-store.ts";
 import { tableNames } from "../storage/tables.ts";
 import type { MemberClock } from "./member-clock.ts";
@@ -10,7 +10,7 @@ import { MemoryDisk } from "./memory-disk.ts";
 
 const kibibyte = 1024;
 
-export class MemoryEnv implements Ground {
+export class MemoryEnv implements Env {
   readonly clock: MemberClock;
   readonly disk: MemoryDisk;
   /** The clients are in this process, or next to it: their clocks are this one. */
@@ -26,10 +26,10 @@ export class MemoryEnv implements Ground {
     this.#image = image;
   }
 
-  async openFolders(): Promise<MemberFolders> {
-    const folder = join(sep, "member");
-    this.disk.makeDir(folder);
-    return { folder, logFolder: undefined, spoolFolder: tmpdir() };
+  async openDirs(): Promise<MemberDirs> {
+    const dir = join(sep, "member");
+    this.disk.makeDir(dir);
+    return { dir, walDir: undefined, spoolDir: tmpdir() };
   }
 
   async openStore(): Promise<MemoryStore> {

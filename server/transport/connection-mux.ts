@@ -28,7 +28,7 @@ export interface ConnectionMuxOptions {
   /** Needed for `https` and `unixs`. */
   readonly tls?: TlsContext;
   /** Listen on ports that other processes listen on too. Default: no. */
-  readonly reusesPorts?: boolean;
+  readonly reusePort?: boolean;
   /**
    * Serve only HTTP/1.1 until {@link ConnectionMux.onStarted}. HTTP/2 connections are closed before their handshake completes, so
    * gRPC clients use another endpoint instead of sending requests that would fail. Default: no.
@@ -135,7 +135,7 @@ export class ConnectionMux {
   async listen(url: string, serves: ServedProtocols = "all"): Promise<Listener> {
     const address = parseListenUrl(url);
     const scheme = address.isTls ? { startTls: this.#tlsStarter(serves) } : { plain: serves };
-    const target = await listenOptionsOf(address, this.#options.reusesPorts ?? false);
+    const target = await listenOptionsOf(address, this.#options.reusePort ?? false);
     let binding = this.#bindings.get(bindingKey(target));
     if (binding !== undefined && (address.isTls ? binding.startTls : binding.plain) === undefined) {
       Object.assign(binding, scheme);

@@ -30,11 +30,11 @@ export function parseListenUrl(url: string): ListenAddress {
 /** What `net.Server.listen` is to be told, but for its backlog. */
 export async function listenOptionsOf(
   { target }: ListenAddress,
-  reusesPorts: boolean,
+  reusePort: boolean,
 ): Promise<{ path: string } | { host: string; port: number }> {
   if (target.kind === "unix") return { path: target.path };
   // Node.js takes `reusePort` from 22.12 on, and older ones leave it out without a word.
-  return { host: await resolveListenHost(target.host), port: target.port, ...(reusesPorts ? { reusePort: true } : {}) };
+  return { host: await resolveListenHost(target.host), port: target.port, ...(reusePort ? { reusePort: true } : {}) };
 }
 
 /** Whether this Node.js can share ports with other processes. */

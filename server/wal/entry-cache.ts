@@ -1,11 +1,11 @@
-// The newest entries of the log, in memory. Followers that keep up and the apply loop never touch the disk.
+// Caches the latest WAL entries, so that the apply loop and up-to-date followers need no disk reads.
 import { assert } from "../lib/assert.ts";
 import { type Entry, entrySizeBytes } from "../raft/types.ts";
 
 export class EntryCache {
   readonly #bytesMax: number;
   #entries: Entry[] = [];
-  /** Entries before this one in the array are gone already; the array is cut now and then. */
+  /** Array elements before this position have been evicted and are removed in batches. */
   #head = 0;
   #firstIndex: number;
   #bytes = 0;
@@ -15,18 +15,18 @@ export class EntryCache {
     this.#firstIndex = firstIndex;
   }
 
-  /** Adds the next entry, or one that replaces those from its index on. */
+  /** Appends an entry, replacing any cached entries from its index on. */
   add(entry: Entry): void {
     if (entry.index < this.#firstIndex) this.reset(entry.index);
     const position = this.#head + entry.index - this.#firstIndex;
-    assert(position <= this.#entries.length, () => `entry ${entry.index} leaves a hole in the cache`);
+    assert(position <= this.#entries.length, () => `entry ${entry.index} leaves a gap in the cache`);
     while (this.#entries.length > position) this.#bytes -= entrySizeBytes(this.#entries.pop() as Entry);
     this.#entries.push(entry);
     this.#bytes += entrySizeBytes(entry);
     this.#trim();
   }
 
-  /** Drops entries up to and with `index`. */
+  /** Evicts entries up to and including `index`. */
   forget(index: number): void {
     while (this.#firstIndex <= index && this.#entries.length > this.#head) this.#dropFirst();
     this.#cut();
@@ -39,7 +39,7 @@ export class EntryCache {
 
   #dropFirst(): void {
     this.#bytes -= entrySizeBytes(this.#entries[this.#head] as Entry);
-    // Cleared at once: the array itself is cut only when half of it is empty.
+    // Release the entry now, because the array is shrunk only when half of it is unused.
     this.#entries[this.#head] = undefined as unknown as Entry;
     this.#head++;
     this.#firstIndex++;
@@ -52,7 +52,7 @@ export class EntryCache {
     }
   }
 
-  /** Empties the cache; the next entry has this index. */
+  /** Empties the cache. `firstIndex` is the index of the next entry. */
   reset(firstIndex: number): void {
     this.#entries = [];
     this.#head = 0;
@@ -64,7 +64,7 @@ export class EntryCache {
     return index >= this.#firstIndex && index < this.#firstIndex + this.#entries.length - this.#head;
   }
 
-  /** Entries from `low`, which is held, up to and without `high`: the first always, then as many as fit. */
+  /** Returns entries in [low, high), limited to `bytesMax`, but always at least one. `low` must be cached. */
   slice(low: number, high: number, bytesMax: number): readonly Entry[] {
     const start = this.#head + low - this.#firstIndex;
     const end = Math.min(this.#head + high - this.#firstIndex, this.#entries.length);

@@ -1,23 +1,22 @@
-// The unit of the log on disk. A frame holds everything that one sync made durable, and the next frame is written only
-// after that sync. So a damaged frame that no valid one follows is a write that power loss tore and nobody was told
-// of; a damaged frame with a valid one behind it was durable once and is damaged now.
+// The on-disk frame format of the WAL. A frame contains everything that one fsync makes durable, and the next frame is
+// written only after that fsync. An invalid frame at the end may therefore be a torn write, which was never
+// acknowledged. An invalid frame followed by a valid one was durable, so it is corruption.
 //
-//   frame   := header 24, payload, zeros up to 8 bytes
-//   header  := magic 4, payload length 4, checksum of the frame before 4, checksum 4, mask 1, 0 3, checksum of these 20
-//              bytes 4
-//   payload := records, every byte xor mask
+//   frame   := header 24, payload, zero padding to a multiple of 8 bytes
+//   header  := magic 4, payload length 4, previous frame's checksum 4, checksum 4, mask 1, zeros 3, header checksum 4
+//   payload := records, each byte XORed with the mask
 //   record  := kind 1, body
 //     1 entry       entry kind 1, index 6, term 6, data length 4, data
 //     2 hard state  term 6, vote 8 (0 for none), commit 6
-//     3 reset       index 6, term 6, membership (length 4, JSON)   the log begins anew after this place
+//     3 reset       index 6, term 6, configuration (length 4, JSON)   the log restarts after this position
 //
-// The frame's checksum covers its payload and starts from the checksum of the frame before: frames form a chain, and
-// one that is old, misplaced or from another file does not fit into it. The header's starts from the file's salt: no
-// value that a client stored can pass for a frame.
+// A frame's checksum covers its payload and is seeded with the previous frame's checksum, so a stale, misplaced or
+// foreign frame breaks the chain. The header checksum is seeded with the segment's salt, so that client data cannot be
+// mistaken for a frame.
 //
-// Files are zeros before they are written, and disks write sectors whole, so what a loss of power cuts out of a write is
-// sectors of zeros. The mask is chosen such that no sector of a written frame is zeros, nor would be with one bit
-// flipped: a frame with such a gap was never complete, and one that is wrong without a gap was.
+// Segments are zero-filled in advance and disks write whole sectors, so a torn write leaves sectors of zeros. The mask
+// is chosen so that no sector of a complete frame is all zeros, even with one bit flipped. An invalid frame with a zero
+// sector is therefore torn, and one without is corrupt.
 import { assert } from "../lib/assert.ts";
 import { crc32 } from "../lib/crc32.ts";
 import type { Entry, EntryKind, HardState, SnapshotMeta } from "../raft/types.ts";
@@ -40,7 +39,7 @@ export type LogRecord =
   | { readonly kind: "hard-state"; readonly hardState: HardState }
   | { readonly kind: "reset"; readonly snapshot: SnapshotMeta };
 
-/** Collects records into one frame. Used again for frame after frame. */
+/** Encodes records into a frame. Reusable. */
 export class FrameEncoder {
   #bytes: Buffer;
   #length = frameHeaderBytes;
@@ -53,12 +52,12 @@ export class FrameEncoder {
     return this.#length === frameHeaderBytes;
   }
 
-  /** Bytes of the frame so far, header included. */
+  /** Current size of the frame, including its header. */
   get length(): number {
     return this.#length;
   }
 
-  /** Bytes that it holds on to for the next frames. */
+  /** Size of the buffer that is retained for reuse. */
   get capacityBytes(): number {
     return this.#bytes.length;
   }
@@ -98,8 +97,8 @@ export class FrameEncoder {
   }
 
   /**
-   * The frame, ready to be written at `offset` of a file with that `salt`. A view that the next use of the encoder
-   * overwrites. To be called once.
+   * Completes the frame for writing at `offset` in a segment with the given `salt`. Call once per frame. The result is
+   * a view that the next use of the encoder overwrites.
    */
   finish(place: { readonly previousChecksum: number; readonly offset: number; readonly salt: number }): {
     readonly bytes: Buffer;
@@ -110,7 +109,7 @@ export class FrameEncoder {
     this.#bytes.fill(0, this.#length, padded);
     let mask = 0;
     let checksum = this.#seal(mask, place);
-    // Values of 256 sectors that are all of one byte each, and each of another, leave no mask. Then the first one does.
+    // If the payload has 256 sectors that each repeat a different byte, no mask works. Fall back to mask 0.
     while (hasGap(this.#bytes, 0, this.#length, place.offset, 1)) {
       const next = (mask + 1) % masksMax;
       applyMask(this.#bytes, frameHeaderBytes, this.#length, mask ^ next);
@@ -151,7 +150,7 @@ export class FrameEncoder {
 export type FrameAt =
   | {
       readonly kind: "valid";
-      /** Bytes on disk, padding included. */
+      /** Size on disk, including padding. */
       readonly length: number;
       readonly payloadStart: number;
       readonly payloadEnd: number;
@@ -159,16 +158,16 @@ export type FrameAt =
       readonly previousChecksum: number;
       readonly checksum: number;
     }
-  /** Nothing but zeros where a header would be. */
+  /** The header is all zeros. */
   | { readonly kind: "blank" }
-  /** What a loss of power may leave of a write: a part of it is missing. `end` is where it would end, if that is known. */
+  /** Part of the frame is missing, as after a power loss. `end` is where it would end, if known. */
   | { readonly kind: "torn"; readonly end: number | undefined }
-  /** Nothing is missing, and yet it is not what was written. */
+  /** The frame is complete but fails its checksum. */
   | { readonly kind: "damaged" };
 
 /**
- * Looks at what stands at `at` in `bytes`, which are those of a file from `fileOffset` on. A valid frame is whole;
- * whether it fits the chain is the caller's to say.
+ * Classifies the frame at position `at` in `bytes`, which starts at `fileOffset` in the segment. The caller must check
+ * that a valid frame continues the checksum chain.
  */
 export function frameAt(bytes: Buffer, at: number, salt: number, fileOffset = 0): FrameAt {
   const headerEnd = Math.min(at + frameHeaderBytes, bytes.length);
@@ -194,7 +193,7 @@ export function frameAt(bytes: Buffer, at: number, salt: number, fileOffset = 0)
   return { kind: "valid", length, payloadStart, payloadEnd, mask, previousChecksum, checksum };
 }
 
-/** The records of a valid frame, as they were before they were masked. A view of `bytes` where that can be. */
+/** Returns the unmasked payload of a valid frame, as a view of `bytes` if it has no mask. */
 export function payloadOf(bytes: Buffer, frame: Extract<FrameAt, { kind: "valid" }>): Buffer {
   const { payloadStart, payloadEnd, mask } = frame;
   const payload = bytes.subarray(payloadStart, payloadEnd);
@@ -209,8 +208,9 @@ function applyMask(bytes: Buffer, start: number, end: number, mask: number): voi
 }
 
 /**
- * Whether a sector of the file, as far as it lies in [start, end), has at most `bitsMax` bits set.
- * @param fileOffset Where byte 0 of `bytes` is in the file.
+ * Whether any sector's overlap with [start, end) has at most `bitsMax` bits set.
+ *
+ * @param fileOffset The file offset of `bytes[0]`.
  */
 function hasGap(bytes: Buffer, start: number, end: number, fileOffset: number, bitsMax: number): boolean {
   for (let from = start; from < end; ) {
@@ -241,7 +241,7 @@ export function isZero(bytes: Buffer, start: number, end: number): boolean {
   return true;
 }
 
-/** Records of a valid frame's payload. Entry data are views of it. */
+/** Decodes the records in a valid frame's payload. Entry data is a view of `bytes`. */
 export function* decodeRecords(bytes: Buffer): IterableIterator<LogRecord> {
   const end = bytes.length;
   let at = 0;

@@ -1,15 +1,14 @@
-// Reads the log's files after a start, clean or not, and decides what they hold.
+// Reads and verifies the WAL segments at startup.
 //
-// The last frame of the last file may be a write that power loss cut short: it was never acknowledged and goes. Every
-// other damage is reported and left as it is; an entry that was acknowledged is never cut away to make a start
-// possible.
+// The last frame of the last segment may be a torn write, which was never acknowledged and is discarded. Any other
+// corruption is reported and left untouched: recovery never drops an acknowledged entry in order to start.
 import { join } from "node:path";
 import type { Disk, DiskFile } from "../lib/disk.ts";
 import type { EntryId, HardState } from "../raft/types.ts";
 import { decodeRecords, type FrameAt, frameAt, isZero, payloadOf } from "./frame-codec.ts";
-import { LogError } from "./log-error.ts";
-import { LogIndex } from "./log-index.ts";
 import { decodeSegmentHeader, isSegmentName, type SegmentHeader, segmentDataStart } from "./segment.ts";
+import { WalError } from "./wal-error.ts";
+import { WalIndex } from "./wal-index.ts";
 
 export interface OpenSegment {
   readonly header: SegmentHeader;
@@ -17,40 +16,40 @@ export interface OpenSegment {
   readonly file: DiskFile;
 }
 
-export interface RecoveredLog {
-  readonly index: LogIndex;
-  /** Oldest first; the last one is written to. Empty for a new log. */
+export interface RecoveredWal {
+  readonly index: WalIndex;
+  /** Oldest first; the last one is the active segment. Empty for a new WAL. */
   readonly segments: readonly OpenSegment[];
-  /** Where the next frame goes in the last segment. */
+  /** Offset of the next frame in the last segment. */
   readonly endOffset: number;
   /** Checksum of the last frame. */
   readonly lastChecksum: number;
-  /** Bytes of a torn write that were found behind it, and must be zeroed before the next frame is written. */
+  /** Bytes after `endOffset` that hold a torn write. They must be zeroed before the next frame is written. */
   readonly tornBytes: number;
 }
 
 /**
- * @param bootstrap What a log without files starts from.
- * @throws LogError `corrupt`
+ * @param bootstrap The initial state if there are no segments.
+ * @throws WalError `corrupt`
  */
-export function recoverLog(
+export function recoverWal(
   disk: Disk,
-  folder: string,
+  dir: string,
   bootstrap: { readonly base: EntryId; readonly hardState: HardState },
-): RecoveredLog {
+): RecoveredWal {
   const segments: OpenSegment[] = [];
-  const names = disk.list(folder).filter(isSegmentName);
+  const names = disk.list(dir).filter(isSegmentName);
   for (const name of names) {
-    const path = join(folder, name);
+    const path = join(dir, name);
     const file = disk.open(path, "existing");
     const header = decodeSegmentHeader(file.read(0, segmentDataStart));
-    if (header === undefined) throw new LogError("corrupt", `${path}: damaged header`);
+    if (header === undefined) throw new WalError("corrupt", `${path}: corrupt segment header`);
     if (name !== names.at(-1)) file.retire(path);
     segments.push({ header, path, file });
   }
   const first = segments[0];
-  const index = new LogIndex(first?.header.previous ?? bootstrap.base);
-  // Every frame has a hard state, so files without one are those of a log that was never written to.
+  const index = new WalIndex(first?.header.previous ?? bootstrap.base);
+  // Every frame contains a hard state, so this one remains only if the WAL was never written to.
   index.setHardState(bootstrap.hardState);
   let state = { index, endOffset: segmentDataStart, lastChecksum: first?.header.previousChecksum ?? 0, tornBytes: 0 };
   for (const [position, segment] of segments.entries()) {
@@ -64,15 +63,15 @@ function checkSuccession(segment: OpenSegment, before: OpenSegment | undefined, 
   if (before === undefined) return;
   const isNext = segment.header.sequence === before.header.sequence + 1;
   if (isNext && segment.header.previousChecksum === lastChecksum) return;
-  throw new LogError("corrupt", `${segment.path}: does not follow ${before.path}; a file or the end of one is missing`);
+  throw new WalError("corrupt", `${segment.path}: does not follow ${before.path}; a segment is missing or truncated`);
 }
 
 function readSegment(
   segment: OpenSegment,
-  index: LogIndex,
+  index: WalIndex,
   previousChecksum: number,
   isLast: boolean,
-): { index: LogIndex; endOffset: number; lastChecksum: number; tornBytes: number } {
+): { index: WalIndex; endOffset: number; lastChecksum: number; tornBytes: number } {
   const { path, file, header } = segment;
   const bytes = file.read(0, file.sizeBytes());
   let offset = segmentDataStart;
@@ -84,7 +83,7 @@ function readSegment(
       return { index, endOffset: offset, lastChecksum: checksum, tornBytes };
     }
     if (frame.previousChecksum !== checksum) {
-      throw new LogError("corrupt", `${path}: the frame at byte ${offset} does not follow the one before it`);
+      throw new WalError("corrupt", `${path}: the frame at byte ${offset} does not follow the previous frame`);
     }
     let firstIndex = 0;
     for (const record of decodeRecords(payloadOf(bytes, frame))) {
@@ -103,21 +102,21 @@ function readSegment(
   }
 }
 
-/** What stands where no valid frame does. Returns how many bytes of a torn write are to be zeroed. */
+/** Checks the bytes after the last valid frame. Returns how many of them belong to a torn write and must be zeroed. */
 function checkTail(segment: OpenSegment, bytes: Buffer, offset: number, frame: FrameAt, isLast: boolean): number {
   const { path, header } = segment;
   const isBlank = isZero(bytes, offset, bytes.length);
   if (isBlank) return 0;
-  // Nothing was written behind a frame before it was durable.
+  // Data after a frame is written only once that frame is durable, so it cannot be a torn write.
   const isFollowed = frame.kind === "torn" && frame.end !== undefined && !isZero(bytes, frame.end, bytes.length);
   if (frame.kind === "damaged" || !isLast || isFollowed) {
-    throw new LogError("corrupt", `${path}: damaged at byte ${offset}; entries there were durable and cannot be read`);
+    throw new WalError("corrupt", `${path}: corrupt at byte ${offset}; durable entries are unreadable`);
   }
   for (let at = offset + 8; at < bytes.length; at += 8) {
     if (bytes[at] !== 0 && frameAt(bytes, at, header.salt).kind === "valid") {
-      throw new LogError(
+      throw new WalError(
         "corrupt",
-        `${path}: damaged at byte ${offset}, with a whole frame behind it at byte ${at}; entries were durable and cannot be read`,
+        `${path}: corrupt at byte ${offset}, followed by a valid frame at byte ${at}; durable entries are unreadable`,
       );
     }
   }

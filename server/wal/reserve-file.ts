@@ -1,4 +1,4 @@
-// A file whose only purpose is to occupy disk space, so that deleting it makes room on a disk that something has filled.
+// A ballast file: it only occupies disk space, which can be freed when the disk fills up.
 import { basename, dirname } from "node:path";
 import type { Disk } from "../lib/disk.ts";
 import { createRandom } from "../lib/random.ts";
@@ -10,7 +10,7 @@ export class ReserveFile {
   readonly #path: string;
   #sizeBytes = 0;
   #exists = false;
-  /** The size that is being grown to; 0 interrupts that. */
+  /** The size to grow to. Setting it to 0 stops the growth. */
   #targetBytes = 0;
   #growing: Promise<void> | undefined;
 
@@ -24,7 +24,7 @@ export class ReserveFile {
     return this.#sizeBytes;
   }
 
-  /** Adopts a file that an earlier process left, complete or not. Its size is known as soon as this returns. */
+  /** Adopts a complete or partial file left by an earlier process. `sizeBytes` is updated synchronously. */
   async adopt(): Promise<void> {
     this.#exists = this.#disk.list(dirname(this.#path)).includes(basename(this.#path));
     if (this.#exists) await this.grow(0);
@@ -32,7 +32,8 @@ export class ReserveFile {
 
   /**
    * Creates or extends the file. Does nothing while an earlier call is in progress.
-   * @throws The file system's error. What was written stays.
+   *
+   * @throws The file system error. The bytes written so far are kept.
    */
   async grow(targetBytes: number): Promise<void> {
     if (this.#growing !== undefined) return;
@@ -72,7 +73,7 @@ export class ReserveFile {
   /** Stops growing and keeps the file. */
   async close(): Promise<void> {
     this.#targetBytes = 0;
-    // The caller of `grow` gets its error.
+    // The error is reported to the caller of `grow`.
     await Promise.allSettled([this.#growing]);
   }
 }

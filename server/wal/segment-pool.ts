@@ -1,24 +1,24 @@
-// Keeps one file of zeros ready for the log to go on in, so that nobody waits for it to be made. Making it takes the
-// room on disk: when there is none, this is where it shows, with the rest of the current file still to spare.
+// Preallocates the next WAL segment, so that writes do not wait for it. A full disk is detected here, while the rest of
+// the current segment is still available.
 import { join } from "node:path";
 import type { Clock } from "../lib/clock.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import type { Disk, DiskFile } from "../lib/disk.ts";
 import { isNoSpaceError } from "../lib/disk.ts";
 import type { Logger } from "../lib/logger.ts";
-import { LogError } from "./log-error.ts";
 import { createZeroedFile, segmentName } from "./segment.ts";
+import { WalError } from "./wal-error.ts";
 
 export interface SegmentPoolOptions {
   readonly disk: Disk;
-  readonly folder: string;
+  readonly dir: string;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly segmentBytes: number;
 }
 
 const spareName = "spare.tmp";
-/** How long a full disk is left alone before the next try. */
+/** Delay between retries on a full disk. */
 const retryMs = 1000;
 
 export class SegmentPool {
@@ -38,30 +38,32 @@ export class SegmentPool {
     return this.#options.segmentBytes;
   }
 
-  /** The disk had no room for the next file. False while that file is still being made. */
+  /** Whether preallocating the next segment failed because the disk is full. */
   get isShort(): boolean {
     return this.#isShort;
   }
 
-  /** The next file cannot be made, or a write is waiting for free space. */
+  /** Whether the next segment cannot be preallocated, or a write is waiting for free space. */
   get isOutOfSpace(): boolean {
     return this.#isShort || this.#blockedWrites > 0;
   }
 
   /**
-   * Makes the first file of a new log, which nothing waits for yet: a start without room is better told than waited out.
-   * @throws LogError `io`
+   * Preallocates the first segment of a new WAL. Does not retry, so that a start on a full disk fails instead of
+   * hanging.
+   *
+   * @throws WalError `io`
    */
   async makeFirst(): Promise<void> {
-    const { disk, folder, segmentBytes } = this.#options;
+    const { disk, dir, segmentBytes } = this.#options;
     try {
-      this.#spare = await createZeroedFile(disk, join(folder, spareName), segmentBytes);
+      this.#spare = await createZeroedFile(disk, join(dir, spareName), segmentBytes);
     } catch (cause) {
-      throw new LogError("io", `cannot make a file of the log in ${folder}: ${(cause as Error).message}`, { cause });
+      throw new WalError("io", `failed to create a WAL segment in ${dir}: ${(cause as Error).message}`, { cause });
     }
   }
 
-  /** Starts making the spare file if there is none. A full disk is tried again until there is room. */
+  /** Starts preallocating the spare segment if there is none. Retries while the disk is full. */
   prepare(): void {
     if (!this.#isClosed) this.#prepare();
   }
@@ -71,13 +73,13 @@ export class SegmentPool {
     this.#preparing = this.#makeSpare().finally(() => {
       this.#preparing = undefined;
     });
-    // Whoever needs the file awaits it and meets the error there.
+    // `take` awaits this promise and reports the error.
     this.#preparing.catch(() => undefined);
   }
 
   async #makeSpare(): Promise<void> {
-    const { disk, folder, segmentBytes, logger } = this.#options;
-    const path = join(folder, spareName);
+    const { disk, dir, segmentBytes, logger } = this.#options;
+    const path = join(dir, spareName);
     for (let isWarned = false; ; ) {
       try {
         this.#spare = await createZeroedFile(disk, path, segmentBytes);
@@ -86,7 +88,7 @@ export class SegmentPool {
       } catch (error) {
         if (!isNoSpaceError(error) || this.#isClosed) throw error;
         this.#isShort = true;
-        if (!isWarned) logger.log("error", "the disk is full: no room for the next file of the log", { path });
+        if (!isWarned) logger.log("error", "failed to preallocate the next WAL segment: the disk is full", { path });
         isWarned = true;
         await this.#pause();
       }
@@ -94,31 +96,31 @@ export class SegmentPool {
   }
 
   /**
-   * The spare file under its final name, with `header` in it, durable. `sizeBytes` is how much it must hold at least;
-   * a frame that is larger than a file makes its file longer.
+   * Durably writes `header` to the spare segment and renames it to its final name. The file is extended if `sizeBytes`
+   * exceeds the segment size.
    */
   async take(header: Buffer, sequence: number, sizeBytes: number): Promise<{ path: string; file: DiskFile }> {
-    const { disk, folder, segmentBytes } = this.#options;
-    // Also while the log is being closed: what was saved before is still written.
+    const { disk, dir, segmentBytes } = this.#options;
+    // Prepare even while closing, because pending saves must still be written.
     this.#prepare();
     await this.#preparing;
     const file = this.#spare as DiskFile;
     if (sizeBytes > segmentBytes) {
-      await this.whenThereIsRoom(join(folder, spareName), () =>
+      await this.retryWhileFull(join(dir, spareName), () =>
         file.write(Buffer.alloc(sizeBytes - segmentBytes), segmentBytes),
       );
     }
     this.#spare = undefined;
-    // The header is durable before the file has a name that recovery looks at.
+    // Make the header durable before the rename makes the file visible to recovery.
     await file.writeDurably(header, 0);
-    const path = join(folder, segmentName(sequence));
-    disk.rename(join(folder, spareName), path);
-    await disk.syncDir(folder);
+    const path = join(dir, segmentName(sequence));
+    disk.rename(join(dir, spareName), path);
+    await disk.syncDir(dir);
     return { path, file };
   }
 
-  /** Does `work` again and again while the disk is full, until it is done or the pool is closed. */
-  async whenThereIsRoom(path: string, work: () => Promise<void>): Promise<void> {
+  /** Retries `work` while the disk is full, until it succeeds or the pool is closed. */
+  async retryWhileFull(path: string, work: () => Promise<void>): Promise<void> {
     for (let isBlocked = false; ; isBlocked = true) {
       try {
         await work();
@@ -128,14 +130,14 @@ export class SegmentPool {
         if (!isNoSpaceError(error) || this.#isClosed) throw error;
         if (!isBlocked) {
           this.#blockedWrites++;
-          this.#options.logger.log("error", "the disk is full; the log waits for room", { path });
+          this.#options.logger.log("error", "WAL write blocked: the disk is full; waiting for free space", { path });
         }
         await this.#pause();
       }
     }
   }
 
-  /** Waits a while, or until the pool is closed. */
+  /** Waits for the retry delay, or until the pool is closed. */
   async #pause(): Promise<void> {
     if (this.#isClosed) return;
     const pausing = createDeferred<void>();
@@ -146,7 +148,7 @@ export class SegmentPool {
     timer.cancel();
   }
 
-  /** Nothing waits for room any more; what did, fails. */
+  /** Makes all current and future waits for free space fail. */
   stopWaiting(): void {
     this.#isClosed = true;
     for (const pausing of this.#pauses) pausing.resolve();

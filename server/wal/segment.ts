@@ -1,11 +1,11 @@
-// One file of the log: a header in its own sector, then frames, then zeros up to where the next frame goes. Files are
-// filled with zeros before use, since syncing into allocated space is half as slow as growing a file, and since a full
-// disk then shows itself when a segment is made, not when an entry is acknowledged.
+// A WAL segment file: a header sector, then frames, then zeros. Segments are zero-filled before use, because an fsync
+// into allocated space is about twice as fast as one that grows the file, and because a full disk is then detected at
+// preallocation rather than on the write path.
 import { crc32 } from "../lib/crc32.ts";
 import type { Disk, DiskFile } from "../lib/disk.ts";
 import type { EntryId } from "../raft/types.ts";
 
-/** Where frames begin. */
+/** Offset of the first frame. */
 export const segmentDataStart = 512;
 
 const magic = Buffer.from("QUORATE LOG 1\n\0\0", "latin1");
@@ -14,13 +14,13 @@ const headerCrcAt = 42;
 const zeroChunk = Buffer.alloc(1024 * 1024);
 
 export interface SegmentHeader {
-  /** 1, 2, 3, ... without a gap between the files of one log. */
+  /** Consecutive, starting at 1. */
   readonly sequence: number;
-  /** The entry before the first one here, whichever file that is in. */
+  /** The last log position before this segment. */
   readonly previous: EntryId;
-  /** Checksum of the last frame of the file before; 0 for none. */
+  /** Checksum of the last frame of the previous segment; 0 if there is none. */
   readonly previousChecksum: number;
-  /** Any number that nobody outside knows; the headers of the file's frames are checked with it. */
+  /** A random value, unknown to clients, that seeds the header checksums of this segment's frames. */
   readonly salt: number;
 }
 
@@ -32,7 +32,7 @@ export function isSegmentName(name: string): boolean {
   return /^\d{12}\.log$/.test(name);
 }
 
-/** The first sector of a segment. */
+/** Encodes the first sector of a segment. */
 export function encodeSegmentHeader(header: SegmentHeader): Buffer {
   const bytes = Buffer.alloc(segmentDataStart);
   magic.copy(bytes);
@@ -45,7 +45,7 @@ export function encodeSegmentHeader(header: SegmentHeader): Buffer {
   return bytes;
 }
 
-/** Undefined when these are not the bytes of a header. */
+/** Returns undefined if the magic number or the checksum is invalid. */
 export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | undefined {
   if (bytes.length < headerBytes || bytes.compare(magic, 0, magic.length, 0, magic.length) !== 0) return undefined;
   if (bytes.readUInt32LE(headerCrcAt) !== crc32(bytes, 0, headerCrcAt)) return undefined;
@@ -57,7 +57,7 @@ export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | undefined {
   };
 }
 
-/** Makes a file of zeros, durable as such. Leaves nothing behind when it fails. */
+/** Creates and fsyncs a zero-filled file. Removes it on failure. */
 export async function createZeroedFile(disk: Disk, path: string, sizeBytes: number): Promise<DiskFile> {
   disk.remove(path);
   const file = disk.open(path, "create");

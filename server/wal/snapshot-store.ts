@@ -1,84 +1,86 @@
-// Snapshots on their way from one member to another, as files: written whole before the first byte is sent or
-// installed, so that a slow link holds nothing up, and closed by a digest, so that a damaged one is never installed.
-// One that arrived is durable, and stands for the log before it until its rows are in the state store. All others are of
-// no use to the next life.
+// Files for snapshots in transit between members. A snapshot is written completely before it is sent or installed, so
+// that a slow link blocks nothing, and ends with a digest, so that a corrupt one is never installed. A received
+// snapshot is durable and replaces the earlier log until it has been loaded into the store. All other files are deleted
+// at the next start.
 //
-//   file := pieces, each length 4 + bytes; then length 0, SHA-256 of everything before 32
+//   file := chunks, each length 4 + bytes; then length 0; then the SHA-256 of all preceding bytes 32
 import { createHash, type Hash } from "node:crypto";
 import { dirname, join } from "node:path";
 import type { Clock } from "../lib/clock.ts";
 import type { Disk, DiskFile } from "../lib/disk.ts";
 import type { EntryId } from "../raft/types.ts";
-import { LogError } from "./log-error.ts";
+import { WalError } from "./wal-error.ts";
 
 const lengthBytes = 4;
 const digestBytes = 32;
 const fileEnding = ".snapshot";
-/** A piece is never larger; a length beyond it is damage. */
-export const snapshotPieceBytesMax = 64 * 1024 * 1024;
+/** Maximum chunk size. A larger length indicates corruption. */
+export const snapshotChunkBytesMax = 64 * 1024 * 1024;
 
 /** A complete snapshot file. */
 export interface SnapshotFile {
   readonly sizeBytes: number;
-  /** The whole file as it is, in pieces for sending. Each is good until the next is asked for. */
-  raw(pieceBytes: number): AsyncIterable<Uint8Array>;
+  /** Yields the raw file contents for sending. Each buffer is valid until the next one is requested. */
+  raw(chunkBytes: number): AsyncIterable<Uint8Array>;
   /**
-   * The pieces that were written, checked against the digest before the first is given out. Each is good until the next is
-   * asked for.
-   * @throws LogError `corrupt`
+   * Yields the chunks that were written, after verifying the digest. Each buffer is valid until the next one is
+   * requested.
+   *
+   * @throws WalError `corrupt`
    */
   pieces(): AsyncIterable<Uint8Array>;
-  /** Deletes the file. Twice is fine. */
+  /** Deletes the file. Idempotent. */
   dispose(): Promise<void>;
-  /** Closes it and leaves it where it is, for the next life. Whoever reads it now fails. */
+  /** Closes the file and keeps it for the next start. Reads in progress fail. */
   close(): Promise<void>;
 }
 
-/** A file that is being written. */
+/** A snapshot file that is being written. */
 export interface SnapshotWriter {
-  /** Adds a piece of a snapshot that is made here. */
-  addPiece(piece: Uint8Array): Promise<void>;
-  /** Adds bytes of a snapshot that comes from another member, as they come. */
+  /** Appends a chunk of a locally created snapshot. */
+  addChunk(chunk: Uint8Array): Promise<void>;
+  /** Appends raw bytes of a snapshot received from another member. */
   addRaw(bytes: Uint8Array): Promise<void>;
-  /** Ends a snapshot that is made here. */
+  /** Completes a locally created snapshot. */
   finish(): Promise<SnapshotFile>;
   /**
-   * Ends a snapshot that came from another member, and makes it durable.
-   * @throws LogError `corrupt` when it is not what was sent.
+   * Verifies and fsyncs a received snapshot.
+   *
+   * @throws WalError `corrupt` if the digest does not match.
    */
   finishRaw(): Promise<SnapshotFile>;
-  /** Gives up and deletes the file. */
+  /** Closes and deletes the incomplete file. */
   abort(): Promise<void>;
 }
 
 export class SnapshotStore {
   readonly #disk: Disk;
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #clock: Clock;
   #count = 0;
 
-  /** @param folder Created when it does not exist. */
-  constructor(disk: Disk, folder: string, clock: Clock) {
+  /** @param dir Created if it does not exist. */
+  constructor(disk: Disk, dir: string, clock: Clock) {
     this.#disk = disk;
-    this.#folder = folder;
+    this.#dir = dir;
     this.#clock = clock;
-    disk.makeDir(folder);
+    disk.makeDir(dir);
   }
 
   /** Whether the file of a received snapshot exists. */
   hasReceived(id: EntryId): boolean {
-    return this.#disk.list(this.#folder).includes(receivedName(id));
+    return this.#disk.list(this.#dir).includes(receivedName(id));
   }
 
   /**
-   * Finds the snapshot that an earlier life received and did not install, and removes whatever else it left. Call it once
-   * the store is known to match the WAL, and before creating or receiving a snapshot.
+   * Returns the snapshot that was received but not installed before the restart, and deletes all other snapshot files.
+   * Call it once the store is known to match the WAL, and before creating or receiving a snapshot.
    */
   recover(unfinished: EntryId | undefined): SnapshotFile | undefined {
     const wanted = unfinished === undefined ? undefined : receivedName(unfinished);
     let found: SnapshotFile | undefined;
-    for (const name of this.#disk.list(this.#folder)) {
-      const path = join(this.#folder, name);
+    for (const name of this.#disk.list(this.#dir)) {
+      const path = join(this.#dir, name);
       if (name === wanted) {
         const file = this.#disk.open(path, "existing");
         found = new ClosedFile(this.#disk, path, file, file.sizeBytes(), this.#clock);
@@ -87,19 +89,19 @@ export class SnapshotStore {
     return found;
   }
 
-  /** Begins a snapshot that is made here. */
+  /** Starts writing a locally created snapshot. */
   create(): SnapshotWriter {
     return this.#write(`${++this.#count}${fileEnding}`);
   }
 
-  /** Begins one that comes from another member. One at a time. */
+  /** Starts writing a snapshot from another member. Only one may be received at a time. */
   receive(id: EntryId): SnapshotWriter {
     return this.#write(receivedName(id));
   }
 
   #write(name: string): SnapshotWriter {
-    this.#disk.remove(join(this.#folder, name));
-    return new FileWriter(this.#disk, this.#folder, name, this.#clock);
+    this.#disk.remove(join(this.#dir, name));
+    return new FileWriter(this.#disk, this.#dir, name, this.#clock);
   }
 }
 
@@ -107,25 +109,25 @@ const receivedName = ({ index, term }: EntryId): string => `received-${index}-${
 
 class FileWriter implements SnapshotWriter {
   readonly #disk: Disk;
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #path: string;
   readonly #clock: Clock;
   readonly #file: DiskFile;
   readonly #hash: Hash = createHash("sha256");
   #sizeBytes = 0;
 
-  constructor(disk: Disk, folder: string, name: string, clock: Clock) {
+  constructor(disk: Disk, dir: string, name: string, clock: Clock) {
     this.#disk = disk;
     this.#clock = clock;
-    this.#folder = folder;
-    this.#path = join(folder, name);
+    this.#dir = dir;
+    this.#path = join(dir, name);
     this.#file = disk.open(this.#path, "create");
   }
 
-  async addPiece(piece: Uint8Array): Promise<void> {
-    if (piece.length === 0) return;
-    await this.#append(lengthOf(piece.length), true);
-    await this.#append(piece, true);
+  async addChunk(chunk: Uint8Array): Promise<void> {
+    if (chunk.length === 0) return;
+    await this.#append(lengthOf(chunk.length), true);
+    await this.#append(chunk, true);
   }
 
   async addRaw(bytes: Uint8Array): Promise<void> {
@@ -149,8 +151,8 @@ class FileWriter implements SnapshotWriter {
     try {
       for await (const _ of file.pieces());
       await this.#file.sync();
-      await this.#disk.syncDir(this.#folder);
-      await this.#disk.syncDir(dirname(this.#folder));
+      await this.#disk.syncDir(this.#dir);
+      await this.#disk.syncDir(dirname(this.#dir));
       return file;
     } catch (error) {
       await file.dispose();
@@ -169,10 +171,10 @@ class FileWriter implements SnapshotWriter {
 }
 
 /**
- * Reads pieces into the same memory, one after the other. A buffer for each would be garbage by the hundred megabytes, whose
- * collection holds up everybody else's requests.
+ * Reads chunks into one reusable buffer. Allocating a buffer per chunk would produce hundreds of megabytes of garbage,
+ * and the GC pauses would delay client requests.
  */
-class PieceReader {
+class ChunkReader {
   readonly #file: DiskFile;
   #memory = Buffer.alloc(0);
 
@@ -180,7 +182,7 @@ class PieceReader {
     this.#file = file;
   }
 
-  /** The bytes are good until the next call. */
+  /** The result is valid until the next call. */
   read(at: number, length: number): Buffer {
     if (this.#memory.length < length) this.#memory = Buffer.allocUnsafe(length);
     return this.#file.read(at, length, this.#memory);
@@ -203,11 +205,11 @@ class ClosedFile implements SnapshotFile {
     this.sizeBytes = sizeBytes;
   }
 
-  async *raw(pieceBytes: number): AsyncIterable<Uint8Array> {
-    const reader = new PieceReader(this.#file);
+  async *raw(chunkBytes: number): AsyncIterable<Uint8Array> {
+    const reader = new ChunkReader(this.#file);
     for (let at = 0; at < this.sizeBytes; ) {
-      const bytes = reader.read(at, Math.min(pieceBytes, this.sizeBytes - at));
-      if (bytes.length === 0) throw new LogError("corrupt", `${this.#path} is shorter than it was written`);
+      const bytes = reader.read(at, Math.min(chunkBytes, this.sizeBytes - at));
+      if (bytes.length === 0) throw new WalError("corrupt", `${this.#path}: the snapshot file is truncated`);
       at += bytes.length;
       yield bytes;
     }
@@ -215,7 +217,7 @@ class ClosedFile implements SnapshotFile {
 
   async *pieces(): AsyncIterable<Uint8Array> {
     const end = await this.#checkedEnd();
-    const reader = new PieceReader(this.#file);
+    const reader = new ChunkReader(this.#file);
     for (let at = 0; at < end; ) {
       const length = this.#file.read(at, lengthBytes).readUInt32LE(0);
       await this.#turn();
@@ -224,19 +226,19 @@ class ClosedFile implements SnapshotFile {
     }
   }
 
-  /** Whoever else wants the event loop gets it between two pieces. */
+  /** Yields to the event loop between chunks. */
   #turn(): Promise<void> {
     return new Promise((resolve) => this.#clock.nextTurn(resolve));
   }
 
-  /** Reads the whole file and compares digests. Returns where the pieces end. */
+  /** Reads the whole file and verifies its digest. Returns the offset at which the chunks end. */
   async #checkedEnd(): Promise<number> {
     const hash = createHash("sha256");
-    const reader = new PieceReader(this.#file);
-    const damaged = (what: string): LogError => new LogError("corrupt", `${this.#path}: ${what}`);
+    const reader = new ChunkReader(this.#file);
+    const damaged = (what: string): WalError => new WalError("corrupt", `${this.#path}: ${what}`);
     for (let at = 0; ; ) {
       const header = this.#file.read(at, lengthBytes);
-      if (header.length < lengthBytes) throw damaged("the snapshot ends before its digest");
+      if (header.length < lengthBytes) throw damaged("the snapshot is truncated before its digest");
       const length = header.readUInt32LE(0);
       hash.update(header);
       if (length === 0) {
@@ -245,10 +247,10 @@ class ClosedFile implements SnapshotFile {
         if (!isWhole || !digest.equals(hash.digest())) throw damaged("the digest does not match");
         return at;
       }
-      if (length > snapshotPieceBytesMax) throw damaged(`a piece of ${length} bytes`);
-      const piece = reader.read(at + lengthBytes, length);
-      if (piece.length < length) throw damaged("the snapshot ends inside a piece");
-      hash.update(piece);
+      if (length > snapshotChunkBytesMax) throw damaged(`invalid chunk length ${length}`);
+      const chunk = reader.read(at + lengthBytes, length);
+      if (chunk.length < length) throw damaged("the snapshot is truncated inside a chunk");
+      hash.update(chunk);
       await this.#turn();
       at += lengthBytes + length;
     }

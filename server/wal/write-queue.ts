@@ -1,20 +1,23 @@
-// What was handed to the log and is not on disk yet: frames, in the order of their writing. The first may be on its way to
-// the disk, the last one collects.
+// The queue of frames that have yet to be written to the WAL. The first may be in flight, and the last one collects new
+// records.
 import { type Entry, type EntryId, entrySizeBytes, type HardState, type SnapshotMeta } from "../raft/types.ts";
 import { FrameEncoder } from "./frame-codec.ts";
 
 const sizeHintBytes = 256 * 1024;
-/** One is written while the next one collects. Making them anew each time would cost the collector more than the log. */
+/**
+ * Frames kept for reuse: one is written while the next one fills. Reallocating them would cost more GC time than the
+ * write.
+ */
 const sparesMax = 2;
 
-export class UnwrittenFrame {
+export class QueuedFrame {
   readonly encoder = new FrameEncoder(sizeHintBytes);
-  /** Its entries that later ones have not replaced: from `first` to `last`, or none when that is smaller. */
+  /** The range of this frame's entries that have not been replaced. Empty if `last` is less than `first`. */
   first = 0;
   last = -1;
-  /** The newest save that is complete with this frame. */
+  /** The latest save that this frame completes. */
   saveId: number | undefined;
-  /** The place after which the log goes on behind it. */
+  /** The last log position after this frame. */
   endIndex = 0;
   endTerm = 0;
 
@@ -46,26 +49,26 @@ export class UnwrittenFrame {
   }
 }
 
-export class UnwrittenFrames {
+export class WriteQueue {
   readonly #bytesMax: number;
-  readonly #frames: UnwrittenFrame[] = [];
-  /** The last of them, unless it was taken. */
-  #collecting: UnwrittenFrame | undefined;
-  readonly #spares: UnwrittenFrame[] = [];
+  readonly #frames: QueuedFrame[] = [];
+  /** The last frame, while it still accepts records. */
+  #collecting: QueuedFrame | undefined;
+  readonly #spares: QueuedFrame[] = [];
   #hardState: HardState | undefined;
-  /** What the next frame follows when there is none. */
+  /** The last log position when the queue is empty. */
   #end: EntryId;
 
   /**
-   * @param bytesMax No frame with more than one entry is larger.
-   * @param end The place after which the log goes on.
+   * @param bytesMax Maximum size of a frame with more than one entry.
+   * @param end The current last log position.
    */
   constructor(bytesMax: number, end: EntryId) {
     this.#bytesMax = bytesMax;
     this.#end = end;
   }
 
-  /** Of all frames, that on its way to the disk included. */
+  /** Total size of all queued frames, including the one in flight. */
   get bytes(): number {
     return this.#frames.reduce((sum, { encoder }) => sum + encoder.length, 0);
   }
@@ -75,25 +78,25 @@ export class UnwrittenFrames {
     this.open().encoder.addHardState(hardState);
   }
 
-  /** The next entry, or one that replaces those from its index on. */
+  /** Appends an entry, replacing any queued entries from its index on. */
   addEntry(entry: Entry): void {
     let frame = this.open();
     if (frame.hasEntries && frame.encoder.length + entrySizeBytes(entry) > this.#bytesMax) {
       frame = this.#openNext();
-      // Each frame has one: the files before it may go.
+      // Every frame needs a hard state, because earlier segments may be deleted.
       if (this.#hardState !== undefined) frame.encoder.addHardState(this.#hardState);
     }
     if (entry.index <= frame.endIndex) this.#cutFrom(entry.index);
     frame.addEntry(entry);
   }
 
-  /** The log begins anew after a snapshot. */
+  /** Appends a reset record, which restarts the log after a snapshot. */
   addReset(snapshot: SnapshotMeta): void {
     this.#cutFrom(0);
     this.open().addReset(snapshot);
   }
 
-  /** What was added since the save before is all of this one. */
+  /** Marks the end of the records of save `id`. */
   endSave(id: number): void {
     this.open().saveId = id;
   }
@@ -102,32 +105,35 @@ export class UnwrittenFrames {
     for (const frame of this.#frames) frame.last = Math.min(frame.last, index - 1);
   }
 
-  /** The frame that collects. */
-  open(): UnwrittenFrame {
+  /** Returns the frame that accepts new records, creating it if necessary. */
+  open(): QueuedFrame {
     return this.#collecting ?? this.#openNext();
   }
 
-  #openNext(): UnwrittenFrame {
+  #openNext(): QueuedFrame {
     const before = this.#frames.at(-1);
-    const frame = this.#spares.pop() ?? new UnwrittenFrame();
+    const frame = this.#spares.pop() ?? new QueuedFrame();
     frame.beginAfter(before === undefined ? this.#end : { index: before.endIndex, term: before.endTerm });
     this.#frames.push(frame);
     this.#collecting = frame;
     return frame;
   }
 
-  /** The next one to write, which takes nothing more. It stays here until `onWritten`: later entries may replace its own. */
-  take(): UnwrittenFrame | undefined {
+  /**
+   * Seals and returns the next frame to write. It stays queued until `onWritten`, because later entries may replace its
+   * own.
+   */
+  take(): QueuedFrame | undefined {
     const frame = this.#frames[0];
     if (frame === this.#collecting) this.#collecting = undefined;
     return frame;
   }
 
-  /** The frame that was taken is on disk. */
+  /** Dequeues the frame returned by `take`, which is now durable. */
   onWritten(): void {
-    const frame = this.#frames.shift() as UnwrittenFrame;
+    const frame = this.#frames.shift() as QueuedFrame;
     this.#end = { index: frame.endIndex, term: frame.endTerm };
-    // The room that one very large entry took is given back.
+    // Do not keep a buffer that grew for a very large entry.
     const isWorthKeeping = this.#spares.length < sparesMax && frame.encoder.capacityBytes <= 2 * this.#bytesMax;
     if (isWorthKeeping) this.#spares.push(frame);
   }

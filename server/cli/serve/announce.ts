@@ -38,8 +38,8 @@ export function settingsOf(member: MemberConfig): { readonly [flag: string]: unk
     "snapshot-catchup-entries": member.snapshotCatchUpEntries,
     "quota-backend-bytes": member.quotaBytes,
     "memory-budget-bytes": member.memoryBudgetBytes,
-    "max-request-bytes": member.requestBytesMax,
-    "max-learners": member.learnersMax,
+    "max-request-bytes": member.maxRequestBytes,
+    "max-learners": member.maxLearners,
     "pre-vote": member.preVote,
   };
 }

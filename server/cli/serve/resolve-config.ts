@@ -3,9 +3,9 @@
 
 import { isIP } from "node:net";
 import { totalmem } from "node:os";
-import { apiVersionDefault, type MemberConfig, quotaBytesDefault } from "../../config.ts";
+import { defaultApiVersion, defaultQuotaBytes, type MemberConfig } from "../../config.ts";
 import { defaultMemoryBudgetBytes, minMemoryBudgetBytes } from "../../member/memory.ts";
-import { upkeepTimes } from "../../replica/maintenance/maintenance-intervals.ts";
+import { maintenanceIntervals } from "../../replica/maintenance/maintenance-intervals.ts";
 import { supportedFeatureVersions } from "../../state/feature-version.ts";
 import { parseListenUrl } from "../../transport/listen-url.ts";
 import type { Discovery } from "../discovery/settings.ts";
@@ -172,35 +172,35 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
     authToken: resolveAuthToken(table, problems),
     authTokenTtlMs: table.integer("auth-token-ttl") * 1000,
     bcryptCost: table.integer("bcrypt-cost"),
-    learnersMax: table.integer("max-learners"),
+    maxLearners: table.integer("max-learners"),
     ...(maxFeatureVersion === 0 ? {} : { maxFeatureVersion }),
     preVote: table.boolean("pre-vote"),
     snapshotCatchUpEntries: table.integer("snapshot-catchup-entries"),
-    hasGateway: table.boolean("enable-grpc-gateway"),
-    hasV2: table.boolean("enable-v2"),
+    enableGrpcGateway: table.boolean("enable-grpc-gateway"),
+    enableV2: table.boolean("enable-v2"),
     httpAccess: { corsOrigins: table.list("cors"), hostWhitelist: table.list("host-whitelist") },
     clientTls: resolveTls(table, "client", problems),
     peerTls: resolveTls(table, "peer", problems),
-    checksPeerAddresses: !table.boolean("peer-skip-client-san-verification"),
+    verifyPeerAddresses: !table.boolean("peer-skip-client-san-verification"),
     ...resolveConnections(table, warnings),
     heartbeatIntervalMs,
     electionTimeoutMs,
-    txnOperationsMax: table.integer("max-txn-ops"),
-    requestBytesMax: table.integer("max-request-bytes"),
+    maxTxnOps: table.integer("max-txn-ops"),
+    maxRequestBytes: table.integer("max-request-bytes"),
     slowCallMs: table.durationMs("warning-unary-request-duration") || 300,
     slowApplyMs: table.durationMs("warning-apply-duration") || 100,
     defragmentThresholdMegabytes: table.integer("bootstrap-defrag-threshold-megabytes"),
     quotaBytes: quotaOf(table.integer("quota-backend-bytes")),
     memoryBudgetBytes: memoryBudgetBytes || defaultMemoryBudgetBytes(process.constrainedMemory() ?? 0, totalmem()),
-    upkeepTimes: {
-      ...upkeepTimes,
-      compareEveryMs: Math.max(0, table.durationMs("corrupt-check-time")),
-      compactionsEveryMs: Math.max(0, table.durationMs("compact-hash-check-time")),
+    maintenanceIntervals: {
+      ...maintenanceIntervals,
+      corruptCheckIntervalMs: Math.max(0, table.durationMs("corrupt-check-time")),
+      compactHashCheckIntervalMs: Math.max(0, table.durationMs("compact-hash-check-time")),
     },
-    comparesBeforeServing: table.gate("InitialCorruptCheck"),
+    initialCorruptCheck: table.gate("InitialCorruptCheck"),
     autoCompaction: resolveAutoCompaction(table, problems),
     watchProgressIntervalMs: progressMs <= 0 ? watchProgressMsDefault : Math.max(watchProgressMsMin, progressMs),
-    servesProfiles: table.boolean("enable-pprof"),
+    enablePprof: table.boolean("enable-pprof"),
     apiVersion: apiVersionOf(environment, problems),
   };
   return { member, problems };
@@ -208,7 +208,7 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
 
 /** etcd's reading: 0 is the default, below it there is no limit, for which a member's config has 0. */
 function quotaOf(flag: number): number {
-  if (flag === 0) return quotaBytesDefault;
+  if (flag === 0) return defaultQuotaBytes;
   return Math.max(0, flag);
 }
 
@@ -216,9 +216,9 @@ function quotaOf(flag: number): number {
 export function apiVersionOf(environment: Environment, problems: Problem[] = []): string {
   const label = "QUORATE_API_VERSION";
   const text = environment[label] ?? "";
-  if (text === "") return apiVersionDefault;
+  if (text === "") return defaultApiVersion;
   if (!/^\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$/.test(text)) {
-    problems.push({ label, found: `"${text}"`, expected: "a version", type: `${label}=${apiVersionDefault}` });
+    problems.push({ label, found: `"${text}"`, expected: "a version", type: `${label}=${defaultApiVersion}` });
   }
   return text;
 }

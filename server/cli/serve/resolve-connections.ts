@@ -8,7 +8,7 @@ import type { SettingsTable } from "./settings-table.ts";
 /** What grpc-go expects between two pings of a client when nobody has said anything else. */
 const pingIntervalMsOfGrpc = 300_000;
 
-type ConnectionSettings = Pick<MemberConfig, "keepalive" | "streamsMax" | "reusesPorts">;
+type ConnectionSettings = Pick<MemberConfig, "keepalive" | "maxConcurrentStreams" | "reusePort">;
 
 export function resolveConnections(table: SettingsTable, warnings: string[]): ConnectionSettings {
   const minMs = table.durationMs("grpc-keepalive-min-time");
@@ -29,7 +29,7 @@ export function resolveConnections(table: SettingsTable, warnings: string[]): Co
       serverPingAfterMs: hasOwnPings ? intervalMs : serverPingAfterMs,
       serverPingTimeoutMs: hasOwnPings ? timeoutMs : serverPingTimeoutMs,
     },
-    streamsMax: streams > 0 ? Math.min(streams, defaultLimits.maxStreams) : defaultLimits.maxStreams,
-    reusesPorts: wantsPorts && canReusePorts(),
+    maxConcurrentStreams: streams > 0 ? Math.min(streams, defaultLimits.maxStreams) : defaultLimits.maxStreams,
+    reusePort: wantsPorts && canReusePorts(),
   };
 }

@@ -1,12 +1,12 @@
 // Why a member did not start, or could not go on, and what its owner can do about it.
 
 import type { MemberConfig } from "../../config.ts";
-import { FolderLockedError } from "../../datadir/dir-lock.ts";
+import { DataDirLockedError } from "../../datadir/dir-lock.ts";
 import { StartError } from "../../datadir/identity.ts";
 import { InvariantError } from "../../lib/assert.ts";
 import { CorruptRecordError } from "../../state/errors.ts";
 import { StorageError } from "../../storage/backend.ts";
-import { LogError } from "../../wal/log-error.ts";
+import { WalError } from "../../wal/wal-error.ts";
 
 export interface StartFailure {
   readonly message: string;
@@ -21,14 +21,14 @@ const restore =
 export function explainFailure(error: unknown, config: MemberConfig): StartFailure {
   const message = error instanceof Error ? error.message : String(error);
   const dataDir = config.dataDir;
-  if (error instanceof FolderLockedError) {
+  if (error instanceof DataDirLockedError) {
     return { message, advice: "Stop that process, or give this member a folder of its own with --data-dir." };
   }
   if (error instanceof StartError) return { message, advice: adviceForSystem(error.cause, config) };
   if (error instanceof CorruptRecordError)
     return { message: `the data in ${dataDir} is damaged: ${message}`, advice: restore };
-  if (error instanceof LogError || error instanceof StorageError) {
-    const what = error instanceof LogError ? "log" : "store";
+  if (error instanceof WalError || error instanceof StorageError) {
+    const what = error instanceof WalError ? "log" : "store";
     if (error.code === "corrupt")
       return { message: `the ${what} in ${dataDir} is damaged: ${message}`, advice: restore };
     if (error.code === "locked") {

@@ -159,7 +159,7 @@ export class ClientWatches {
       this.#send(messageOf({ ...end!.about, watchId: everyWatch }));
       return;
     }
-    const id = request.watchId === 0n ? this.#drawId() : request.watchId;
+    const id = request.watchId === 0n ? this.#randomId() : request.watchId;
     const header = this.#header();
     if (this.#watches.has(id)) {
       watch.finish();
@@ -176,7 +176,7 @@ export class ClientWatches {
     else if (watch.isHeld) this.#release(watch);
   }
 
-  #drawId(): bigint {
+  #randomId(): bigint {
     while (this.#watches.has(this.#nextId)) this.#nextId += 1n;
     return this.#nextId++;
   }

@@ -1,15 +1,14 @@
-// Compacts by itself, as leader, so that history does not grow for ever: what is older than some time, or all but so many
-// revisions. Every member keeps the account, so that one that becomes the leader can go on. When and how much is as in
-// etcd.
+// Auto-compaction of the key history by age or by revision count, on etcd's schedule. Only the leader compacts, but
+// every member samples revisions, so that a new leader can continue.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { WireWriter } from "../../lib/wire-writer.ts";
 import type { Command } from "../../state/command.ts";
 
 export type AutoCompaction =
-  /** Keep what is not older than this. */
+  /** Retains the history of this period, in milliseconds. */
   | { readonly mode: "periodic"; readonly retentionMs: number }
-  /** Keep this many revisions. */
+  /** Retains this many revisions. */
   | { readonly mode: "revision"; readonly retentionRevisions: number };
 
 export interface AutoCompactorOptions {
@@ -18,35 +17,35 @@ export interface AutoCompactorOptions {
   readonly logger: Logger;
   readonly isLeader: () => boolean;
   readonly currentRevision: () => number;
-  /** Reads below it are refused already. */
+  /** Returns the revision of the last compaction. */
   readonly compactRevision: () => number;
-  /** Compacts to a revision. May reject: it is tried again. */
+  /** Proposes a compaction. A failure is retried. */
   readonly compact: (command: Extract<Command, { kind: "compact" }>, request: Uint8Array) => Promise<unknown>;
 }
 
-/** Longest time between two compactions, and how often the revision is looked at meanwhile. */
+/** Maximum time between compactions, and the number of revision samples per period. */
 const periodMsMax = 60 * 60 * 1000;
-const looksPerPeriod = 10;
+const samplesPerPeriod = 10;
 const intervalMsMin = 100;
 const revisionModeIntervalMs = 5 * 60 * 1000;
 
 export class AutoCompactor {
   readonly #options: AutoCompactorOptions;
   readonly #intervalMs: number;
-  /** Revisions of earlier looks, oldest first: the first one is as old as what is kept. Periodic mode only. */
-  readonly #looks: number[] = [];
-  /** From when on the next compaction is due. */
+  /** Sampled revisions, oldest first; the first is as old as the retention period. Periodic mode only. */
+  readonly #samples: number[] = [];
+  /** Earliest time of the next compaction. */
   #dueMs: number;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  /** Starts. */
+  /** Starts the timer. */
   constructor(options: AutoCompactorOptions) {
     const { settings, clock } = options;
     this.#options = options;
     if (settings.mode === "periodic") {
-      this.#intervalMs = Math.max(intervalMsMin, periodOf(settings.retentionMs) / looksPerPeriod);
-      this.#looks.push(options.currentRevision());
+      this.#intervalMs = Math.max(intervalMsMin, periodOf(settings.retentionMs) / samplesPerPeriod);
+      this.#samples.push(options.currentRevision());
       this.#dueMs = clock.nowMs() + settings.retentionMs;
     } else {
       this.#intervalMs = revisionModeIntervalMs;
@@ -66,20 +65,20 @@ export class AutoCompactor {
   async #look(): Promise<void> {
     const { clock, isLeader, compactRevision } = this.#options;
     const revision = this.#oldestToKeep();
-    // Before the first change there is nothing to compact.
+    // Revision 1 is the empty store, so there is nothing to compact.
     const compacted = Math.max(1, compactRevision());
     if (!isLeader() || clock.nowMs() < this.#dueMs || revision <= compacted) return;
     await this.#compact(revision);
   }
 
-  /** The revision to compact to; 0 and less for none. */
+  /** Returns the revision to compact to, or 0 or less if there is none. */
   #oldestToKeep(): number {
     const { settings, currentRevision } = this.#options;
     if (settings.mode === "revision") return currentRevision() - settings.retentionRevisions;
-    const oldest = this.#looks[0] as number;
-    this.#looks.push(currentRevision());
-    const looksMax = Math.max(1, Math.floor(settings.retentionMs / this.#intervalMs));
-    if (this.#looks.length > looksMax) this.#looks.shift();
+    const oldest = this.#samples[0] as number;
+    this.#samples.push(currentRevision());
+    const samplesMax = Math.max(1, Math.floor(settings.retentionMs / this.#intervalMs));
+    if (this.#samples.length > samplesMax) this.#samples.shift();
     return oldest;
   }
 
@@ -87,16 +86,16 @@ export class AutoCompactor {
     const { settings, clock, logger, compact } = this.#options;
     try {
       await compact({ kind: "compact", revision, isPhysical: false }, encodeCompactionRequest(revision));
-      logger.log("info", "compacted by itself", { revision, mode: settings.mode });
+      logger.log("info", "completed auto-compaction", { revision, mode: settings.mode });
       const periodMs = settings.mode === "periodic" ? periodOf(settings.retentionMs) : revisionModeIntervalMs;
       this.#dueMs = clock.nowMs() + periodMs;
     } catch (error) {
       if (this.#isClosed) return;
-      logger.log("warn", "compacting by itself failed; trying again", { revision, error: String(error) });
+      logger.log("warn", "auto-compaction failed; retrying", { revision, error: String(error) });
     }
   }
 
-  /** Twice is fine. */
+  /** Idempotent. */
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
@@ -107,7 +106,7 @@ function periodOf(retentionMs: number): number {
   return Math.min(retentionMs, periodMsMax);
 }
 
-/** etcdserverpb.CompactionRequest, as a client would send it: commands of the KV service are logged in that form. */
+/** Encodes an `etcdserverpb.CompactionRequest`. KV commands are stored in the log in their wire format. */
 export function encodeCompactionRequest(revision: number): Uint8Array {
   const writer = new WireWriter(16);
   writer.uintField(1, revision);

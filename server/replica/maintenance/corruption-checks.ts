@@ -1,10 +1,10 @@
-// Finds members that hold something else than the others, and raises the alarm that stops all writes until somebody has
-// looked. Compared are hashes of all keys at one revision, which are equal on sound members whatever each is doing.
+// Detects members whose data differs from the others', and raises the CORRUPT alarm, which blocks writes until an
+// operator disarms it. It compares hashes of all keys at one revision, which are equal on healthy members.
 //
-// - After each compaction the leader asks for the hash that every member has made of it anyway.
-// - From time to time the leader, and each member once after its start, has a hash made by all of them.
+// - After each compaction, the leader collects the hash that every member computed for it.
+// - The leader periodically, and each member once after starting, requests a fresh hash from all members.
 //
-// A member whose answer is missing was not checked, and that is said.
+// Members that do not respond are logged as not checked.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { StateError } from "../../state/errors.ts";
@@ -12,27 +12,27 @@ import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../errors.ts";
 import type { PeerRequest, PeerResponse, Transport } from "../transport.ts";
 import type { KeyHash, KeyHashes } from "./key-hashes.ts";
-import type { CorruptionCheckTimes } from "./maintenance-intervals.ts";
+import type { CorruptionCheckIntervals } from "./maintenance-intervals.ts";
 
 export interface CorruptionChecksOptions {
   readonly memberId: bigint;
-  readonly times: CorruptionCheckTimes;
+  readonly times: CorruptionCheckIntervals;
   readonly mvcc: MvccStore;
   readonly keyHashes: KeyHashes;
   readonly transport: Pick<Transport, "call">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Ids of the other members. */
+  /** Returns the IDs of the other members. */
   readonly others: () => readonly bigint[];
   readonly isLeader: () => boolean;
-  /** Says to all that a member differs; 0n where nobody knows which. Does nothing when that was said already. */
+  /** Raises the CORRUPT alarm for a member, or for 0n if the corrupt member is unknown. Idempotent. */
   readonly raiseAlarm: (memberId: bigint) => Promise<unknown>;
 }
 
-/** How long a member is given to make its hash, and how often it is asked for it. */
+/** Time limit for a member to compute its hash, and the interval for polling it. */
 const answerMsMax = 30 * 60 * 1000;
 const askAgainMs = 500;
-/** Answers that will be others a little later. */
+/** Transient errors, which are retried. */
 const passingCodes: ReadonlySet<string> = new Set(["future-revision", "too-many-requests"]);
 
 type HashRequest = Extract<PeerRequest, { readonly revision: number }>;
@@ -42,19 +42,19 @@ interface MemberHash {
   readonly hash: number;
 }
 
-/** What a comparison has come to. */
+/** The result of a hash comparison. */
 export interface Comparison {
   readonly revision: number;
-  /** Members that differ from a majority; 0n alone where there is no majority. Empty when all agree. */
+  /** Members that differ from the majority, or `[0n]` if there is no majority. Empty if all hashes match. */
   readonly differing: readonly bigint[];
-  /** Members that were not compared, and why. */
+  /** Members that could not be compared, with the reason. */
   readonly unchecked: readonly { readonly id: bigint; readonly reason: string }[];
 }
 
 export class CorruptionChecks {
   readonly #options: CorruptionChecksOptions;
   readonly #timers = new Set<Timer>();
-  /** The newest compaction that all members were found to agree on, or not. */
+  /** The latest compact revision whose check was conclusive. */
   #checkedCompaction = 0;
   #isClosed = false;
 
@@ -63,16 +63,16 @@ export class CorruptionChecks {
   }
 
   start(): void {
-    const { compareEveryMs, firstAfterMs, compactionsEveryMs } = this.#options.times;
+    const { corruptCheckIntervalMs, corruptCheckDelayMs, compactHashCheckIntervalMs } = this.#options.times;
     const { isLeader, others } = this.#options;
-    if (compactionsEveryMs > 0) {
-      this.#repeat(compactionsEveryMs, compactionsEveryMs, async () => {
+    if (compactHashCheckIntervalMs > 0) {
+      this.#repeat(compactHashCheckIntervalMs, compactHashCheckIntervalMs, async () => {
         if (isLeader() && others().length > 0) await this.checkCompactions();
       });
     }
-    if (compareEveryMs === 0) return;
+    if (corruptCheckIntervalMs === 0) return;
     let isFirst = true;
-    this.#repeat(Math.min(firstAfterMs, compareEveryMs), compareEveryMs, async () => {
+    this.#repeat(Math.min(corruptCheckDelayMs, corruptCheckIntervalMs), corruptCheckIntervalMs, async () => {
       if ((isFirst || isLeader()) && others().length > 0) await this.compare();
       isFirst = false;
     });
@@ -80,11 +80,11 @@ export class CorruptionChecks {
 
   #repeat(firstMs: number, everyMs: number, check: () => Promise<void>): void {
     this.#after(firstMs, () => {
-      const goOn = (): void => this.#repeat(everyMs, everyMs, check);
-      check().then(goOn, (error: unknown) => {
+      const resume = (): void => this.#repeat(everyMs, everyMs, check);
+      check().then(resume, (error: unknown) => {
         if (this.#isClosed) return;
-        this.#options.logger.log("warn", "members could not be compared", { error: String(error) });
-        goOn();
+        this.#options.logger.log("warn", "failed to run the corruption check", { error: String(error) });
+        resume();
       });
     });
   }
@@ -98,7 +98,7 @@ export class CorruptionChecks {
     this.#timers.add(timer);
   }
 
-  /** Answers another member that compares. */
+  /** Responds to a hash request from another member. */
   answer({ kind, revision }: HashRequest): PeerResponse {
     const { keyHashes } = this.#options;
     try {
@@ -111,14 +111,15 @@ export class CorruptionChecks {
   }
 
   /**
-   * Has all members hash what they hold now, and compares that. Nothing follows from it.
+   * Compares the hashes of all members at the current revision, without raising an alarm.
+   *
    * @throws ReplicaError `stopped`; CorruptRecordError
    */
   async examine(): Promise<Comparison> {
     return (await this.#compareWith(await this.#ownHash(), "key-hash", answerMsMax)).comparison;
   }
 
-  /** The same, and raises the alarm where members differ. */
+  /** Like {@link CorruptionChecks.examine}, but raises the alarm on a mismatch. */
   async compare(): Promise<void> {
     await this.#judge(await this.#ownHash(), "key-hash", answerMsMax);
   }
@@ -138,11 +139,11 @@ export class CorruptionChecks {
     return new Promise((resolve) => this.#after(askAgainMs, resolve));
   }
 
-  /** Compares the sums of compactions since the last time, the newest first, until one was compared by all. */
+  /** Compares the hashes of the compactions since the last check, newest first, until one check is conclusive. */
   async checkCompactions(): Promise<void> {
     const sums = this.#options.keyHashes.ofCompactions.filter(({ revision }) => revision > this.#checkedCompaction);
     for (const sum of sums.toReversed()) {
-      // Who has not come to it yet is asked again next time.
+      // Members that have not reached this compaction yet are checked next time.
       const { differing, unchecked } = await this.#judge(sum, "compaction-hash", 0);
       if (unchecked.length > 0 && differing.length === 0) continue;
       this.#checkedCompaction = sum.revision;
@@ -161,17 +162,21 @@ export class CorruptionChecks {
       "not-checked": unchecked.map(({ id, reason }) => `${id.toString(16)}: ${reason}`),
     };
     if (differing.length === 0) {
-      const text = kind === "key-hash" ? "finished comparing members" : "finished compaction hash check";
+      const text = kind === "key-hash" ? "finished peer corruption check" : "finished compaction hash check";
       logger.log(unchecked.length === 0 ? "info" : "warn", text, facts);
       return comparison;
     }
-    logger.log("error", "members hold different data: all writes are refused until the alarm is disarmed", {
-      ...facts,
-      corrupt: differing.map((id) => (id === 0n ? "unknown: there is no majority" : id.toString(16))),
-      advice:
-        "remove the member that differs, add it again, start it with an empty --data-dir and " +
-        "--initial-cluster-state existing, then disarm the alarm",
-    });
+    logger.log(
+      "error",
+      "data corruption detected: member hashes differ; writes are rejected until the CORRUPT alarm is disarmed",
+      {
+        ...facts,
+        corrupt: differing.map((id) => (id === 0n ? "unknown: there is no majority" : id.toString(16))),
+        advice:
+          "remove the corrupt member, add it again, start it with an empty --data-dir and " +
+          "--initial-cluster-state existing, then disarm the alarm",
+      },
+    );
     for (const id of differing) await raiseAlarm(id);
     return comparison;
   }
@@ -189,9 +194,9 @@ export class CorruptionChecks {
       ids.map(async (id) => {
         const answer = await this.#ask(id, { kind, revision: own.revision }, withinMs);
         if (answer.kind === "failed") unchecked.push({ id, reason: answer.code });
-        else if (answer.kind !== "key-hash") unchecked.push({ id, reason: "it has not come to it yet" });
+        else if (answer.kind !== "key-hash") unchecked.push({ id, reason: "hash not computed yet" });
         else if (answer.compactRevision !== own.compactRevision)
-          unchecked.push({ id, reason: "it was compacted differently meanwhile" });
+          unchecked.push({ id, reason: "compact revision differs" });
         else hashes.push({ id, hash: answer.hash });
       }),
     );
@@ -220,7 +225,9 @@ export class CorruptionChecks {
   }
 }
 
-/** Who differs from the hash that more than half of all members have; 0n where no hash has that many. */
+/**
+ * Returns the members whose hash differs from the one shared by a majority of all members, or `[0n]` if there is none.
+ */
 export function differingOf(hashes: readonly MemberHash[], memberCount: number): readonly bigint[] {
   const byHash = new Map<number, bigint[]>();
   for (const { id, hash } of hashes) byHash.set(hash, [...(byHash.get(hash) ?? []), id]);

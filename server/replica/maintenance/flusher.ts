@@ -1,32 +1,34 @@
-// Decides when the store's buffered rows go to disk. Nobody waits for it: what was acknowledged is in the log. It runs
-// often enough that memory and the time to start again stay small, and seldom enough that a page is written once for
-// many changes.
+// Schedules flushes of the store's write buffer. Requests never wait for a flush, because acknowledged writes are in
+// the WAL. Flushes are frequent enough to bound memory and replay time, and rare enough to batch many changes per page.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { type Backend, StorageError, type WaitForCommandBoundary } from "../../storage/backend.ts";
 
 export interface FlusherOptions {
   readonly backend: Backend;
-  /** Beyond this much memory nothing more is applied until the disk has caught up. Default: 256 MiB. */
+  /** Above this buffer size, applying pauses until a flush completes. Default: 256 MiB. */
   readonly memoryBytesMax?: number | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Called when a flush seals its rows: writes the position, and returns the index that the flush makes durable. */
+  /**
+   * Called when a flush seals the buffer. Records the applied position and returns the index that the flush makes
+   * durable.
+   */
   readonly onSeal: () => number;
   readonly untilWhole: WaitForCommandBoundary;
-  /** Called with that index once it is durable. */
+  /** Called with the index from `onSeal` once the flush is durable. */
   readonly onFlushed: (appliedIndex: number) => void;
-  /** Called once when the store failed for good; the process must stop. */
+  /** Called once on a permanent storage failure. The process must exit. */
   readonly onFailed: (error: unknown) => void;
 }
 
 /**
- * Rows are flushed when they take this much memory, or are this old. Either bounds what a start replays: some ten
- * thousand entries, a fraction of a second.
+ * A flush starts when the buffer reaches this size or age. That limits WAL replay at startup to tens of thousands of
+ * entries, or a fraction of a second.
  */
 const flushBytes = 8 * 1024 * 1024;
 const flushDelayMs = 5000;
-/** How long a full disk is left alone before the next try. */
+/** Delay between retries on a full disk. */
 const retryMs = 1000;
 const memoryBytesMaxDefault = 256 * 1024 * 1024;
 
@@ -41,17 +43,17 @@ export class Flusher {
     this.#options = options;
   }
 
-  /** The last try found no room on disk. Nothing is lost, but what adds to the store should be refused. */
+  /** Whether the last flush found the disk full. No data is lost, but requests that add data should be rejected. */
   get isDiskFull(): boolean {
     return this.#isDiskFull;
   }
 
-  /** So much waits for the disk that applying should pause. {@link FlusherOptions.onFlushed} says when to go on. */
+  /** Whether the buffer is so large that applying should pause until {@link FlusherOptions.onFlushed} is called. */
   get isOverfull(): boolean {
     return this.#options.backend.memoryBytes > (this.#options.memoryBytesMax ?? memoryBytesMaxDefault);
   }
 
-  /** To be called after rows were written. */
+  /** Call after writing rows. Starts or schedules a flush. */
   noteWrites(): void {
     if (this.#isClosed || this.#running !== undefined || this.#isDiskFull) return;
     if (this.#options.backend.bufferedBytes >= flushBytes) this.#start();
@@ -73,14 +75,15 @@ export class Flusher {
         if (this.#options.backend.bufferedBytes > 0) this.noteWrites();
       },
       () => {
-        // Whatever it was, it was dealt with where it was met.
+        // `flush` has already handled the error.
         this.#running = undefined;
       },
     );
   }
 
   /**
-   * Flushes now.
+   * Flushes immediately.
+   *
    * @throws StorageError
    */
   async flush(): Promise<void> {
@@ -93,7 +96,8 @@ export class Flusher {
       this.#onError(error);
       throw error;
     }
-    if (this.#isDiskFull) this.#options.logger.log("info", "the disk has room again; writes are accepted");
+    if (this.#isDiskFull)
+      this.#options.logger.log("info", "flushed the store after the disk was full; accepting writes again");
     this.#isDiskFull = false;
     if (!this.#isClosed) this.#options.onFlushed(index);
   }
@@ -105,16 +109,20 @@ export class Flusher {
       return;
     }
     if (!this.#isDiskFull) {
-      this.#options.logger.log("error", "the disk is full; writes are refused until there is room", {
-        error: error.message,
-      });
+      this.#options.logger.log(
+        "error",
+        "failed to flush the store: the disk is full; rejecting writes until space is freed",
+        {
+          error: error.message,
+        },
+      );
     }
     this.#isDiskFull = true;
     this.#timer?.cancel();
     this.#timer = this.#options.clock.setTimer(retryMs, () => this.#start());
   }
 
-  /** Stops by itself flushing. A last flush is the caller's to make. */
+  /** Stops automatic flushing. The caller is responsible for the final flush. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();

@@ -1,8 +1,8 @@
-// Hashes of all keys, for clients that compare members and for members that compare themselves. The walk takes little
-// steps, beside which everything goes on; it holds what it needs against compaction.
+// Computes hashes of the key-value store for `HashKV` and for corruption checks. Hashing is incremental, runs alongside
+// requests, and pins the revisions that it needs against compaction.
 //
-// Each compaction is hashed, too, before anything of it is swept, and the last ten sums are remembered: with them members
-// are compared at a revision that each of them passed at its own time, and which is read by nobody any more.
+// Each compaction is also hashed before its rows are removed, and the last ten of these hashes are kept. They let
+// members be compared at a revision that each of them reached at a different time and that is no longer readable.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import type { Histogram, Metrics } from "../../lib/metrics.ts";
@@ -14,9 +14,9 @@ import { ReplicaError } from "../errors.ts";
 
 export interface KeyHash {
   readonly hash: number;
-  /** What was hashed: all changes up to this revision. */
+  /** The hash covers all changes up to this revision. */
   readonly revision: number;
-  /** The compact revision of that time; -1 for none. Only hashes that agree in both can be compared. */
+  /** The compact revision at the time, or -1. Hashes are comparable only if both revisions are equal. */
   readonly compactRevision: number;
 }
 
@@ -24,27 +24,28 @@ export interface KeyHashesOptions {
   readonly mvcc: MvccStore;
   readonly clock: Clock;
   readonly metrics: Metrics;
-  /** Resolves when no deletion is under way. */
+  /** Resolves when no incremental delete is running. */
   readonly untilWhole: () => Promise<void> | undefined;
-  /** A row is not what was written. */
+  /** Called when a corrupt row is found. */
   readonly onDamaged: (error: CorruptRecordError) => void;
 }
 
-/** Sums of compactions that are remembered, and as many that may wait to be made. */
+/** Number of compaction hashes that are kept, and that may be pending. */
 const rememberedMax = 10;
 /**
- * Work that the sum of a compaction may take: some million rows. Sweeping waits for it, so a store that takes longer is
- * left alone, and for a while is not tried again. The regular comparison of members still covers it.
+ * CPU time limit for a compaction hash, enough for a few million rows. Physical compaction waits for the hash, so if
+ * the limit is exceeded, compaction hashes are suspended for a while. The periodic corruption check still covers the
+ * store.
  */
 const compactionWorkMsMax = 10_000;
 const compactionRestMs = 60 * 60 * 1000;
-/** Hashes that clients may wait for at a time, those of one revision counting once. */
+/** Maximum number of concurrent hash requests. Requests for the same revision count as one. */
 const askedMax = 16;
-/** Hashes made for other members that are kept until these ask again. */
+/** Number of hashes computed for peers that are kept until they poll again. */
 const preparedMax = 4;
 const stepRows = { min: 32, max: 512 } as const;
 const stepMs = 1;
-/** The pause after a step that nobody waits for: a tenth of the time is spent on it at most. */
+/** Delay between steps of a background job, which limits it to about 10% of the time. */
 const pauseMs = 10;
 
 interface Job {
@@ -56,9 +57,9 @@ interface Job {
   readonly result: Deferred<KeyHash>;
   readonly startedMs: number;
   workedMs: number;
-  /** Clients that wait for it, or for the compaction that it is part of. */
+  /** Number of clients waiting for this hash or for its compaction. */
   waiters: number;
-  /** It goes on without them, and its result is kept. */
+  /** Whether the job continues without waiters and its result is kept. */
   isPrepared: boolean;
 }
 
@@ -71,9 +72,9 @@ export class KeyHashes {
   #prepared: readonly KeyHash[] = [];
   #jobs: readonly Job[] = [];
   #compactRevision: number;
-  /** Until then no compaction is hashed. */
+  /** Compaction hashes are suspended until this time. */
   #restEndsMs = 0;
-  /** What was found by a hash that could not be made. */
+  /** The corruption that made a hash fail. */
   #damage: CorruptRecordError | undefined;
   #timer: Timer | undefined;
   #isTurnDue = false;
@@ -85,13 +86,15 @@ export class KeyHashes {
     this.#seconds = options.metrics.histogram("etcd_mvcc_hash_rev_duration_seconds");
   }
 
-  /** The sums of the last compactions, oldest first. */
+  /** Hashes of the most recent compactions, oldest first. */
   get ofCompactions(): readonly KeyHash[] {
     return this.#remembered;
   }
 
   /**
-   * The hash at a revision; 0 means the newest one. Of what was compacted only the last ten compact revisions have one.
+   * Returns the hash at a revision; 0 means the current one. Among compacted revisions, only the last ten compact
+   * revisions are available.
+   *
    * @throws StateError `compacted`, `future-revision`; ReplicaError `too-many-requests`, `stopped`; CorruptRecordError
    */
   async at(revision: number, signal?: AbortSignal): Promise<KeyHash> {
@@ -102,14 +105,16 @@ export class KeyHashes {
       try {
         return await this.#wait(job, signal);
       } catch (error) {
-        // A snapshot came in between: the same question, to the state that is there now.
+        // A snapshot replaced the state. Retry on the new state.
         if (!(error instanceof StateReplacedError)) throw error;
       }
     }
   }
 
   /**
-   * The hash at a revision, if it was made; else has it made without haste, to be asked for again. For comparisons.
+   * Returns the hash at a revision if it is ready. Otherwise starts computing it in the background and returns
+   * undefined; the caller polls. Used by corruption checks.
+   *
    * @throws StateError `compacted`, `future-revision`; ReplicaError `too-many-requests`, `stopped`; CorruptRecordError
    */
   prepare(revision: number): KeyHash | undefined {
@@ -125,9 +130,10 @@ export class KeyHashes {
   }
 
   /**
-   * The sum of the compaction to a revision; undefined while it is being made. It is not the same as the hash of that
-   * revision: see {@link HashPoint.isOfCompaction}.
-   * @throws StateError `compacted` when it is not known any more, `future-revision`
+   * Returns the hash of the compaction to `revision`, or undefined while it is being computed. It differs from the
+   * ordinary hash at that revision; see {@link HashPoint.isOfCompaction}.
+   *
+   * @throws StateError `compacted` if it is no longer kept, `future-revision`
    */
   ofCompaction(revision: number): KeyHash | undefined {
     if (revision > this.#compactRevision) throw new StateError("future-revision");
@@ -145,7 +151,7 @@ export class KeyHashes {
     const { mvcc } = this.#options;
     const resolved = mvcc.resolveRevision(revision);
     const point: HashPoint = {
-      // There is nothing at a negative one, and etcd says so.
+      // As in etcd, a negative revision is echoed and hashes no keys.
       revision: revision < 0 ? revision : resolved,
       compactRevision: mvcc.compactRevision,
       isOfCompaction: false,
@@ -174,7 +180,7 @@ export class KeyHashes {
       waiters: 0,
       isPrepared: false,
     };
-    // Nobody may be waiting when it fails.
+    // Avoid an unhandled rejection if the job has no waiters.
     job.result.promise.catch(() => undefined);
     this.#jobs = [...this.#jobs, job];
     this.#schedule();
@@ -197,29 +203,30 @@ export class KeyHashes {
     }
   }
 
-  /** To be called when a compaction was applied, before anything of it is swept. */
+  /** Call when a compaction has been applied, before any of its rows are removed. */
   onCompacted(): void {
     const { compactRevision } = this.#options.mvcc;
     const point = { revision: compactRevision, compactRevision: this.#compactRevision, isOfCompaction: true };
     this.#compactRevision = compactRevision;
-    // A compaction to 0 takes nothing away. To etcd, which remembers it, every question for the newest hash is one for this.
+    // Skip a compaction to revision 0, which removes nothing. (etcd keeps its hash and then returns it for every
+    // request for revision 0.)
     if (compactRevision === 0 || this.#options.clock.nowMs() < this.#restEndsMs) return;
     const waiting = this.#jobs.filter((job) => job.point.isOfCompaction);
-    // It would be forgotten as soon as it were known.
+    // Cancel the oldest job, whose result would be evicted as soon as it finished.
     if (waiting.length >= rememberedMax) this.#fail(waiting[0] as Job, new ReplicaError("too-many-requests"));
     this.#begin(point);
   }
 
   /**
-   * Resolves once the compactions up to `revision` are hashed, and does not take its time over it: somebody waits for what
-   * they remove.
+   * Resolves once the compactions up to `revision` are hashed. Runs those jobs at full speed, because a client is
+   * waiting for the physical compaction.
    */
   async waitForCompaction(revision: number): Promise<void> {
     const jobs = this.#jobs.filter(({ point }) => point.isOfCompaction && point.revision <= revision);
     await Promise.allSettled(jobs.map((job) => this.#wait(job, undefined)));
   }
 
-  /** To be called when a snapshot has taken the place of the state. */
+  /** Call when a snapshot has replaced the state. */
   onStateReplaced(): void {
     this.#compactRevision = this.#options.mvcc.compactRevision;
     this.#prepared = [];
@@ -250,15 +257,15 @@ export class KeyHashes {
     const job = this.#jobs.find(({ waiters }) => waiters > 0) ?? this.#jobs[0];
     if (job === undefined || this.#isClosed) return;
     const { mvcc, untilWhole } = this.#options;
-    // What a deletion has still to do belongs to its revision.
+    // The revision is incomplete until its incremental delete has finished.
     const whole = job.point.revision > mvcc.completeRevision ? untilWhole() : undefined;
     if (whole !== undefined) {
       this.#isTurnDue = true;
-      const goOn = (): void => {
+      const resume = (): void => {
         this.#isTurnDue = false;
         this.#schedule();
       };
-      whole.then(goOn, goOn);
+      whole.then(resume, resume);
       return;
     }
     this.#stepJob(job);

@@ -1,22 +1,24 @@
-// When a member compares its data with the others' and looks through its store.
+// Intervals of the corruption checks and of scrubbing.
 
-export interface CorruptionCheckTimes {
-  /** Between two comparisons that have a hash made, in milliseconds; 0 for none, neither after a start. */
-  readonly compareEveryMs: number;
-  /** From the start of a member until it is compared for the first time. */
-  readonly firstAfterMs: number;
-  /** Between two looks whether there was a compaction; 0 for none. */
-  readonly compactionsEveryMs: number;
+export interface CorruptionCheckIntervals {
+  /** Interval of the full corruption check, in milliseconds; 0 also disables the first check. Default: 1 hour. */
+  readonly corruptCheckIntervalMs: number;
+  /** Delay between startup and the first full check, in milliseconds. Default: 30 seconds. */
+  readonly corruptCheckDelayMs: number;
+  /** Interval of the compaction hash check, in milliseconds; 0 disables it. Default: 1 minute. */
+  readonly compactHashCheckIntervalMs: number;
 }
 
-export interface UpkeepTimes extends CorruptionCheckTimes {
-  /** Within this time every row is looked at once, in milliseconds; 0 for never. */
+export interface MaintenanceIntervals extends CorruptionCheckIntervals {
+  /**
+   * Time in which every row's checksum is verified once, in milliseconds; 0 disables scrubbing. Default: 50 minutes.
+   */
   readonly scrubPeriodMs: number;
 }
 
-export const upkeepTimes: UpkeepTimes = {
-  compareEveryMs: 60 * 60 * 1000,
-  firstAfterMs: 30 * 1000,
-  compactionsEveryMs: 60 * 1000,
+export const maintenanceIntervals: MaintenanceIntervals = {
+  corruptCheckIntervalMs: 60 * 60 * 1000,
+  corruptCheckDelayMs: 30 * 1000,
+  compactHashCheckIntervalMs: 60 * 1000,
   scrubPeriodMs: 50 * 60 * 1000,
 };

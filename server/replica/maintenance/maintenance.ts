@@ -1,5 +1,4 @@
-// What a member does to its store beside serving it: removes what compaction freed, hashes what is there, compares itself
-// with the others, and looks whether every row is still what was written.
+// Background maintenance of the store: physical compaction, hashing, corruption checks, scrubbing and defragmentation.
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
@@ -13,11 +12,11 @@ import { fromLateFlush, ReplicaError } from "../errors.ts";
 import type { Transport } from "../transport.ts";
 import { CorruptionChecks } from "./corruption-checks.ts";
 import { KeyHashes } from "./key-hashes.ts";
-import type { UpkeepTimes } from "./maintenance-intervals.ts";
-import { Sweeper } from "./physical-compactor.ts";
+import type { MaintenanceIntervals } from "./maintenance-intervals.ts";
+import { PhysicalCompactor } from "./physical-compactor.ts";
 import { Scrubber } from "./scrubber.ts";
 
-export interface UpkeepOptions {
+export interface MaintenanceOptions {
   readonly memberId: bigint;
   readonly machine: StateMachine;
   readonly backend: Backend;
@@ -25,50 +24,50 @@ export interface UpkeepOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  readonly times: UpkeepTimes;
+  readonly times: MaintenanceIntervals;
   readonly roleState: () => RoleState;
-  /** Bytes on disk that hold rows. */
+  /** Returns the bytes in use in the store's file. */
   readonly storeBytes: () => number;
-  /** Resolves between two commands, with nothing left to do for any; undefined when that is so now. */
+  /** Resolves at the next command boundary; undefined if the state is at one now. */
   readonly untilWhole: () => Promise<void> | undefined;
-  /** Whether the store must not be touched now; it is looked at again soon. */
+  /** Whether the store must not be accessed now. Polled. */
   readonly isPaused: () => boolean;
   /** Called after rows were removed. */
   readonly onWrites: () => void;
-  /** Puts what was removed on disk. */
+  /** Flushes the store. */
   readonly flush: () => Promise<void>;
   readonly diskSpace: Pick<DiskSpace, "isFull" | "withReserve">;
   readonly raiseAlarm: (alarm: Alarm) => Promise<unknown>;
-  /** Gives leadership away, if this member has it. */
+  /** Transfers leadership away if this member is the leader. */
   readonly handOver: () => Promise<void>;
-  /** The store is damaged; the process must stop. */
+  /** Called on corruption or a storage failure. The process must exit. */
   readonly onFailed: (error: unknown) => void;
 }
 
-/** This member's copy of the data is damaged, and the others have it whole. */
-export class DamagedCopyError extends Error {
-  override readonly name = "DamagedCopyError";
+/** This member's store is corrupt, and the other members can continue without it. */
+export class CorruptStoreError extends Error {
+  override readonly name = "CorruptStoreError";
 }
 
-export class Upkeep {
+export class Maintenance {
   readonly keyHashes: KeyHashes;
   readonly checks: CorruptionChecks;
-  readonly #options: UpkeepOptions;
-  readonly #sweeper: Sweeper;
+  readonly #options: MaintenanceOptions;
+  readonly #physicalCompactor: PhysicalCompactor;
   readonly #scrubber: Scrubber;
-  /** Damage is being dealt with. */
+  /** Whether a corruption report is being handled. */
   #isReporting = false;
   readonly #closing = new AbortController();
   #defragmenting: Promise<void> | undefined;
 
-  constructor(options: UpkeepOptions) {
+  constructor(options: MaintenanceOptions) {
     const { memberId, machine, clock, logger, times, onWrites, onFailed, isPaused, roleState } = options;
     const { mvcc, alarms } = machine;
     this.#options = options;
     const onDamaged = (error: CorruptRecordError): void => this.reportDamage(error);
     this.keyHashes = new KeyHashes({ ...options, mvcc, onDamaged });
-    this.#sweeper = new Sweeper(mvcc, clock, onWrites, onFailed, isPaused, (revision, tookMs) => {
-      logger.child("replica/upkeep").log("info", "finished scheduled compaction", {
+    this.#physicalCompactor = new PhysicalCompactor(mvcc, clock, onWrites, onFailed, isPaused, (revision, tookMs) => {
+      logger.child("replica/maintenance").log("info", "finished scheduled compaction", {
         "compact-revision": revision,
         took: `${Math.round(tookMs)}ms`,
       });
@@ -90,7 +89,7 @@ export class Upkeep {
       mvcc,
       periodMs: times.scrubPeriodMs,
       onDamaged,
-      onDone: () => logger.log("debug", "every row of the store was looked at", { "local-member-id": hex(memberId) }),
+      onDone: () => logger.log("debug", "finished scrubbing the store", { "local-member-id": hex(memberId) }),
     });
   }
 
@@ -100,16 +99,17 @@ export class Upkeep {
   }
 
   start(): void {
-    this.#sweeper.start();
+    this.#physicalCompactor.start();
     this.checks.start();
     this.#scrubber.start();
   }
 
   /**
-   * To be told of every damaged row that anybody meets. It is refused to whoever reads it, and stops the process where a
-   * command needs it. Once it is known, a member that others can do without stops before that: as leader it would send its
-   * damage to whoever falls behind. One that cannot be done without goes on answering, and raises the alarm: nothing more
-   * is to be entrusted to this disk until somebody has looked.
+   * Call for every corrupt row that is found. Reads of such a row fail, and a command that needs it stops the process.
+   *
+   * If the other members have a quorum, this member stops now, because as leader it could send the corrupt data to
+   * followers in a snapshot. Otherwise it keeps serving and raises the CORRUPT alarm, which blocks writes until an
+   * operator has intervened.
    */
   reportDamage(error: CorruptRecordError): void {
     const { machine, memberId, onFailed } = this.#options;
@@ -125,22 +125,22 @@ export class Upkeep {
   async #dealWith(error: CorruptRecordError): Promise<void> {
     const { logger, memberId, raiseAlarm, handOver, onFailed } = this.#options;
     const canGoOnWithout = this.#canGoOnWithout();
-    logger.log("error", "a damaged record was found in the store", {
+    logger.log("error", "found a corrupt record in the store", {
       "local-member-id": hex(memberId),
       error: error.message,
       "others-can-go-on": canGoOnWithout,
     });
     if (!canGoOnWithout) {
       await raiseAlarm({ memberId, type: "corrupt" }).catch((cause: unknown) => {
-        // It is found again with the next round.
-        logger.log("warn", "the alarm for a damaged record was not raised", { error: String(cause) });
+        // The next scrub finds the row again and retries.
+        logger.log("warn", "failed to raise the CORRUPT alarm", { error: String(cause) });
       });
       return;
     }
     await handOver();
     onFailed(
-      new DamagedCopyError(
-        `${error.message}: this member's copy of the data is damaged, and the others have it whole. Remove this member ` +
+      new CorruptStoreError(
+        `${error.message}: this member's store is corrupt; the other members continue without it. Remove this member ` +
           `(quorate member remove ${hex(memberId)}), add it again, and start it with an empty --data-dir and ` +
           "--initial-cluster-state existing.",
         { cause: error },
@@ -148,7 +148,7 @@ export class Upkeep {
     );
   }
 
-  /** Whether the other voters that are connected are a quorum. */
+  /** Whether the other connected voters form a quorum. */
   #canGoOnWithout(): boolean {
     const { machine, memberId, transport } = this.#options;
     const voters = machine.members.list().filter(({ isLearner }) => !isLearner);
@@ -157,7 +157,8 @@ export class Upkeep {
   }
 
   /**
-   * Gives the disk back what the store does not use any more, while everything goes on.
+   * Returns the store's unused space to the file system. Requests are served meanwhile.
+   *
    * @throws ReplicaError `no-room` or `defragment-failed` if the store is unchanged; `stopped-waiting` if the member is
    *   stopping, which includes any failure after the commit point.
    */
@@ -165,7 +166,7 @@ export class Upkeep {
     const { diskSpace, machine } = this.#options;
     this.#defragmenting ??= diskSpace
       .withReserve(async () => {
-        // The copy must not include what a compaction is still removing, or it may not fit.
+        // Finish the physical compaction first, or the copy may not fit on the disk.
         if (diskSpace.isFull) await this.waitForSweep(machine.mvcc.compactRevision).catch(ignoreFullDisk);
         await this.#defragment();
       })
@@ -204,26 +205,27 @@ export class Upkeep {
     });
   }
 
-  /** To be called when a compaction was applied. */
+  /** Call when a compaction has been applied. */
   onCompacted(): void {
     this.keyHashes.onCompacted();
-    this.#sweeper.start();
+    this.#physicalCompactor.start();
   }
 
-  /** To be called when a snapshot has taken the place of the state. */
+  /** Call when a snapshot has replaced the state. */
   onStateReplaced(): void {
     this.keyHashes.onStateReplaced();
-    // The snapshot may hold what its sender had compacted and not swept yet.
-    this.#sweeper.start();
+    // The snapshot may contain rows that its sender had compacted but not yet removed.
+    this.#physicalCompactor.start();
   }
 
   /**
-   * Resolves once nothing is left on disk of what a compaction to `revision` removed.
-   * @throws ReplicaError `stopped`, `timed-out` when the disk is full: it is compacted, and will go when there is room.
+   * Resolves once the rows compacted up to `revision` have been removed from disk.
+   *
+   * @throws ReplicaError `stopped`, or `timed-out` if the disk is full. The rows are then removed once there is space.
    */
   async waitForSweep(revision: number): Promise<void> {
     await this.keyHashes.waitForCompaction(revision);
-    await this.#sweeper.waitFor(revision);
+    await this.#physicalCompactor.waitFor(revision);
     await this.#options.flush().catch((error: unknown) => {
       throw fromLateFlush(error);
     });
@@ -234,11 +236,11 @@ export class Upkeep {
     this.checks.close();
     this.keyHashes.close();
     this.#scrubber.close();
-    this.#sweeper.close();
+    this.#physicalCompactor.close();
   }
 }
 
-/** Defragmentation goes ahead after a flush that found no space, and reports how much it needs. */
+/** Defragmentation proceeds after a flush that found the disk full, and reports how much space it needs. */
 function ignoreFullDisk(error: unknown): void {
   if (!(error instanceof ReplicaError && error.code === "timed-out")) throw error;
 }

@@ -1,20 +1,20 @@
-// Removes what compaction made unreachable, a little at a time, so that nobody notices.
+// Removes compacted rows from the store in small batches, to keep request latency low.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
 import { ReplicaError } from "../errors.ts";
 
-/** Rows looked at in one go. */
+/** Rows scanned per step. */
 const stepRows = 250;
-/** Work before others get their turn, in time and in steps, and the pause after it: shorter while somebody waits. */
+/** Time and step limits of one batch, and the delay between batches, which is shorter while a client is waiting. */
 const workMs = 3;
 const stepsMax = 8;
 const pauseMs = 10;
 const waitedPauseMs = 1;
-/** The pause while all that is left is held by somebody's read. */
+/** Delay while all remaining rows are pinned by reads. */
 const heldPauseMs = 100;
 
-export class Sweeper {
+export class PhysicalCompactor {
   readonly #mvcc: MvccStore;
   readonly #clock: Clock;
   readonly #onWrites: () => void;
@@ -29,9 +29,9 @@ export class Sweeper {
 
   /**
    * @param onWrites Called after rows were removed.
-   * @param onFailed The store is damaged; the process must stop.
-   * @param onSwept Nothing is left of what compactions up to `revision` remove; `tookMs` from when it was begun.
-   * @param isPaused Whether the store must not be touched now; it is looked at again soon.
+   * @param onFailed Called on a storage failure. The process must exit.
+   * @param isPaused Whether the store must not be accessed now. Polled.
+   * @param onSwept Called when all rows compacted up to `revision` have been removed, with the elapsed time.
    */
   constructor(
     mvcc: MvccStore,
@@ -50,7 +50,7 @@ export class Sweeper {
     this.#onFailed = onFailed;
   }
 
-  /** Starts sweeping if there is anything to do. */
+  /** Schedules a batch, unless one is already scheduled. */
   start(): void {
     this.#startIn(this.#waiting.length > 0 ? waitedPauseMs : pauseMs);
   }
@@ -91,7 +91,7 @@ export class Sweeper {
     else if (swept < this.#mvcc.compactRevision) this.#startIn(heldPauseMs);
   }
 
-  /** Resolves once nothing is left of what a compaction to `revision` removes. */
+  /** Resolves once all rows compacted up to `revision` have been removed. */
   async waitFor(revision: number): Promise<void> {
     if (this.#isClosed) throw new ReplicaError("stopped");
     if (this.#mvcc.position.sweptRevision >= revision) return;

@@ -1,5 +1,5 @@
-// Has every row of the store looked at within some time, however many there are, at a pace that nobody notices. What
-// nobody reads is damaged unseen; found early, there are still others that have it.
+// Verifies every row of the store once per period, at a rate that adapts to the store's size. This finds corruption in
+// rows that are never read while other members still have intact copies.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { CorruptRecordError } from "../../state/errors.ts";
 import type { MvccStore } from "../../state/mvcc/mvcc-store.ts";
@@ -9,21 +9,21 @@ import { StepSize, type Steps, WorkBudget } from "../../state/work-budget.ts";
 export interface ScrubberOptions {
   readonly mvcc: MvccStore;
   readonly clock: Clock;
-  /** Time for all rows, in milliseconds; 0 to leave them alone. */
+  /** Duration of one full pass, in milliseconds; 0 disables scrubbing. */
   readonly periodMs: number;
-  /** Bytes on disk that hold rows. */
+  /** Returns the bytes in use in the store's file. */
   readonly storeBytes: () => number;
-  /** Whether the store must not be touched now; it is looked at again soon. */
+  /** Whether the store must not be accessed now. Polled. */
   readonly isPaused: () => boolean;
   readonly onDamaged: (error: CorruptRecordError) => void;
-  /** Called when all rows were found to be good. */
+  /** Called after a pass that found no corruption. */
   readonly onDone: () => void;
 }
 
 const tickMs = 250;
-/** A member that has just started has other things to do. */
+/** Delay of the first pass, so that it does not compete with startup. */
 const startPauseMs = 60_000;
-/** A row takes at least this much room, so the store has at most so many. */
+/** Minimum size of a row, used to estimate an upper bound for the row count. */
 const rowBytesMin = 40;
 const tickRowsMin = 32;
 const stepRows = { min: 4, max: 256 } as const;
@@ -36,7 +36,7 @@ export class Scrubber {
   #steps: Steps<void> | undefined;
   #generation = 0;
   #startedMs = 0;
-  /** Rows to look at before the next pause. */
+  /** Rows left to verify in the current tick. */
   #tickRows = 0;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -66,7 +66,7 @@ export class Scrubber {
       this.#wait(tickMs);
       return;
     }
-    // A snapshot has other rows.
+    // Restart the pass if a snapshot has replaced the state.
     if (this.#generation !== mvcc.generation) this.#steps = undefined;
     if (this.#steps === undefined) {
       this.#steps = scrub(mvcc, this.#pace);

@@ -1,41 +1,41 @@
-// How much of the log stays. What the store has on disk is not needed here any more, but others may still be sent it: a
-// follower that is behind, and above all one that was given a snapshot, which is worth nothing without what came after.
+// Decides which WAL segments to delete. This member no longer needs entries that the store has flushed, but lagging
+// followers may. In particular, a follower that was sent a snapshot needs all entries after it.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
-import type { LogStore } from "../../wal/log-store.ts";
+import type { Wal } from "../../wal/wal.ts";
 
-export interface LogReleaseOptions {
-  readonly log: Pick<LogStore, "release" | "firstIndex" | "isShort">;
+export interface WalRetentionOptions {
+  readonly log: Pick<Wal, "release" | "firstIndex" | "isShort">;
   readonly node: Pick<RawNode, "straggler">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Entries that stay for members that are not heard of now and may come back. */
+  /** Entries retained for followers that are currently inactive and may return. */
   readonly catchUpEntries: number;
   readonly storeBytes: () => number;
-  /** The store has no room: nothing may take any that can be done without. */
+  /** Whether a flush found the disk full. No entries are then retained for lagging followers. */
   readonly isDiskFull: () => boolean;
-  /** The disk is nearly full: entries stay only for members that are connected and need them. */
+  /** Whether the disk is nearly full. Entries are then retained only for active followers that need them. */
   readonly isLowOnSpace: () => boolean;
   readonly onFailed: (error: unknown) => void;
 }
 
-/** Log that may always stay for members that are behind. */
+/** The WAL may always retain this much for lagging followers. */
 const heldBytesMin = 1024 ** 3;
-/** While something stays for others only, how often to look whether they still need it. */
+/** Interval for rechecking while segments are retained only for a follower. */
 const checkMs = 1000;
 
-export class LogRelease {
-  readonly #options: LogReleaseOptions;
+export class WalRetention {
+  readonly #options: WalRetentionOptions;
   #flushedIndex = 0;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(options: LogReleaseOptions) {
+  constructor(options: WalRetentionOptions) {
     this.#options = options;
   }
 
-  /** The store has on disk what the entries up to `index` did. */
+  /** Call when the store has durably applied all entries up to `index`. */
   onFlushed(index: number): void {
     this.#flushedIndex = index;
     this.#release();
@@ -47,11 +47,11 @@ export class LogRelease {
     const index = Math.max(0, this.#flushedIndex - (isLowOnSpace() ? 0 : catchUpEntries));
     const straggler = node.straggler;
     const neededAfter = Math.min(index, straggler?.after ?? index);
-    // A log that is longer than the store takes longer to send than a new snapshot: the writes outrun that member.
+    // Once the retained WAL exceeds the store's size, sending a new snapshot is faster than sending the entries.
     const heldBytesMax = log.isShort || isDiskFull() ? 0 : Math.max(heldBytesMin, storeBytes());
     log.release(index, { neededAfter, heldBytesMax }).catch(onFailed);
     if (straggler !== undefined && log.firstIndex() - 1 > straggler.after) {
-      logger.log("warn", "a member is so far behind that the log is not kept for it any longer; it needs a snapshot", {
+      logger.log("warn", "follower lag exceeds WAL retention; snapshot required", {
         member: straggler.id.toString(16),
         neededAfter: straggler.after,
         heldBytesMax,

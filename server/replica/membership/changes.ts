@@ -1,4 +1,4 @@
-// Takes changes of membership through the log and makes them count, here and for raft, when they are applied.
+// Proposes membership changes, and applies committed ones to the member list, Raft and the transport.
 import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -23,16 +23,16 @@ export interface MembershipChangesOptions {
   readonly logger: Logger;
   readonly timeoutMs: number;
   readonly isStrict: boolean;
-  /** The membership as of the applied index. */
+  /** Raft configuration at the applied index. */
   readonly confState: ConfState;
   readonly nextId: () => ProposalId;
-  /** Where to find others as long as the state knows no members. */
+  /** Peer addresses to use while the member list is empty. */
   readonly initialPeers: readonly PeerAddress[];
   readonly admit: (command: Command, sizeBytes: number) => void;
   readonly awaitOutcome: (id: ProposalId, command: Command, outcome: ProposeOutcome) => Promise<ApplyOutcome>;
 }
 
-/** How long to wait before a change that met another one is proposed again. */
+/** Delay before retrying a change while another one is in flight. */
 const retryMs = 50;
 
 export class MembershipChanges {
@@ -47,24 +47,24 @@ export class MembershipChanges {
     this.#isLoneVoter = isLoneVoter(options.confState, options.memberId);
   }
 
-  /** The membership as of the applied index. */
+  /** Raft configuration at the applied index. */
   get confState(): ConfState {
     return this.#confState;
   }
 
-  /** Whether nobody else has a vote. */
+  /** Whether this member is the only voter. */
   get isLoneVoter(): boolean {
     return this.#isLoneVoter;
   }
 
-  /** Whether nobody else takes entries either. */
+  /** Whether this member is the only voter and there are no learners. */
   get isAlone(): boolean {
     return this.#isLoneVoter && this.#confState.learners.length === 0;
   }
 
   /**
-   * One change is made at a time; a further one waits for it.
-   * @param author Who asked for it.
+   * Proposes a membership change. If another change is in flight, waits for it.
+   *
    * @throws ReplicaError
    */
   async change(command: MembershipCommand, author: Principal): Promise<ApplyOutcome> {
@@ -96,25 +96,25 @@ export class MembershipChanges {
     if (result.kind === "rejected") throw result.error;
   }
 
-  /** Applies a change's entry, to the state machine and to raft. Returns whose it was and what it came to. */
+  /** Applies a `conf-change` entry to the state machine and to Raft. Returns its proposal ID and outcome. */
   apply(entry: Entry): { readonly id: ProposalId; readonly outcome: ApplyOutcome } | undefined {
     const { machine, node } = this.#options;
     const change = decodeConfChange(entry.data);
-    assert(change !== undefined, () => `entry ${entry.index} is no change of membership`);
+    assert(change !== undefined, () => `entry ${entry.index} is not a configuration change`);
     if (change.context.length === 0) {
-      // Raft's own: leaving a joint configuration.
+      // Raft proposed this entry itself, to leave a joint configuration.
       machine.apply(entry.index, entry.term, undefined);
       this.adopt(node.applyConfChange(entry));
       return undefined;
     }
     const { id, principal: author, command } = decodeEnvelope(change.context);
     const outcome = machine.apply(entry.index, entry.term, command, author);
-    // A change that the table of members refuses is void on every member.
+    // A change that the state machine rejects is skipped, identically on every member.
     if (outcome.result.kind !== "rejected") this.adopt(node.applyConfChange(entry));
     return { id, outcome };
   }
 
-  /** Makes this the membership, from a change or with a snapshot. */
+  /** Switches to the configuration of a change or a snapshot. */
   adopt(confState: ConfState): void {
     this.#confState = confState;
     this.#isLoneVoter = isLoneVoter(confState, this.#options.memberId);
@@ -132,12 +132,12 @@ export class MembershipChanges {
     this.updatePeers();
   }
 
-  /** See {@link PeerHandler.isDismissed}. */
-  isDismissed(id: bigint): boolean {
+  /** See {@link PeerHandler.isRemoved}. */
+  isRemoved(id: bigint): boolean {
     return id !== this.#leader && this.#options.machine.members.wasRemoved(id);
   }
 
-  /** Tells the transport who the others are. */
+  /** Passes the current peer list to the transport. */
   updatePeers(): void {
     const { machine, memberId, transport, initialPeers } = this.#options;
     const known = machine.members.list();

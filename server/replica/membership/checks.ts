@@ -1,4 +1,5 @@
-// Changes of who belongs to the cluster: may this one be made now, and what it means when it takes effect.
+// Safety checks for membership changes (`--strict-reconfig-check`), and their translation to Raft configuration
+// changes.
 import type { ConfChangeStep } from "../../raft/conf-change.ts";
 import type { Status } from "../../raft/status.ts";
 import type { Member } from "../../state/cluster/member-codec.ts";
@@ -10,16 +11,16 @@ export interface MembershipCheckOptions {
   readonly ownId: bigint;
   readonly members: readonly Member[];
   readonly transport: Pick<Transport, "connectedMs">;
-  /** Whether changes that could cost the quorum are refused. */
+  /** Whether to reject changes that could cause a loss of quorum. */
   readonly isStrict: boolean;
 }
 
-/** How long a member must have been connected to count as working, as in etcd. */
+/** A member counts as healthy after it has been connected for this long, as in etcd. */
 export const connectedForMs = 5000;
-/** What part of the leader's log a learner must have to be promoted. */
+/** Fraction of the leader's log that a learner must have replicated before it can be promoted. */
 const readyShare = 0.9;
 
-/** What a command is to raft. */
+/** Translates a membership command to Raft configuration change steps. */
 export function stepsOf(command: MembershipCommand): readonly ConfChangeStep[] {
   switch (command.kind) {
     case "member-add":
@@ -34,7 +35,8 @@ export function stepsOf(command: MembershipCommand): readonly ConfChangeStep[] {
 }
 
 /**
- * Refuses a change after which the members that work would not be a quorum.
+ * Rejects a change after which the healthy members would not form a quorum.
+ *
  * @throws ReplicaError `not-enough-started`, `unhealthy`, `learner-not-ready`
  */
 export function checkReconfiguration(command: MembershipCommand, options: MembershipCheckOptions): void {
@@ -44,27 +46,27 @@ export function checkReconfiguration(command: MembershipCommand, options: Member
   else if (command.kind === "member-remove") checkFewerVoters(options, command.id);
 }
 
-/** The new voter has not started yet: those that are there must be a quorum of one more. */
+/** The new voter has not started yet, so the existing voters must form a quorum of the enlarged cluster. */
 function checkNewVoter(options: MembershipCheckOptions): void {
   const voters = options.members.filter(({ isLearner }) => !isLearner);
   const started = voters.filter(({ name }) => name !== "").length;
   const size = voters.length + 1;
-  // A single member may always take a second one in, or no cluster could ever grow.
+  // Always allow growing from one member to two; otherwise a single-member cluster could never grow.
   if (started === 1 && size === 2) return;
   if (started < quorumOf(size)) throw new ReplicaError("not-enough-started");
   if (workingVoters(options, voters) < quorumOf(size)) throw new ReplicaError("unhealthy");
 }
 
 /**
- * The learner has caught up, and what works without it decides already: with it, what works is a quorum of one more. So
- * nothing is asked of the others; only that the learner is still there.
+ * The learner has caught up and the current voters have a quorum, so together they form a quorum of the enlarged
+ * cluster. Only the learner's connection needs to be checked, not those of the voters.
  */
 function checkPromotion(options: MembershipCheckOptions, promotedId: bigint): void {
   const learner = options.members.find(({ id, isLearner }) => id === promotedId && isLearner);
-  // Who is no learner is refused by the table of members, with the reason.
+  // The state machine rejects the promotion of a non-learner with a specific error.
   if (learner === undefined) return;
   const voters = options.members.filter(({ isLearner }) => !isLearner);
-  // The learner has applied what the leader sent, whether or not it has come to say its name.
+  // The learner counts as started even if it has not published its name, because it has replicated the log.
   const started = 1 + voters.filter(({ name }) => name !== "").length;
   if (started < quorumOf(voters.length + 1)) throw new ReplicaError("not-enough-started");
   if (options.transport.connectedMs(promotedId) === undefined) throw new ReplicaError("learner-not-ready");
@@ -76,7 +78,7 @@ function checkFewerVoters(options: MembershipCheckOptions, removedId: bigint): v
   const remaining = options.members.filter(({ id, isLearner }) => id !== removedId && !isLearner);
   const started = remaining.filter(({ name }) => name !== "").length;
   if (remaining.length === 0 || started < quorumOf(remaining.length)) throw new ReplicaError("not-enough-started");
-  // Taking away one that does not work costs nothing.
+  // Removing a member that is down does not reduce availability.
   const isDown = removedId !== options.ownId && options.transport.connectedMs(removedId) === undefined;
   if (!isDown && workingVoters(options, remaining) < quorumOf(remaining.length)) throw new ReplicaError("unhealthy");
 }
@@ -91,7 +93,8 @@ function quorumOf(size: number): number {
 }
 
 /**
- * Refuses to promote a learner that is far behind. Only the leader knows.
+ * Rejects the promotion of a learner that lags too far. Requires the leader's status.
+ *
  * @throws ReplicaError `learner-not-ready`
  */
 export function checkLearnerReady(status: Status, id: bigint): void {

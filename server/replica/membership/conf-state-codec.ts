@@ -1,4 +1,4 @@
-// Raft's membership to and from the bytes that the state keeps it in.
+// Encodes the Raft configuration for storage in the state machine.
 import { type ConfState, emptyConfState } from "../../raft/types.ts";
 
 const lists = ["voters", "votersOutgoing", "learners", "learnersNext"] as const;
@@ -8,7 +8,7 @@ export function encodeConfState(confState: ConfState): Uint8Array {
   return Buffer.from(JSON.stringify({ ...hex, autoLeave: confState.autoLeave }));
 }
 
-/** The caller's store has checked that the bytes are what was written. */
+/** Does not validate the input, because the store has already verified its checksum. */
 export function decodeConfState(bytes: Uint8Array): ConfState {
   const parsed = JSON.parse(Buffer.from(bytes).toString("utf8")) as {
     readonly [name in (typeof lists)[number]]: readonly string[];

@@ -1,4 +1,4 @@
-// Leadership that moves because somebody asked, not because a leader went away.
+// Leadership transfers, on request or before a shutdown.
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
@@ -13,11 +13,11 @@ export interface LeaderTransferOptions {
   readonly electionTimeoutMs: number;
   readonly roleState: () => RoleState;
   readonly voters: () => readonly bigint[];
-  /** Asks for a turn of the ready loop. */
+  /** Schedules an iteration of the ready loop. */
   readonly schedule: () => void;
 }
 
-/** How often to look whether it worked. */
+/** Interval for polling whether the transfer has completed. */
 const checkMs = 10;
 
 export class LeaderTransfer {
@@ -28,7 +28,8 @@ export class LeaderTransfer {
   }
 
   /**
-   * Hands leadership to another voter.
+   * Transfers leadership to another voter.
+   *
    * @throws ReplicaError `not-leader`, `bad-transferee`, `transfer-timed-out`
    */
   async moveTo(target: bigint): Promise<void> {
@@ -45,13 +46,13 @@ export class LeaderTransfer {
     }
   }
 
-  /** Gives leadership to whoever can lead soonest, so that the others need not notice that this member stops. */
+  /** Transfers leadership to the most up-to-date voter, so that stopping this member causes no election timeout. */
   async handOver(): Promise<void> {
     const { node, logger } = this.#options;
     const { heir } = node;
     if (heir === undefined) return;
     await this.moveTo(heir).catch((error: unknown) => {
-      logger.log("warn", "leadership was not handed over", { error: String(error) });
+      logger.log("warn", "failed to transfer leadership", { error: String(error) });
     });
   }
 }

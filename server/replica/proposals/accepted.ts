@@ -1,23 +1,22 @@
-// Where this member's proposals stand in the log, for as long as they are not applied. When another entry turns out to
-// stand in a proposal's place, the proposal is lost for good, and its client need not wait for a timeout to hear so.
+// Tracks the log index of each unapplied proposal that this member appended as leader. If a different entry is applied
+// at that index, the proposal is permanently lost, which is then known without waiting for a timeout.
 import type { ProposalId } from "../../state/command-codec.ts";
 
 export class AcceptedProposals {
-  /** By index; indexes only grow within a term. */
   readonly #byIndex = new Map<number, ProposalId>();
 
   get size(): number {
     return this.#byIndex.size;
   }
 
-  /** A proposal was given this place in the leader's log. */
+  /** Records a proposal's log index. Returns the proposal that previously had this index, if any. */
   add(index: number, id: ProposalId): ProposalId | undefined {
     const replaced = this.#byIndex.get(index);
     this.#byIndex.set(index, id);
     return replaced;
   }
 
-  /** An entry was applied. Returns the proposal that had its place and was not in it. */
+  /** Call for each applied entry. Returns the proposal that was expected at this index, if it was lost. */
   onApplied(index: number, id: ProposalId | undefined): ProposalId | undefined {
     const expected = this.#byIndex.get(index);
     if (expected === undefined) return undefined;
@@ -26,7 +25,7 @@ export class AcceptedProposals {
     return isSame ? undefined : expected;
   }
 
-  /** A snapshot took the place of all entries up to `index`: what became of these proposals is not known. */
+  /** Stops tracking proposals up to `index`. A snapshot has replaced those entries, so their outcome is unknown. */
   forgetTo(index: number): void {
     for (const at of this.#byIndex.keys()) if (at <= index) this.#byIndex.delete(at);
   }

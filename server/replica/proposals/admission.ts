@@ -1,35 +1,35 @@
-// What is refused before it is proposed, because this member or its cluster cannot take it on. Nothing was done then.
+// Admission control: rejects commands before they are proposed if this member or the cluster cannot handle them.
 import type { Logger } from "../../lib/logger.ts";
 import type { AlarmTable } from "../../state/cluster/alarm-table.ts";
 import type { Alarm, Command } from "../../state/command.ts";
 import { requiredFeatureVersions } from "../../state/feature-version.ts";
 import { addsToStore } from "../../state/guards.ts";
-import type { LogStore } from "../../wal/log-store.ts";
+import type { Wal } from "../../wal/wal.ts";
 import { ReplicaError } from "../errors.ts";
 import type { MemberHealth } from "../member-health.ts";
 
 export interface AdmissionOptions {
   readonly memberId: bigint;
-  readonly log: Pick<LogStore, "roomBytes">;
+  readonly log: Pick<Wal, "roomBytes">;
   readonly alarms: AlarmTable;
   /** The cluster feature version that this member has applied. */
   readonly featureVersion: () => number;
   readonly logger: Logger;
-  readonly requestBytesMax: number;
-  /** Bytes that the store may use; 0 or less for no limit. */
+  readonly maxRequestBytes: number;
+  /** Maximum size of the store, in bytes; 0 or less for no limit. */
   readonly quotaBytes: number;
-  /** Bytes that the store uses, with what has not reached the disk yet. */
+  /** Returns the size of the store, including unflushed writes. */
   readonly storeBytes: () => number;
-  /** Entries that are committed and not applied. */
+  /** Returns the number of committed entries that have not been applied. */
   readonly backlog: () => number;
   readonly isDiskFull: () => boolean;
   readonly health: Pick<MemberHealth, "isStalledFollower" | "canOthersWrite">;
   readonly raiseAlarm: (alarm: Alarm) => Promise<unknown>;
 }
 
-/** Entries that may be committed and not applied before proposals are refused, as in etcd. */
+/** Proposals are rejected when more committed entries than this are unapplied, as in etcd. */
 const backlogMax = 5000;
-/** Room in the log that only what frees space may use, and room that nothing may use. */
+/** WAL space reserved for commands that do not add data, and the part of it that is reserved for alarms. */
 const reserveBytes = 4 * 1024 * 1024;
 const lastReserveBytes = 2 * 1024 * 1024;
 
@@ -42,16 +42,16 @@ export class Admission {
   }
 
   /**
-   * @param sizeBytes Of the command as it will be logged.
+   * @param sizeBytes The encoded size of the command.
    * @throws ReplicaError `feature-unavailable`, `too-large`, `too-many-requests`, `stalled`, `disk-full`, `no-space`
    */
   check(command: Command, sizeBytes: number): void {
-    const { requestBytesMax, backlog, log, isDiskFull, health } = this.#options;
+    const { maxRequestBytes, backlog, log, isDiskFull, health } = this.#options;
     // The entry that raised the version is committed, so it precedes this command in the log.
     if (requiredFeatureVersions[command.kind] > this.#options.featureVersion())
       throw new ReplicaError("feature-unavailable");
-    if (sizeBytes > requestBytesMax) throw new ReplicaError("too-large");
-    // A member in trouble must still be able to raise and clear its alarm.
+    if (sizeBytes > maxRequestBytes) throw new ReplicaError("too-large");
+    // An unhealthy member must still be able to raise and clear its alarm.
     if (command.kind === "alarm") return;
     if (health.isStalledFollower) throw new ReplicaError("stalled");
     if (backlog() > backlogMax) throw new ReplicaError("too-many-requests");
@@ -61,8 +61,9 @@ export class Admission {
   }
 
   /**
-   * Refuses what would add to a store that has used up its quota, and raises the alarm that says so to all members.
-   * Services ask before they look at a request's fields, as etcd does.
+   * Rejects a command that adds data if the quota is exceeded, and raises the NOSPACE alarm. As in etcd, services call
+   * this before validating the request.
+   *
    * @throws ReplicaError `no-space`
    */
   checkQuota(command: Command): void {
@@ -74,7 +75,7 @@ export class Admission {
     throw new ReplicaError("no-space");
   }
 
-  /** Once at a time, however many requests find the quota used up. */
+  /** Proposes the alarm, unless such a proposal is already in flight. */
   #raiseAlarm(): void {
     if (this.#isRaisingAlarm) return;
     this.#isRaisingAlarm = true;
@@ -84,8 +85,8 @@ export class Admission {
     const { memberId, logger } = this.#options;
     this.#options.raiseAlarm({ memberId, type: "no-space" }).then(done, (error: unknown) => {
       done();
-      // The next request that finds the quota used up tries again.
-      logger.log("warn", "the alarm for a used-up quota was not raised", { error: String(error) });
+      // The next request that exceeds the quota retries.
+      logger.log("warn", "failed to raise the NOSPACE alarm for the exceeded quota", { error: String(error) });
     });
   }
 }

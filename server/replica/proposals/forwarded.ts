@@ -1,17 +1,17 @@
-// This member's proposals that went to the leader, for as long as nothing is known of them. A leader that dies takes them
-// along without a word; but only the leader of the term that a proposal was sent in can put it into the log, and once an
-// entry of a newer term is applied here, no entry of an older one can follow: what did not come by then never will.
+// Tracks proposals that were forwarded to the leader and have no outcome yet. They are lost silently if the leader
+// dies. However, only the leader of the term in which a proposal was sent can append it, and no entry of that term can
+// follow an entry of a later term. A proposal is therefore known to be lost once an entry of a later term is applied.
 import type { ProposalId } from "../../state/command-codec.ts";
 
 interface Forwarded {
   readonly id: ProposalId;
-  /** The term of the leader that it was sent to; undefined while it has not left. */
+  /** The term in which the proposal was sent; undefined until it is sent. */
   sentTerm: number | undefined;
 }
 
 export class ForwardedProposals {
   readonly #isWaiting: (id: ProposalId) => boolean;
-  /** By raft's number, oldest first: numbers and terms only grow. */
+  /** Keyed by Raft's sequence number, oldest first. Sequence numbers and terms never decrease. */
   readonly #byNumber = new Map<number, Forwarded>();
 
   /** @param isWaiting Whether a client still waits for this proposal. */
@@ -19,12 +19,12 @@ export class ForwardedProposals {
     this.#isWaiting = isWaiting;
   }
 
-  /** What it remembers; those that nobody waits for go when others come. */
+  /** Number of tracked proposals. Those without a waiting client are removed lazily by `add`. */
   get size(): number {
     return this.#byNumber.size;
   }
 
-  /** Raft has queued a proposal for the leader under this number. */
+  /** Tracks a proposal that Raft has queued for forwarding under this sequence number. */
   add(number: number, id: ProposalId): void {
     for (const [oldest, forwarded] of this.#byNumber) {
       if (this.#isWaiting(forwarded.id)) break;
@@ -33,7 +33,7 @@ export class ForwardedProposals {
     this.#byNumber.set(number, { id, sentTerm: undefined });
   }
 
-  /** Raft's numbers `first` to `first + count - 1` leave for the leader of `term`, and for no other. */
+  /** Records that `count` proposals starting at sequence number `first` were sent to the leader of `term`. */
   onSent(first: number, count: number, term: number): void {
     for (let number = first; number < first + count; number++) {
       const forwarded = this.#byNumber.get(number);
@@ -41,12 +41,14 @@ export class ForwardedProposals {
     }
   }
 
-  /** What was sent to the leader of `term` and has not been heard of, by raft's number, oldest first. */
+  /** Yields the tracked proposals that were sent in `term`, oldest first. */
   *sentIn(term: number): Iterable<readonly [number: number, id: ProposalId]> {
     for (const [number, { id, sentTerm }] of this.#byNumber) if (sentTerm === term) yield [number, id];
   }
 
-  /** Raft's numbers `first` to `first + count - 1` were refused: they are in nobody's log, and will never be. */
+  /**
+   * Removes and returns `count` rejected proposals starting at sequence number `first`. They will never be appended.
+   */
   onRefused(first: number, count: number): readonly ProposalId[] {
     const refused: ProposalId[] = [];
     for (let number = first; number < first + count; number++) {
@@ -58,8 +60,8 @@ export class ForwardedProposals {
   }
 
   /**
-   * An entry of this term was applied, and all before it. Returns the proposals that were sent to leaders of earlier
-   * terms: none of them can come to be in the log any more.
+   * Call with the term of each applied entry. Returns the proposals that were sent in earlier terms, which can no
+   * longer be committed.
    */
   onApplied(term: number): readonly ProposalId[] {
     const lost: ProposalId[] = [];
@@ -71,7 +73,7 @@ export class ForwardedProposals {
     return lost;
   }
 
-  /** A snapshot took the place of entries up to one of this term: what became of proposals sent by then is not known. */
+  /** Stops tracking proposals sent up to `term`. A snapshot has replaced those entries, so their outcome is unknown. */
   forgetTo(term: number): void {
     for (const [number, { sentTerm }] of this.#byNumber) {
       if (sentTerm === undefined || sentTerm > term) break;

@@ -1,4 +1,4 @@
-// Gives a command its number and its envelope, sees that this member can take it on, and sends it on its way.
+// Assigns a proposal ID to a command, encodes it, runs admission control and passes it to the route.
 import type { Principal } from "../../state/auth/auth-command.ts";
 import type { AuthStore } from "../../state/auth/auth-store.ts";
 import type { Command } from "../../state/command.ts";
@@ -11,7 +11,7 @@ import type { OutcomeWaiter } from "./table.ts";
 export interface ProposerOptions {
   readonly auth: AuthStore;
   readonly nextId: () => ProposalId;
-  /** @throws ReplicaError when the command cannot be taken on now. */
+  /** @throws ReplicaError if the command cannot be accepted now. */
   readonly admit: (command: Command, sizeBytes: number) => void;
   readonly route: ProposalRoute;
 }
@@ -23,7 +23,7 @@ export class Proposer {
     this.#options = options;
   }
 
-  /** @param request The request as it came over the wire, which `command` was decoded from. */
+  /** @param request The wire bytes that `command` was decoded from. */
   submit(command: WireCommand, request: Uint8Array, author: Principal, waiter: OutcomeWaiter): void {
     const { auth, nextId } = this.#options;
     const id = nextId();

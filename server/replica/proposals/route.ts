@@ -1,10 +1,10 @@
-// The way of a proposal from its client into the log: into this member's own when it leads, else to the leader, and while
-// leadership moves into a queue, until it has moved. What is certain not to be in the log, now and for ever, is proposed
-// again. What may be in it never is: applying tells what became of it, or nobody does.
+// Routes proposals: into the local log on the leader, to the leader on a follower, and into a queue during a leader
+// change. A proposal is retried only if it is certain never to be committed. Otherwise its outcome is reported when it
+// is applied, or the request times out.
 import type { Clock, Timer } from "../../lib/clock.ts";
-import type { ProposalRefusal, ProposeMessage } from "../../raft/message.ts";
+import type { ProposalRejection, ProposeMessage } from "../../raft/message.ts";
 import type { ProposeOutcome, RawNode } from "../../raft/raw-node.ts";
-import type { ForwardRefusal } from "../../raft/ready.ts";
+import type { ForwardRejection } from "../../raft/ready.ts";
 import type { Entry, RoleState } from "../../raft/types.ts";
 import type { Command } from "../../state/command.ts";
 import type { ProposalId } from "../../state/command-codec.ts";
@@ -20,36 +20,36 @@ export interface ProposalRouteOptions {
   readonly table: ProposalTable;
   readonly clock: Clock;
   readonly electionTimeoutMs: number;
-  /** Nobody else can ever have an entry: there is nothing to keep track of. */
+  /** Whether this member is the only voter. Its entries then cannot be overwritten and need no tracking. */
   readonly isLoneVoter: () => boolean;
   /** Whether this member has applied its own removal from the cluster. */
   readonly isRemoved: () => boolean;
-  /** Asks for a turn of the ready loop. */
+  /** Schedules an iteration of the ready loop. */
   readonly schedule: () => void;
 }
 
-/** A proposal that is in nobody's log and waits for a leader to take it. */
+/** A proposal that is not in any log and is queued until a leader accepts it. */
 interface Held {
   readonly id: ProposalId;
   readonly data: Uint8Array;
-  /** After this it is refused if it still is. */
+  /** After this time, the next rejection is returned to the client. */
   readonly untilMs: number;
 }
 
-/** How often held proposals are tried although no new leader was heard of: a transfer may have been given up. */
+/** Interval for retrying held proposals without a leader change, since a transfer may have been aborted. */
 const retryMs = 100;
-/** Beyond this much, proposals that cannot be made at once are refused at once. */
+/** Maximum size of the held proposals. Beyond it, rejections are returned immediately. */
 const heldBytesMax = 128 * 1024 * 1024;
 /**
- * What a follower has on its way to the leader, unless one is larger. The connection drops what it cannot take, and what
- * was dropped is missed only when its client has waited in vain.
+ * Maximum size of a follower's in-flight proposals; a single larger one is allowed. This stays below the peer
+ * connection's send buffer, because a dropped proposal is noticed only when its request times out.
  */
 const forwardedBytesMax = 56 * 1024 * 1024;
-/** A larger one does not overtake those that are held. */
+/** Only proposals up to this size may overtake those that are held by backpressure. */
 const smallBytes = 64 * 1024;
 
-/** What a leader proposes of its own accord counts under its own term: another leader decides for itself. */
-function isOfOffice(command: Command): boolean {
+/** Whether the command is the lessor's own decision. It is valid only in this term, so it is never held or retried. */
+function isLessorCommand(command: Command): boolean {
   return command.kind === "lease-checkpoint" || (command.kind === "lease-revoke" && command.expiry !== undefined);
 }
 
@@ -57,17 +57,19 @@ export class ProposalRoute {
   readonly #options: ProposalRouteOptions;
   readonly #accepted = new AcceptedProposals();
   readonly #forwarded: ForwardedProposals;
-  /** An election timeout, after which raft gives a transfer up, and time to notice that. */
+  /**
+   * How long proposals are held during a leader change: the election timeout that aborts a transfer, plus two retries.
+   */
   readonly #holdMs: number;
-  /** How long a proposal waits while too much is on its way before it: until soon before its client has waited too long. */
+  /** How long proposals are held by backpressure: slightly less than the request timeout. */
   readonly #fullHoldMs: number;
-  /** How the last proposals went to a leader. */
+  /** The message header of the most recently forwarded proposals. */
   #way: Omit<ProposeMessage, "sequence" | "proposals"> | undefined;
   #held: Held[] = [];
   #heldBytes = 0;
   #hasLeader = false;
   #isLeader = false;
-  /** Something is held for as long as too much is on its way before it. */
+  /** Whether a proposal is held by backpressure. */
   #isFull = false;
   /** When this member last lost its leader. */
   #leaderlessMs = Number.NEGATIVE_INFINITY;
@@ -83,11 +85,11 @@ export class ProposalRoute {
   }
 
   /**
-   * Proposes, and proposes again for as long as that is safe. The waiter hears of a failure when there is no leader and
-   * none to be expected, and what {@link ProposalTable.wait} tells.
+   * Proposes a command, and retries for as long as that is safe. The waiter receives an error if no leader is expected
+   * soon, and otherwise the result described in {@link ProposalTable.wait}.
    */
   propose(id: ProposalId, command: Command, data: Uint8Array, waiter: OutcomeWaiter): void {
-    if (isOfOffice(command)) {
+    if (isLessorCommand(command)) {
       this.wait(id, command, this.#options.node.propose(data), waiter);
       return;
     }
@@ -102,19 +104,19 @@ export class ProposalRoute {
   }
 
   #tryToPropose(data: Uint8Array): ProposeOutcome {
-    const onWayBytes = this.#onWayBytes;
-    const hasRoom = this.#isLeader || onWayBytes <= 0 || onWayBytes + data.length <= forwardedBytesMax;
+    const inFlightBytes = this.#inFlightBytes;
+    const hasRoom = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= forwardedBytesMax;
     const hasTurn = !this.#isFull || data.length <= smallBytes;
     if (hasRoom && hasTurn) return this.#options.node.propose(data);
     return { kind: "refused", reason: "uncommitted-full" };
   }
 
-  /** Of proposals that were made, and of which nothing is known yet. */
-  get #onWayBytes(): number {
+  /** Size of the proposals that were accepted or forwarded and have no outcome yet. */
+  get #inFlightBytes(): number {
     return this.#options.table.bytes - this.#heldBytes;
   }
 
-  /** Waits for what becomes of a proposal that raft was given. Without `data` it is not proposed again. */
+  /** Waits for the outcome of a proposal that was passed to Raft. Without `data`, it is never retried. */
   wait(id: ProposalId, command: Command, outcome: ProposeOutcome, waiter: OutcomeWaiter, data?: Uint8Array): void {
     if (outcome.kind === "refused") {
       waiter.onFailure(refusalError(outcome.reason));
@@ -127,15 +129,16 @@ export class ProposalRoute {
   #follow(id: ProposalId, outcome: Exclude<ProposeOutcome, { kind: "refused" }>): void {
     if (outcome.kind === "forwarded") this.#forwarded.add(outcome.sequence, id);
     else if (!this.#options.isLoneVoter()) {
-      // The entry that had this place may be in other members' logs, and come back with the next leader.
+      // The replaced entry may be in other members' logs and be committed by the next leader, so its outcome is
+      // unknown.
       const replaced = this.#accepted.add(outcome.index, id);
       if (replaced !== undefined) this.#lose(replaced, false);
     }
     this.#options.schedule();
   }
 
-  /** Until when something that was refused for this reason may wait; undefined when there is nothing to wait for. */
-  #holdUntilMs(reason: ProposalRefusal, sizeBytes: number): number | undefined {
+  /** Returns how long a proposal rejected for this reason may be held, or undefined if it should fail now. */
+  #holdUntilMs(reason: ProposalRejection, sizeBytes: number): number | undefined {
     if (this.#heldBytes > 0 && this.#heldBytes + sizeBytes > heldBytesMax) return undefined;
     const nowMs = this.#options.clock.nowMs();
     switch (reason) {
@@ -157,7 +160,7 @@ export class ProposalRoute {
     }
   }
 
-  #hold(held: Held, reason?: ProposalRefusal): void {
+  #hold(held: Held, reason?: ProposalRejection): void {
     this.#isFull ||= reason === "uncommitted-full";
     this.#held.push(held);
     this.#heldBytes += held.data.length;
@@ -170,7 +173,7 @@ export class ProposalRoute {
     this.#options.clock.nextTurn(() => this.#release());
   }
 
-  /** Tries everything that is held, in the order in which it came. */
+  /** Retries all held proposals in arrival order. */
   #release(): void {
     const { table, clock } = this.#options;
     this.#isReleasing = false;
@@ -191,10 +194,10 @@ export class ProposalRoute {
     }
   }
 
-  /** A proposal did not make it, and nobody may take it for one that can still be carried out if `isCertain`. */
+  /** Handles a lost proposal. It is retried if `isCertain`, and otherwise fails with an unknown outcome. */
   #lose(id: ProposalId, isCertain: boolean): void {
     const { table, clock } = this.#options;
-    // It is not lost but carried out, behind entries that tell of those that are: made again, it would be done twice.
+    // The proposal is not lost: it is still being applied while later entries finish. A retry would apply it twice.
     if (table.isUnderWay(id)) return;
     const data = isCertain ? table.dataOf(id) : undefined;
     if (data === undefined || this.#heldBytes + data.length > heldBytesMax) {
@@ -205,15 +208,15 @@ export class ProposalRoute {
     this.#releaseSoon();
   }
 
-  /** Forwarded proposals leave for the leader. */
+  /** Call when forwarded proposals are sent to the leader. */
   onForwarded({ type, from, to, term, session, sequence, proposals }: ProposeMessage): void {
     this.#forwarded.onSent(sequence, proposals.length, term);
     if (this.#way?.to !== to || this.#way.term !== term) this.#way = { type, from, to, term, session };
   }
 
   /**
-   * There is a new connection to a member. Proposals that went to it as the leader may have been lost with the old one; they
-   * are sent once more, under their old numbers, by which the leader knows those that it has taken.
+   * Call when a peer connection is established. Proposals forwarded over the previous connection may have been lost, so
+   * they are resent with their original sequence numbers, which the leader deduplicates.
    */
   onConnected(id: bigint): void {
     const way = this.#way;
@@ -226,7 +229,7 @@ export class ProposalRoute {
     this.#options.transport.send(messages);
   }
 
-  onRefusals(refusals: readonly ForwardRefusal[]): void {
+  onRefusals(refusals: readonly ForwardRejection[]): void {
     const { table } = this.#options;
     for (const { sequence, count, reason } of refusals) {
       for (const id of this.#forwarded.onRefused(sequence, count)) {
@@ -245,11 +248,11 @@ export class ProposalRoute {
     this.#hasLeader = leader !== undefined;
   }
 
-  /** An entry was applied, whoever proposed it. */
+  /** Call for every applied entry, whichever member proposed it. */
   onEntry({ index, term }: Entry, id: ProposalId | undefined): void {
-    if (this.#heldBytes > 0 && this.#onWayBytes < forwardedBytesMax / 2) this.#releaseSoon();
+    if (this.#heldBytes > 0 && this.#inFlightBytes < forwardedBytesMax / 2) this.#releaseSoon();
     if (this.#accepted.size > 0) {
-      // Another entry is committed in its place, so it was not, and cannot be any more.
+      // A different entry was committed at the proposal's index, so the proposal can never be committed.
       const lost = this.#accepted.onApplied(index, id);
       if (lost !== undefined) this.#lose(lost, true);
     }
@@ -257,13 +260,13 @@ export class ProposalRoute {
     for (const lost of this.#forwarded.onApplied(term)) this.#lose(lost, true);
   }
 
-  /** A snapshot took the place of all entries up to this one: what became of the proposals among them is not known. */
+  /** Call when a snapshot has replaced all entries up to `last`. The outcome of the proposals among them is unknown. */
   onSnapshot(last: { readonly index: number; readonly term: number }): void {
     this.#accepted.forgetTo(last.index);
     this.#forwarded.forgetTo(last.term);
   }
 
-  /** What is held is left to the table of proposals, which answers everybody who waits. */
+  /** Drops the held proposals. Closing the proposal table fails their waiters. */
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();

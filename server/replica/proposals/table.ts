@@ -1,4 +1,4 @@
-// Commands of this member's clients on their way through the log, and the clients that wait for them.
+// This member's pending proposals and the clients that wait for them.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Gauge, Metrics } from "../../lib/metrics.ts";
 import type { Command } from "../../state/command.ts";
@@ -12,9 +12,9 @@ import {
 import type { ApplyOutcome } from "../../state/outcome.ts";
 import { ReplicaError } from "../errors.ts";
 
-/** Who waits for what becomes of a command. Exactly one of its methods is called, once, and must not throw. */
+/** Receives the outcome of a proposal. Exactly one method is called, once, and it must not throw. */
 export interface OutcomeWaiter {
-  /** The command was applied. Called while entries are being applied: to be brief. */
+  /** Called from the apply loop when the command has been applied. Must return quickly. */
   onOutcome(outcome: ApplyOutcome): void;
   onFailure(error: ReplicaError): void;
 }
@@ -22,20 +22,20 @@ export interface OutcomeWaiter {
 interface Waiting {
   readonly sequence: number;
   readonly command: Command;
-  /** As it goes into the log; undefined for what is not to be proposed again. */
+  /** The encoded entry; undefined if the proposal must not be retried. */
   readonly data: Uint8Array | undefined;
   readonly waiter: OutcomeWaiter;
   readonly deadlineMs: number;
-  /** Its entry is committed and its command begun. */
+  /** Whether the entry is committed and is being applied incrementally. */
   isUnderWay: boolean;
 }
 
-/** The same as a promise. */
+/** Adapts an `OutcomeWaiter` callback to a promise. */
 export function outcomeOf(start: (waiter: OutcomeWaiter) => void): Promise<ApplyOutcome> {
   return new Promise((resolve, reject) => start({ onOutcome: resolve, onFailure: reject }));
 }
 
-/** How often deadlines are looked at. An answer may come this much late; there is no timer per request. */
+/** Interval for checking deadlines. There is no timer per request, so a timeout may be this late. */
 const sweepMs = 250;
 const slotsMin = 256;
 
@@ -45,12 +45,14 @@ export class ProposalTable {
   readonly #timeoutMs: number;
   readonly #pendingGauge: Gauge;
   readonly #failed: { add(amount: number): void };
-  /** By the last bits of the sequence: numbers that wait at the same time are near each other. */
+  /**
+   * Indexed by the low bits of the sequence number, which rarely collide because pending numbers are close together.
+   */
   #slots: (Waiting | undefined)[] = Array.from({ length: slotsMin }, () => undefined);
   #size = 0;
   #bytes = 0;
   #sequence = 0;
-  /** Nobody waits whose sequence is before this one. */
+  /** A lower bound for the sequence numbers of pending proposals. */
   #oldest = 1;
   #timer: Timer | undefined;
 
@@ -66,7 +68,7 @@ export class ProposalTable {
     return this.#size;
   }
 
-  /** Of all that somebody waits for and that may be proposed again. */
+  /** Total size of the pending proposals that may be retried. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -75,7 +77,7 @@ export class ProposalTable {
     return id.proposer === this.#proposer && this.#get(id.sequence) !== undefined;
   }
 
-  /** What to propose again; undefined when nobody waits, or when it must not be. */
+  /** Returns the entry to retry, or undefined if the proposal is not pending or must not be retried. */
   dataOf(id: ProposalId): Uint8Array | undefined {
     return id.proposer === this.#proposer ? this.#get(id.sequence)?.data : undefined;
   }
@@ -86,8 +88,8 @@ export class ProposalTable {
   }
 
   /**
-   * Tells `waiter` the outcome of a command that was just proposed under `id`, or that it will not be known:
-   * `timed-out`, `stopped-waiting`, `leader-changed`.
+   * Registers `waiter` for the command that was just proposed as `id`. It receives the outcome, or an error if the
+   * outcome is unknown: `timed-out`, `stopped-waiting`, `leader-changed`.
    */
   wait(id: ProposalId, command: Command, waiter: OutcomeWaiter, data?: Uint8Array): void {
     this.#timer ??= this.#clock.setTimer(sweepMs, () => this.#sweep());
@@ -95,7 +97,7 @@ export class ProposalTable {
     while (this.#slots[this.#slotOf(sequence)] !== undefined) this.#grow();
     const deadlineMs = this.#clock.nowMs() + this.#timeoutMs;
     this.#slots[this.#slotOf(sequence)] = { sequence, command, data, waiter, deadlineMs, isUnderWay: false };
-    // A number may be given long before it is waited for.
+    // An ID may be assigned long before it is registered here.
     if (((sequence - this.#oldest) | 0) < 0) this.#oldest = sequence;
     this.#size++;
     this.#bytes += data?.length ?? 0;
@@ -127,7 +129,7 @@ export class ProposalTable {
     for (const waiting of slots) if (waiting !== undefined) this.#slots[this.#slotOf(waiting.sequence)] = waiting;
   }
 
-  /** Whoever has waited longest. */
+  /** Returns the oldest pending proposal. */
   #first(): Waiting | undefined {
     if (this.#size === 0) {
       this.#oldest = (this.#sequence + 1) >>> 0;
@@ -140,7 +142,7 @@ export class ProposalTable {
     }
   }
 
-  /** The command of a committed entry: the decoded one if it is ours and somebody waits, else decoded from the log. */
+  /** Returns the command of a committed entry. For a pending local proposal, reuses the decoded command. */
   envelopeOf(data: Uint8Array): CommandEnvelope {
     const id = proposalIdOf(data);
     const waiting = id.proposer === this.#proposer ? this.#get(id.sequence) : undefined;
@@ -149,7 +151,7 @@ export class ProposalTable {
       : { id, principal: principalOf(data), command: waiting.command };
   }
 
-  /** The proposal's entry is committed, though its outcome takes a while. From here on it does not time out. */
+  /** Marks a committed proposal as being applied incrementally. It no longer times out. */
   begin(id: ProposalId): void {
     const waiting = id.proposer === this.#proposer ? this.#get(id.sequence) : undefined;
     if (waiting !== undefined) waiting.isUnderWay = true;
@@ -159,12 +161,12 @@ export class ProposalTable {
     return id.proposer === this.#proposer && this.#get(id.sequence)?.isUnderWay === true;
   }
 
-  /** Answers whoever waits for this proposal. */
+  /** Delivers the outcome to the proposal's waiter, if there is one. */
   resolve(id: ProposalId, outcome: ApplyOutcome): void {
     if (id.proposer === this.#proposer) this.#take(id.sequence)?.waiter.onOutcome(outcome);
   }
 
-  /** Tells one who waits that its proposal did not make it. */
+  /** Fails the proposal's waiter, if there is one. */
   reject(id: ProposalId, error: ReplicaError): void {
     const waiting = this.#take(id.sequence);
     if (waiting === undefined) return;
@@ -177,7 +179,8 @@ export class ProposalTable {
     const end = (this.#sequence + 1) >>> 0;
     for (let sequence = this.#first()?.sequence ?? end; sequence !== end; sequence = (sequence + 1) >>> 0) {
       const waiting = this.#get(sequence);
-      // What is under way has an outcome, which comes as soon as it is done. Told to try again, its client would only add to it.
+      // A command that is being applied will have an outcome. Timing it out would only make the client retry and add
+      // load.
       if (waiting === undefined || waiting.isUnderWay) continue;
       if (waiting.deadlineMs > nowMs) break;
       this.reject({ proposer: this.#proposer, sequence }, new ReplicaError("timed-out"));
@@ -185,7 +188,7 @@ export class ProposalTable {
     this.#timer = this.#size === 0 ? undefined : this.#clock.setTimer(sweepMs, () => this.#sweep());
   }
 
-  /** Tells everybody who waits that there will be no answer. What they proposed may be carried out all the same. */
+  /** Fails all waiters with `stopped-waiting`. Their proposals may still be applied. */
   close(): void {
     this.#timer?.cancel();
     this.#timer = undefined;

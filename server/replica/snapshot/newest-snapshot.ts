@@ -1,11 +1,11 @@
-// The log as raft reads it. A snapshot that could be sent is always the newest state: none is kept.
+// Adapts the WAL to Raft's `LogReader`. Snapshots are not stored; the one to send is always the current state.
 
 import type { LogReader } from "../../raft/log-reader.ts";
 import type { SnapshotMeta } from "../../raft/types.ts";
-import type { LogStore } from "../../wal/log-store.ts";
+import type { Wal } from "../../wal/wal.ts";
 
-/** @param snapshot What the state stands for now; undefined while it must not be read. */
-export function withNewestSnapshot(log: LogStore, snapshot: () => SnapshotMeta | undefined): LogReader {
+/** @param snapshot Returns the position of the current state, or undefined while it cannot be read. */
+export function withNewestSnapshot(log: Wal, snapshot: () => SnapshotMeta | undefined): LogReader {
   return {
     firstIndex: () => log.firstIndex(),
     lastIndex: () => log.lastIndex(),

@@ -53,7 +53,7 @@ export class SnapshotInstaller {
     const { applyLoop, snapshotter } = this.#options;
     this.#isInstalling = true;
     applyLoop.drop();
-    // A command in progress must finish first: watchers know of it, and it must not write over the new rows.
+    // Let the current command finish first: watchers expect its events, and it must not overwrite the new rows.
     await applyLoop.settle();
     await snapshotter.install(snapshot, () => this.#onLoaded(snapshot));
   }
@@ -65,10 +65,11 @@ export class SnapshotInstaller {
     const { appliedIndex, appliedTerm } = machine;
     assert(
       appliedIndex === snapshot.index && appliedTerm === snapshot.term,
-      () => `snapshot ${snapshot.index} of term ${snapshot.term} holds the state of ${appliedIndex}, ${appliedTerm}`,
+      () =>
+        `snapshot at index ${snapshot.index}, term ${snapshot.term} contains the state at index ${appliedIndex}, term ${appliedTerm}`,
     );
     this.#isInstalling = false;
     onInstalled(snapshot);
-    logger.log("info", "installed a snapshot", { index: snapshot.index, term: snapshot.term });
+    logger.log("info", "installed snapshot", { index: snapshot.index, term: snapshot.term });
   }
 }

@@ -1,5 +1,5 @@
-// Snapshots between members: makes one of the newest state when raft wants a follower to have it, and installs one
-// that arrived. One is made and sent at a time, one is received at a time.
+// Creates and sends a snapshot of the current state when a follower needs one, and installs received snapshots. At most
+// one is sent and one received at a time.
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -18,26 +18,26 @@ export interface SnapshotterOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  /** Called when a flush seals its rows; writes the position and says what state the rows are. */
+  /** Called when a flush seals the buffer. Records the applied position and returns it. */
   readonly onSeal: () => SnapshotMeta;
   readonly untilWhole: WaitForCommandBoundary;
-  /** One that an earlier life received and did not install. */
+  /** A snapshot that was received but not installed before the restart. */
   readonly unfinished: ReceivedSnapshot | undefined;
-  /** The store failed; the process must stop. */
+  /** Called on a storage failure. The process must exit. */
   readonly onFailed: (error: unknown) => void;
-  /** How the transfer to a member ended. */
+  /** Reports the result of a transfer to Raft. */
   readonly report: (id: MemberId, status: "finished" | "failed") => void;
 }
 
-/** A snapshot that arrived, whole and durable. */
+/** A snapshot that was received completely and is durable. */
 export interface ReceivedSnapshot {
   readonly meta: SnapshotMeta;
   readonly file: SnapshotFile;
 }
 
-/** How long a full disk is left alone before a snapshot is tried on it again. */
+/** Delay between attempts to install a snapshot on a full disk. */
 const roomRetryMs = 1000;
-/** After a transfer that failed, how long that member waits for the next. */
+/** Delay before a failed transfer is retried. */
 const retryMs = 500;
 
 export class Snapshotter {
@@ -48,11 +48,14 @@ export class Snapshotter {
   #sending: Promise<void> = Promise.resolve();
   #lastFailure = "";
   #isReceiving = false;
-  /** The one that waits for raft to want it, or is being installed. */
+  /** The received snapshot that is awaiting Raft's decision or being installed. */
   #received: ReceivedSnapshot | undefined;
-  /** The log begins with it, or is about to: the file stays until its state is installed, for a next life if need be. */
+  /**
+   * Whether Raft accepted it. The WAL then depends on the file, which is kept, even across restarts, until it is
+   * installed.
+   */
   #isAccepted: boolean;
-  /** Ends the wait for room, where there is one. */
+  /** Interrupts the wait for free disk space, if any. */
   #endPause: (() => void) | undefined;
   #isClosed = false;
 
@@ -66,8 +69,9 @@ export class Snapshotter {
   }
 
   /**
-   * A view of the newest state's rows in these tables, for whoever makes something else of them.
-   * @throws StorageError ReplicaError `stopped`
+   * Opens a consistent view of the given tables at the current state, for exporting.
+   *
+   * @throws StorageError, or ReplicaError `stopped`
    */
   openDump(tables: readonly TableName[]): Promise<TableDump> {
     return this.#dump(this.#options.onSeal, tables);
@@ -84,7 +88,7 @@ export class Snapshotter {
     }
   }
 
-  /** Sends a member a snapshot of the newest state, in place of the older one that the message names. */
+  /** Sends a snapshot of the current state, which may be newer than the one in `message`. */
   send(message: SnapshotMessage): void {
     this.#sending = this.#sending.then(async () => {
       if (this.#isClosed) return;
@@ -96,7 +100,7 @@ export class Snapshotter {
         if (this.#isClosed) return;
         this.#sendFailures.add(1);
         this.#logFailure(message.to, String(error));
-        // Not at once: making a snapshot is a walk over the whole store, and what refused it is often still busy.
+        // Delay the retry: creating a snapshot scans the whole store, and the follower is often still busy.
         this.#options.clock.setTimer(retryMs, () => {
           if (!this.#isClosed) this.#options.report(message.to, "failed");
         });
@@ -104,19 +108,19 @@ export class Snapshotter {
     });
   }
 
-  /** Says it once, though raft asks twice a second until it works. */
+  /** Logs a failure only when it changes, because Raft retries twice per second. */
   #logFailure(id: MemberId, error: string): void {
     const to = id.toString(16);
     if (this.#lastFailure === `${to} ${error}`) return;
     this.#lastFailure = `${to} ${error}`;
-    this.#options.logger.log("warn", "sending a snapshot failed; it is tried again", { to, error });
+    this.#options.logger.log("warn", "failed to send snapshot; retrying", { to, error });
   }
 
   async #makeAndSend(message: SnapshotMessage): Promise<void> {
     const { clock, logger, transport } = this.#options;
-    // Asked before the walk over the whole store, which may take as long as the way.
+    // Check that the follower is ready before scanning the store, which can take as long as the transfer.
     const answer = await transport.call(message.to, { kind: "snapshot-offer", id: message.from });
-    if (answer.kind === "failed") throw new Error(`the member takes none now: ${answer.code}`);
+    if (answer.kind === "failed") throw new Error(`the follower cannot accept a snapshot now: ${answer.code}`);
     const startedMs = clock.nowMs();
     let meta = message.snapshot;
     const dump = await this.#dump(() => {
@@ -126,7 +130,7 @@ export class Snapshotter {
     let file: SnapshotFile;
     try {
       writer = this.#options.snapshots.create();
-      for await (const piece of dump.chunks()) await writer.addPiece(piece);
+      for await (const piece of dump.chunks()) await writer.addChunk(piece);
       file = await writer.finish();
     } catch (error) {
       await writer?.abort();
@@ -137,16 +141,16 @@ export class Snapshotter {
     this.#makeSeconds.observe((clock.nowMs() - startedMs) / 1000);
     try {
       const fields = { to: message.to.toString(16), index: meta.index, sizeBytes: file.sizeBytes };
-      logger.log("info", "sending a snapshot", fields);
+      logger.log("info", "sending snapshot", fields);
       await transport.sendSnapshot({ ...message, snapshot: meta }, file);
-      logger.log("info", "sent a snapshot", { ...fields, tookMs: Math.round(clock.nowMs() - startedMs) });
+      logger.log("info", "sent snapshot", { ...fields, tookMs: Math.round(clock.nowMs() - startedMs) });
       this.#sendSeconds.observe((clock.nowMs() - startedMs) / 1000);
     } finally {
       await file.dispose();
     }
   }
 
-  /** Whether a snapshot could be taken now: not while another one is on its way or being installed. */
+  /** Responds to a snapshot offer: `busy` while another snapshot is being received or installed. */
   answerOffer(): PeerResponse {
     return this.#isBusy ? { kind: "failed", code: "busy" } : { kind: "done" };
   }
@@ -155,7 +159,7 @@ export class Snapshotter {
     return this.#isClosed || this.#isReceiving || this.#received !== undefined;
   }
 
-  /** Where a snapshot that is about to arrive goes; undefined when none is taken now. */
+  /** Returns the writer for an incoming snapshot, or undefined if none can be accepted now. */
   openIncoming({ snapshot }: SnapshotMessage): SnapshotWriter | undefined {
     if (this.#isBusy) return undefined;
     const writer = this.#options.snapshots.receive(snapshot);
@@ -168,45 +172,48 @@ export class Snapshotter {
       throw error;
     };
     return {
-      addPiece: (piece) => writer.addPiece(piece),
+      addChunk: (piece) => writer.addChunk(piece),
       addRaw: (bytes) => writer.addRaw(bytes),
-      // One that is whole is offered next. No other may come in between.
+      // On success, stay busy until `offer` is called, so that no other snapshot can start in between.
       finish: () => writer.finish().catch(failed),
       finishRaw: () => writer.finishRaw().catch(failed),
       abort: () => writer.abort().finally(done),
     };
   }
 
-  /** Keeps a snapshot that arrived until raft has decided about it. */
+  /** Keeps a received snapshot until Raft accepts or ignores it. */
   offer(meta: SnapshotMeta, file: SnapshotFile): void {
     this.#isReceiving = false;
     this.#received = { meta, file };
   }
 
-  /** Raft wants what was offered. */
+  /** Call when Raft has accepted the offered snapshot. */
   accept(): void {
     this.#isAccepted = true;
   }
 
-  /** Raft does not want what was offered, or is done with it. */
+  /** Deletes the offered snapshot, after Raft has ignored it or it has been installed. */
   dismiss(): void {
     this.#isAccepted = false;
     const received = this.#received;
     this.#received = undefined;
     received?.file.dispose().catch((error: unknown) => {
-      this.#options.logger.log("warn", "a snapshot file was not removed", { error: String(error) });
+      this.#options.logger.log("warn", "failed to remove snapshot file", { error: String(error) });
     });
   }
 
   /**
-   * Replaces the state by the snapshot that was offered, atomically. Waits for room while the disk is full.
-   * @param onLoaded Called when the new rows are there; reads them in.
-   * @throws StorageError LogError
+   * Atomically replaces the state with the offered snapshot. Retries while the disk is full.
+   *
+   * @param onLoaded Called as soon as the new rows are visible, to reload the in-memory state.
+   * @throws StorageError, WalError
    */
   async install(meta: SnapshotMeta, onLoaded: () => void): Promise<void> {
     const received = this.#received;
     if (received?.meta.index !== meta.index || received.meta.term !== meta.term) {
-      throw new Error(`raft installs snapshot ${meta.index}, but ${received?.meta.index ?? "none"} arrived`);
+      throw new Error(
+        `cannot install snapshot ${meta.index}: the received snapshot is ${received?.meta.index ?? "none"}`,
+      );
     }
     await this.#load(received, onLoaded);
     this.dismiss();
@@ -218,11 +225,15 @@ export class Snapshotter {
         await this.#options.backend.load(file.pieces(), onLoaded);
         return;
       } catch (error) {
-        // Everything is as it was: the state from before the snapshot, and the snapshot.
+        // A failed load leaves both the old state and the snapshot file intact.
         if (!(error instanceof StorageError) || error.code !== "no-space" || this.#isClosed) throw error;
         if (!isWarned) {
           const fields = { index: meta.index, sizeBytes: file.sizeBytes, error: error.message };
-          this.#options.logger.log("error", "the disk is full; a snapshot is installed once there is room", fields);
+          this.#options.logger.log(
+            "error",
+            "failed to install snapshot: the disk is full; waiting for free space",
+            fields,
+          );
         }
         await this.#pause();
       }

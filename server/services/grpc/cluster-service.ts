@@ -20,7 +20,7 @@ export interface ClusterServiceOptions {
   readonly clock: Clock;
   /** Goes into the ids of new members. */
   readonly initialClusterToken: string;
-  readonly learnersMax: number;
+  readonly maxLearners: number;
 }
 
 const path = (method: string): string => `/${ClusterDefinition.fullName}/${method}`;
@@ -44,7 +44,7 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
     memberAdd: interceptor.unary(path("MemberAdd"), async ({ peerURLs, isLearner }, _context, caller) => {
       const peerUrls = checkedPeerUrls(peerURLs);
       const id = memberIdOf(peerUrls, options.initialClusterToken, Math.floor(clock.wallMs() / 1000));
-      const { learnersMax } = options;
+      const { maxLearners: learnersMax } = options;
       await change({ kind: "member-add", member: { id, peerUrls, isLearner }, learnersMax }, caller);
       const list = members();
       return { header: fields(), member: list.find(({ ID }) => ID === id), members: list };
@@ -58,7 +58,7 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
       return { header: fields(), members: members() };
     }),
     memberPromote: interceptor.unary(path("MemberPromote"), async ({ ID }) => {
-      await replica.leaderCalls.promoteMember(ID);
+      await replica.leaderForwarder.promoteMember(ID);
       // The leader has applied it; this member may be a moment behind.
       await replica.readBarrier()?.catch((error: unknown) => Promise.reject(toErrorAfterWrite(error)));
       return { header: fields(), members: members() };

@@ -34,15 +34,12 @@ function layoutOf(type: string): Layout {
 }
 
 /** The same service definition, with decoders that reject a request with too many fields as INVALID_ARGUMENT. */
-export function withFieldLimits(
-  definition: CompatServiceDefinition,
-  txnOperationsMax: number,
-): CompatServiceDefinition {
+export function withFieldLimits(definition: CompatServiceDefinition, maxTxnOps: number): CompatServiceDefinition {
   return withRequestCheck(definition, (path) => {
     const layout = layoutOf(methodShapes[path]?.request ?? "");
     const [maxFields, status]: [number, WireStatus] =
       path === "/etcdserverpb.KV/Txn"
-        ? [Math.max(minTxnFields, fieldsPerTxnOperation * txnOperationsMax), wireStatusOfRequest("too-many-operations")]
+        ? [Math.max(minTxnFields, fieldsPerTxnOperation * maxTxnOps), wireStatusOfRequest("too-many-operations")]
         : [maxRequestFields, wireStatusOfRequest("too-many-fields")];
     return (bytes, start, end) => {
       if (end - start <= maxFields) return;

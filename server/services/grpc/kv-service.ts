@@ -44,7 +44,7 @@ export interface KvServiceOptions {
   readonly header: Header;
   readonly interceptor: Interceptor;
   readonly reads: RangeReads;
-  readonly txnOperationsMax: number;
+  readonly maxTxnOps: number;
   /** A chunk of RangeStream is kept near this size. */
   readonly streamChunkBytes: number;
 }
@@ -226,7 +226,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       },
       ({ operation, bytes }) => {
         replica.checkQuota(operation);
-        checkTxnLists(operation, options.txnOperationsMax);
+        checkTxnLists(operation, options.maxTxnOps);
         if (bytes.length <= maxPreAuthTxnBytes) checkTxnWrites(operation);
       },
     ),
@@ -235,7 +235,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
       async ({ operation, bytes }, _context, { principal: author }) => {
         const outcome = await replica.propose(operation, bytes, author);
         const { revision } = expectResult(outcome.result, "compact");
-        if (operation.isPhysical) await replica.upkeep.waitForSweep(operation.revision);
+        if (operation.isPhysical) await replica.maintenance.waitForSweep(operation.revision);
         return new PutWireResponse(header, { kind: "put", revision, previous: undefined });
       },
     ),

@@ -90,7 +90,7 @@ function keepAlive(
   };
   const renewAsync = (revision: number, id: bigint): void => {
     inFlight++;
-    inOrder = Promise.all([replica.leaderCalls.renewLease(id), inOrder]).then(([ttlSeconds]) => {
+    inOrder = Promise.all([replica.leaderForwarder.renewLease(id), inOrder]).then(([ttlSeconds]) => {
       inFlight--;
       respond(revision, id, ttlSeconds);
       maybeFinish();
@@ -155,12 +155,12 @@ export function createLeaseTimeToLiveService(
   options: LeaseServiceOptions,
 ): ServiceImplementation<typeof leaseTimeToLiveWireDefinition> {
   const { replica, header, interceptor, reads } = options;
-  const { machine, leaderCalls } = replica;
+  const { machine, leaderForwarder } = replica;
   return {
     leaseTimeToLive: interceptor.unary(path("LeaseTimeToLive"), async ({ ID, keys }, context, caller) => {
       await replica.readBarrier();
       if (keys) caller.check({ kind: "lease-keys", id: ID });
-      const time = await leaderCalls.leaseTimeToLive(ID);
+      const time = await leaderForwarder.leaseTimeToLive(ID);
       if (time === undefined || !keys) return toLeaseTimeResponse(header, ID, time, undefined);
       const found = await reads.run(machine.readLeaseKeys(ID), context);
       // It may have ended while they were read: then it has neither time nor keys.

@@ -77,7 +77,7 @@ export function createMaintenanceService(
       return { header: header.fields(), alarms: changed.map(toAlarmMember) };
     }),
     defragment: interceptor.unary(path("Defragment"), async () => {
-      await replica.upkeep.defragment();
+      await replica.maintenance.defragment();
       // etcd answers this one without a header.
       return { header: undefined };
     }),
@@ -86,7 +86,7 @@ export function createMaintenanceService(
       return { header: header.fields(), hash };
     }),
     hashKV: interceptor.unary(path("HashKV"), async ({ revision }, { signal }) => {
-      const found = await replica.upkeep.keyHashes.at(Number(revision), signal);
+      const found = await replica.maintenance.keyHashes.at(Number(revision), signal);
       return {
         header: header.fields(),
         hash: found.hash,

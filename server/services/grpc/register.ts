@@ -55,12 +55,12 @@ export interface ServicesOptions {
   readonly random: Random;
   readonly logger: Logger;
   readonly apiVersion: string;
-  readonly txnOperationsMax: number;
-  readonly requestBytesMax: number;
+  readonly maxTxnOps: number;
+  readonly maxRequestBytes: number;
   readonly quotaBytes: number;
   readonly electionTimeoutMs: number;
   readonly initialClusterToken: string;
-  readonly learnersMax: number;
+  readonly maxLearners: number;
   readonly watchProgressIntervalMs: number;
 }
 
@@ -69,7 +69,7 @@ export const grpcOverheadBytes = 512 * 1024;
 
 /** The services, for any server that carries nice-grpc's. */
 export function createServices(options: ServicesOptions): BoundService[] {
-  const { replica, clock, random, requestBytesMax } = options;
+  const { replica, clock, random, maxRequestBytes } = options;
   const header = new Header({
     clusterId: options.clusterId,
     memberId: replica.memberId,
@@ -86,14 +86,14 @@ export function createServices(options: ServicesOptions): BoundService[] {
       replica.roleState.leader !== undefined &&
       (!replica.health.isStalledFollower || path === "/etcdserverpb.Lease/LeaseKeepAlive"),
     isLearner: () => replica.isLearner,
-    onCorruption: (error) => replica.upkeep.reportDamage(error),
+    onCorruption: (error) => replica.maintenance.reportDamage(error),
     electionTimeoutMs: options.electionTimeoutMs,
   });
-  const { txnOperationsMax } = options;
+  const { maxTxnOps } = options;
   const reads = new RangeReads(clock, options.responsePool);
   const kv = bindService(
     kvWireDefinition,
-    createKvService({ replica, header, interceptor, reads, txnOperationsMax, streamChunkBytes: requestBytesMax }),
+    createKvService({ replica, header, interceptor, reads, maxTxnOps, streamChunkBytes: maxRequestBytes }),
   );
   const watch = bindService(
     watchWireDefinition,
@@ -104,7 +104,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
       clock,
       random: random.fork("watch"),
       progressIntervalMs: options.watchProgressIntervalMs,
-      fragmentBytes: requestBytesMax + grpcOverheadBytes,
+      fragmentBytes: maxRequestBytes + grpcOverheadBytes,
     }),
   );
   const leaseOptions = {
@@ -128,7 +128,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
       interceptor,
       clock,
       initialClusterToken: options.initialClusterToken,
-      learnersMax: options.learnersMax,
+      maxLearners: options.maxLearners,
     }),
   );
   const maintenance = bindService(MaintenanceDefinition, createMaintenanceService({ ...options, header, interceptor }));
@@ -145,5 +145,5 @@ export function createServices(options: ServicesOptions): BoundService[] {
   const lock = bindService(LockDefinition, createLockService({ interceptor, store, queues }));
   const election = bindService(ElectionDefinition, createElectionService({ interceptor, store, queues }));
   const all = [kv, watch, lease, leaseTimeToLive, keepAlive, cluster, maintenance, auth, health, lock, election];
-  return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, txnOperationsMax) }));
+  return all.map((service) => ({ ...service, definition: withFieldLimits(service.definition, maxTxnOps) }));
 }

@@ -14,8 +14,8 @@ import { noTransport } from "../../../server/replica/transport.ts";
 import { StateMachine } from "../../../server/state/state-machine.ts";
 import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
-import { LogStore } from "../../../server/wal/log-store.ts";
 import { SnapshotStore } from "../../../server/wal/snapshot-store.ts";
+import { Wal } from "../../../server/wal/wal.ts";
 
 const memberId = 1n;
 
@@ -39,9 +39,9 @@ export async function openReplica(folder: string): Promise<ReplicaHost> {
     beginning.term,
   );
   machine.setConfiguration(encodeConfState(beginning.confState));
-  const log = await LogStore.open({
+  const log = await Wal.open({
     disk: systemDisk,
-    folder: join(folder, "log"),
+    dir: join(folder, "log"),
     clock,
     logger: silentLogger,
     metrics: noMetrics,
@@ -61,7 +61,7 @@ export async function openReplica(folder: string): Promise<ReplicaHost> {
     backend,
     log,
     disk: systemDisk,
-    folder,
+    dir: folder,
     snapshots: new SnapshotStore(systemDisk, join(folder, "snapshots"), clock),
     unfinished: undefined,
     transport: noTransport,
@@ -71,7 +71,7 @@ export async function openReplica(folder: string): Promise<ReplicaHost> {
     metrics: noMetrics,
     heartbeatIntervalMs: 100,
     electionTimeoutMs: 1000,
-    requestBytesMax: 1.5 * 1024 * 1024,
+    maxRequestBytes: 1.5 * 1024 * 1024,
     quotaBytes: 0,
     slowApplyMs: 100,
     catchUpEntries: 5000,

@@ -17,18 +17,18 @@ import {
   MemoryDisk,
   type MemoryDiskOptions,
 } from "../../../server/testing/memory-disk.ts";
-import type { LogError } from "../../../server/wal/log-error.ts";
-import { LogStore, type LogStoreOptions } from "../../../server/wal/log-store.ts";
+import { Wal, type WalOptions } from "../../../server/wal/wal.ts";
+import type { WalError } from "../../../server/wal/wal-error.ts";
 import { microtasks, VirtualClock } from "../../support/virtual-clock.ts";
 
 export const walDir = "/data/log";
 
 export interface OpenLog {
-  readonly log: LogStore;
+  readonly log: Wal;
   readonly clock: VirtualClock;
   /** Ids of saves that were reported as durable, in order. */
   readonly saved: number[];
-  readonly failures: LogError[];
+  readonly failures: WalError[];
 }
 
 /** A disk that has the folder above the log's for certain. */
@@ -70,16 +70,16 @@ export class SlowDisk {
 
 export async function openLog(
   disk: MemoryDisk,
-  options: Partial<Pick<LogStoreOptions, "segmentBytes" | "frameBytes" | "cacheBytes">> & {
+  options: Partial<Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">> & {
     readonly random?: Random;
   } = {},
 ): Promise<OpenLog> {
   const saved: number[] = [];
-  const failures: LogError[] = [];
+  const failures: WalError[] = [];
   const clock = new VirtualClock();
-  const log = await LogStore.open({
+  const log = await Wal.open({
     disk,
-    folder: walDir,
+    dir: walDir,
     clock,
     logger: silentLogger,
     metrics: noMetrics,
@@ -127,7 +127,7 @@ export function textOfEntry({ index, term, kind, data }: Entry): string {
 }
 
 /** All that a log holds, as text. */
-export function contentOf(log: LogStore): string[] {
+export function contentOf(log: Wal): string[] {
   const { term, vote, commit } = log.hardState;
   const first = log.firstIndex();
   const last = log.lastIndex();

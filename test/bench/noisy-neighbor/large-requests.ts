@@ -53,7 +53,7 @@ const listsAtOnce = 6;
 const maxListBytes = 70_000_000;
 /** Both servers are started so that they take it; all puts together stay below the 1.5 MiB of a request. */
 const txnPuts = 4_000;
-export const txnOperationsMax = 10_000;
+export const maxTxnOps = 10_000;
 
 const prefix = { key: Buffer.from(keyPrefix), rangeEnd: Buffer.from(keyPrefixEnd) };
 /** Key, value, and what the answer says about them, at least. */

@@ -10,7 +10,7 @@ import { fill, idleLoopDelay, type MeasureHooks } from "../measure.ts";
 import { fillDifferingWork } from "../rows.ts";
 import { type Contender, RunningContender } from "../target.ts";
 import { GrpcClient, GrpcError, unimplemented } from "./grpc-client.ts";
-import { type NeighbourRow, type Stage, txnOperationsMax } from "./large-requests.ts";
+import { maxTxnOps, type NeighbourRow, type Stage } from "./large-requests.ts";
 import type { SteadyCommand, SteadyReport, SteadyResult } from "./steady-spec.ts";
 
 export interface MeasureRowOptions {
@@ -67,7 +67,7 @@ export async function measureRow(
   hooks: MeasureHooks = {},
 ): Promise<NeighbourMeasurement> {
   await untilQuiet(options.quietSeconds);
-  const programArgs = [...contender.programArgs, "--max-txn-ops", String(txnOperationsMax)];
+  const programArgs = [...contender.programArgs, "--max-txn-ops", String(maxTxnOps)];
   await using running = await RunningContender.start({ ...contender, programArgs }, options);
   await fill(running, options.keys, undefined, fillDifferingWork(options.keys));
   const client = await GrpcClient.open(running.endpoint);

@@ -26,7 +26,7 @@ const profile: CpuProfile = {
 test("time in itself adds up by function, wherever it was called from", () => {
   assert.deepEqual(selfTimes(profile, "/top"), [
     { name: "put", place: "dist/server/state/apply-kv.js:10", micros: 300 },
-    { name: "(anonymous)", place: "dist/server/wal/log-store.js:5", micros: 40 },
+    { name: "(anonymous)", place: "dist/server/wal/wal.js:5", micros: 40 },
     { name: "inc", place: "node_modules/prom-client/lib/counter.js:2", micros: 30 },
     { name: "(garbage collector)", place: "", micros: 20 },
     { name: "writeBuffer", place: "", micros: 10 },

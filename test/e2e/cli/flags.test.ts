@@ -92,34 +92,34 @@ test("defaults are etcd's, with our folder", async () => {
     authTokenTtlMs: 300_000,
     bcryptCost: 10,
     snapshotCatchUpEntries: 5000,
-    hasGateway: true,
-    hasV2: true,
+    enableGrpcGateway: true,
+    enableV2: true,
     httpAccess: { corsOrigins: ["*"], hostWhitelist: ["*"] },
     clientTls: undefined,
     peerTls: undefined,
-    checksPeerAddresses: true,
+    verifyPeerAddresses: true,
     keepalive: { clientPingIntervalMinMs: 5000, serverPingAfterMs: 7_200_000, serverPingTimeoutMs: 20_000 },
     streamsMax: 10_000,
-    reusesPorts: false,
+    reusePort: false,
     heartbeatIntervalMs: 100,
     electionTimeoutMs: 1000,
-    txnOperationsMax: 128,
-    requestBytesMax: 1572864,
+    maxTxnOps: 128,
+    maxRequestBytes: 1572864,
     slowCallMs: 300,
     slowApplyMs: 100,
     defragmentThresholdMegabytes: 0,
     quotaBytes: 2 * 1024 ** 3,
     memoryBudgetBytes: defaultMemoryBudgetBytes(process.constrainedMemory() ?? 0, totalmem()),
     autoCompaction: undefined,
-    upkeepTimes: {
-      compareEveryMs: 3_600_000,
-      firstAfterMs: 30_000,
-      compactionsEveryMs: 60_000,
+    maintenanceIntervals: {
+      corruptCheckIntervalMs: 3_600_000,
+      corruptCheckDelayMs: 30_000,
+      compactHashCheckIntervalMs: 60_000,
       scrubPeriodMs: 3_000_000,
     },
-    comparesBeforeServing: false,
+    initialCorruptCheck: false,
     watchProgressIntervalMs: 600_000,
-    servesProfiles: false,
+    enablePprof: false,
     apiVersion: "3.6.0",
   });
   assert.deepEqual(log, { level: "info", format: undefined, outputs: ["stderr"], rotation: undefined });
@@ -194,7 +194,7 @@ test("the command line wins over QUORATE_, that over ETCD_, that over the file, 
     const { member } = await configOf(["--name=from-flag"], environment);
     assert.equal(member.name, "from-flag");
     assert.equal(member.dataDir, "quorate-dir");
-    assert.equal(member.txnOperationsMax, 6);
+    assert.equal(member.maxTxnOps, 6);
     assert.equal(member.heartbeatIntervalMs, 50, "an empty variable is none");
     assert.equal(member.initialClusterToken, "t");
     assert.equal(member.electionTimeoutMs, 1000);
@@ -398,15 +398,15 @@ test("older spellings do what the newer ones do, and a newer one given later win
   const { member } = await configOf([`${old}=2s`, "--watch-progress-notify-interval=3s"]);
   assert.equal(member.watchProgressIntervalMs, 3000);
   const checks = await configOf(["--experimental-corrupt-check-time=5m", "--compact-hash-check-time=10s"]);
-  assert.equal(checks.member.upkeepTimes.compareEveryMs, 300_000);
-  assert.equal(checks.member.upkeepTimes.compactionsEveryMs, 10_000);
+  assert.equal(checks.member.maintenanceIntervals.corruptCheckIntervalMs, 300_000);
+  assert.equal(checks.member.maintenanceIntervals.compactHashCheckIntervalMs, 10_000);
   assert.equal((await configOf(["--experimental-enable-lease-checkpoint"])).warnings.length, 1);
 });
 
 test("feature gates are taken and checked", async () => {
   for (const flag of ["--feature-gates=InitialCorruptCheck=true", "--experimental-initial-corrupt-check=true"]) {
     const { member, warnings } = await configOf([flag]);
-    assert.deepEqual({ compares: member.comparesBeforeServing, warnings }, { compares: true, warnings: [] });
+    assert.deepEqual({ compares: member.initialCorruptCheck, warnings }, { compares: true, warnings: [] });
   }
   assert.deepEqual((await configOf(["--feature-gates=FastLeaseKeepAlive=true, LeaseCheckpoint=false"])).warnings, []);
   assert.equal((await configOf(["--feature-gates=AllAlpha=true,LeaseCheckpoint=true"])).warnings.length, 1);

@@ -223,7 +223,7 @@ test("one that joins a cluster where nobody answers says so", async (t) => {
   const joining = [...flags, "--initial-cluster", others, "--initial-cluster-state", "existing"];
   const { status, stderr } = await runQuorate(joining);
   assert.equal(status, 1, stderr);
-  assert.match(stderr, /no member of the existing cluster answers/);
+  assert.match(stderr, /failed to join the cluster: no member responded/);
 });
 
 test("a port that is taken is refused, saying which", async (t) => {
@@ -241,13 +241,13 @@ test("folders that cannot be used, or are etcd's, are refused", async (t) => {
   const folder = scratch(t);
   writeFileSync(join(folder, "file"), "");
   const { flags } = await memberFlags(join(folder, "file"));
-  assert.match((await refused(flags)).msg, /cannot use the data directory/);
+  assert.match((await refused(flags)).msg, /failed to open the data directory/);
 
   mkdirSync(join(folder, "etcd", "member", "wal"), { recursive: true });
   const etcds = await memberFlags(join(folder, "etcd"));
   const { status, stderr } = await runQuorate(etcds.flags);
   assert.equal(status, 1);
-  assert.match(stderr, /holds the data of an etcd member; choose another --data-dir/);
+  assert.match(stderr, /contains the data of an etcd member; choose another --data-dir/);
 
   // Root may read everything, so there is nothing to refuse.
   if (process.getuid?.() === 0) t.diagnostic("run as root: the unreadable folder is left out");

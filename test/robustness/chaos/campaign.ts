@@ -159,7 +159,7 @@ class Run {
       seed: this.#options.seed,
       seconds: Math.round((performance.now() - this.#startedMs) / 1000),
       faults: Object.fromEntries(this.#counts),
-      snapshotsInstalled: logs.split("installed a snapshot").length - 1,
+      snapshotsInstalled: logs.split("installed snapshot").length - 1,
       leaderChanges: new Set([...logs.matchAll(/"role":"leader","term":(\d+)/g)].map(([, term]) => term)).size,
       ...verdict,
       problems: [...this.#problems, ...verdict.problems],

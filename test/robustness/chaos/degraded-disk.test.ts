@@ -188,7 +188,7 @@ if (DataVolume.canMount()) {
       member.volume.fill(8 * mebibyte);
 
       await client.kv.delete({ prefix: "small/" }, { timeout: "2m" });
-      await waitFor("a flush fails", () => cluster.logs().join().includes("writes are refused until there is room"));
+      await waitFor("a flush fails", () => cluster.logs().join().includes("rejecting writes until space is freed"));
       // A compaction keeps the tombstones of its own revision.
       await client.kv.compact((await client.kv.delete("last")).header.revision);
       await client.maintenance.defragment({ timeout: "2m" });

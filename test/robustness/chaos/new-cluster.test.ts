@@ -105,5 +105,5 @@ test("a directory without data makes no new cluster", async () => {
   a.volume.empty();
   a.process.start(force);
   a.process.expectEnd();
-  await logged(a, "--force-new-cluster needs the data of a member");
+  await logged(a, "--force-new-cluster requires existing member data");
 });

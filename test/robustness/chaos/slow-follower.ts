@@ -51,7 +51,7 @@ export async function catchUpUnderWrites(options: SlowFollowerOptions): Promise<
   const { written, failures } = await writing;
   const termAfter = (await cluster.statusOf(await cluster.untilLeader(), 30_000))?.term ?? 0;
   return {
-    snapshots: cluster.logs().join("").split('"sending a snapshot"').length - 1,
+    snapshots: cluster.logs().join("").split('"sending snapshot"').length - 1,
     seconds,
     writtenMebibytes: (written * valueBytes) / mebibyte,
     failures,

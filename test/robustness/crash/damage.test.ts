@@ -13,8 +13,8 @@ import { CorruptRecordError } from "../../../server/state/errors.ts";
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { type TableName, tableNames } from "../../../server/storage/tables.ts";
 import { frameAt } from "../../../server/wal/frame-codec.ts";
-import { LogError } from "../../../server/wal/log-error.ts";
 import { decodeSegmentHeader, segmentDataStart } from "../../../server/wal/segment.ts";
+import { WalError } from "../../../server/wal/wal-error.ts";
 import { iterations } from "../../support/iterations.ts";
 import { contentOf, copyOf, startLocalMember } from "../../support/local-member.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
@@ -178,7 +178,7 @@ test("a flipped bit in the file that says who the member is is reported, and the
     writeFileSync(path, whole.subarray(0, size));
     await assert.rejects(load(), StartError, `${size} bytes`);
   }
-  await assert.rejects(startLocalMember(dataDir), { name: "StartError", message: /identity\.json is damaged/ });
+  await assert.rejects(startLocalMember(dataDir), { name: "StartError", message: /identity\.json is corrupt/ });
 });
 
 /** The file of the log that is written to, and where its frames begin and end. */
@@ -266,7 +266,7 @@ test("one flipped bit anywhere in the middle of the log keeps a member from star
     const before = contentOf(crashed);
     await assert.rejects(
       startLocalMember(crashed),
-      (error: unknown) => error instanceof LogError && error.code === "corrupt" && error.message.includes(path),
+      (error: unknown) => error instanceof WalError && error.code === "corrupt" && error.message.includes(path),
       `bit ${bit & 7} of byte ${at}`,
     );
     assert.equal(contentOf(crashed), before);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { StartError } from "../../../server/datadir/identity.ts";
-import { shareConnections } from "../../../server/member/connection-limits.ts";
+import { connectionLimits } from "../../../server/member/connection-limits.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { openWire } from "../../support/wire.ts";
 import { startProcess } from "./process-member.ts";
@@ -38,18 +38,18 @@ test("idle connections, more than the process may have files open, cost the memb
 });
 
 test("every port has a share, and the member a reserve", () => {
-  assert.deepEqual(shareConnections({ max: Number.POSITIVE_INFINITY, inUse: 40 }), {
+  assert.deepEqual(connectionLimits({ max: Number.POSITIVE_INFINITY, inUse: 40 }), {
     clients: 20_000,
     metrics: 1000,
     peers: 1000,
   });
   for (let max = 0; max < 70_000; max += 7) {
-    let shares: ReturnType<typeof shareConnections>;
+    let shares: ReturnType<typeof connectionLimits>;
     try {
-      shares = shareConnections({ max, inUse: 40 });
+      shares = connectionLimits({ max, inUse: 40 });
     } catch (error) {
       assert(error instanceof StartError && max < 130, `${max}: ${error}`);
-      assert.match(error.message, /needs at least \d+.*ulimit -n/);
+      assert.match(error.message, /at least \d+ are required.*ulimit -n/);
       continue;
     }
     const { clients, metrics, peers } = shares;

@@ -4,18 +4,18 @@ import { spawnSync } from "node:child_process";
 import { lstatSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { FolderLockedError, lockFolder, type Surroundings } from "../../../server/datadir/dir-lock.ts";
+import { DataDirLockedError, lockDir, type Surroundings } from "../../../server/datadir/dir-lock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { launch, type TestProcess } from "../../support/process.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 const program = `
-  import { lockFolder } from ${JSON.stringify(new URL("../../../server/datadir/dir-lock.js", import.meta.url).href)};
+  import { lockDir } from ${JSON.stringify(new URL("../../../server/datadir/dir-lock.js", import.meta.url).href)};
   import { systemClock } from ${JSON.stringify(new URL("../../../server/lib/system-clock.js", import.meta.url).href)};
   setInterval(() => undefined, 1000);
   try {
-    await lockFolder(process.argv[1], { clock: systemClock, onLost: () => process.exit(5) });
+    await lockDir(process.argv[1], { clock: systemClock, onLost: () => process.exit(5) });
     console.log("has it");
   } catch (error) {
     console.log(error.message);
@@ -50,12 +50,12 @@ test("a folder is one process's until that one is dead, and then at once the nex
     assert.equal(first.word, "has it");
     const second = await contend(t, folder);
     assert.match(second.word, new RegExp(`is in use by process ${first.child.pid}$`));
-    const here = lockFolder(folder, { clock: systemClock, onLost: assert.fail });
-    await assert.rejects(here, FolderLockedError);
+    const here = lockDir(folder, { clock: systemClock, onLost: assert.fail });
+    await assert.rejects(here, DataDirLockedError);
     await kill(first);
   }
-  const lock = await lockFolder(folder, { clock: systemClock, onLost: assert.fail });
-  await assert.rejects(lockFolder(folder, { clock: systemClock, onLost: assert.fail }), /this very process/);
+  const lock = await lockDir(folder, { clock: systemClock, onLost: assert.fail });
+  await assert.rejects(lockDir(folder, { clock: systemClock, onLost: assert.fail }), /this process/);
   assert.match((await contend(t, folder)).word, new RegExp(`in use by process ${process.pid}$`));
   await lock.release();
   await lock.release();
@@ -95,7 +95,7 @@ test("containers whose processes have the same ids keep one another out", async 
 
 test("the lock is made of files, which every file system has", async (t) => {
   const folder = tempDir(t);
-  const lock = await lockFolder(folder, { clock: systemClock, onLost: assert.fail });
+  const lock = await lockDir(folder, { clock: systemClock, onLost: assert.fail });
   for (const name of readdirSync(folder, { recursive: true }) as string[]) {
     const kind = lstatSync(join(folder, name));
     assert(kind.isFile() || kind.isDirectory(), `${name} is neither file nor folder`);
@@ -115,7 +115,7 @@ test("from another machine a folder is taken only when its holder has fallen sil
   const clock = new VirtualClock();
   const lost: string[] = [];
   const lockOn = (machine: string) =>
-    lockFolder(folder, {
+    lockDir(folder, {
       clock,
       surroundings: machineCalled(machine),
       onLost: (error) => lost.push(`${machine}: ${error.message}`),
@@ -139,13 +139,13 @@ test("from another machine a folder is taken only when its holder has fallen sil
   // "b" stands still: its clock is not the one that goes on.
   const still = new VirtualClock();
   const frozenFolder = tempDir(t);
-  await lockFolder(frozenFolder, {
+  await lockDir(frozenFolder, {
     clock: still,
     surroundings: machineCalled("b"),
     onLost: (error) => lost.push(error.message),
   });
   const startedMs = clock.nowMs();
-  const taking = lockFolder(frozenFolder, { clock, surroundings: machineCalled("a"), onLost: assert.fail });
+  const taking = lockDir(frozenFolder, { clock, surroundings: machineCalled("a"), onLost: assert.fail });
   assert.equal(await outcomeOf(taking), "has it");
   assert(clock.nowMs() - startedMs >= 8000, "it was waited for");
   assert.deepEqual(lost, []);

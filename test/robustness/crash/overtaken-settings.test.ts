@@ -33,7 +33,7 @@ test("a member that is started with the settings of another cluster says that it
     other,
     "--initial-cluster-state=existing",
   );
-  assert.match(joining, /none of the other members .*4002.* start with an empty --data-dir/);
+  assert.match(joining, /none of its other members .*4002.* start with an empty --data-dir/);
 
   const moved = "http://127.0.0.1:4003";
   const elsewhere = await start("--name=a", `--initial-advertise-peer-urls=${moved}`, `--initial-cluster=a=${moved}`);

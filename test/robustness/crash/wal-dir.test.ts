@@ -44,18 +44,18 @@ test("a log in a folder of its own survives a crash, and is known from any other
     // As a crash would leave it: the store has nothing, the log everything.
     copyOf(at("a"), at("crashed"));
     copyOf(at("a-log"), at("crashed-log"));
-    await isRefused(at("b"), at("a-log"), /in use by this very process/);
+    await isRefused(at("b"), at("a-log"), /in use by this process/);
   });
   await run(at("crashed"), at("crashed-log"), has("a"));
   await run(at("b"), at("b-log"), put("b"));
 
-  await isRefused(at("a"), at("b-log"), /belongs to another data directory/);
-  await isRefused(at("new"), at("b-log"), /belongs to another data directory/);
+  await isRefused(at("a"), at("b-log"), /does not belong to the data directory/);
+  await isRefused(at("new"), at("b-log"), /does not belong to the data directory/);
   await isRefused(at("a"), at("not-mounted"), /not-mounted is gone.*--wal-dir/);
   await isRefused(at("a"), undefined, /is gone.*--wal-dir/);
   mkdirSync(at("etcd-log"));
   writeFileSync(join(at("etcd-log"), "0000000000000000-0000000000000000.wal"), "");
-  await isRefused(at("c"), at("etcd-log"), /log of an etcd member/);
+  await isRefused(at("c"), at("etcd-log"), /WAL of an etcd member/);
   await run(at("a"), at("a-log"), has("a"));
 });
 
@@ -64,7 +64,7 @@ test("a log can be moved to a disk of its own, and back", async (t) => {
   const [dataDir, walDir] = [join(folder, "d"), join(folder, "log")];
   const usual = join(dataDir, "member", "log");
   await run(dataDir, undefined, put("k"));
-  await assert.rejects(run(dataDir, walDir), /is in .*member\/log, not in .*Move everything/);
+  await assert.rejects(run(dataDir, walDir), /is in .*member\/log, not in .*Move all of its files/);
   for (const name of readdirSync(usual)) renameSync(join(usual, name), join(walDir, name));
   await run(dataDir, walDir, has("k"));
   for (const name of readdirSync(walDir)) renameSync(join(walDir, name), join(usual, name));

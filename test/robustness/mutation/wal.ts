@@ -5,21 +5,21 @@ export const walMutants: readonly Mutant[] = [
   {
     name: "log/acknowledged-before-sync",
     description: "A save is reported as durable when it is only written.",
-    file: "server/wal/log-store.ts",
+    file: "server/wal/wal.ts",
     line: "segment.file.writeDurably(bytes, offset)",
     broken: "segment.file.write(bytes, offset)",
   },
   {
     name: "log/failed-sync-forgotten",
     description: "A save that the disk failed to make durable is reported as durable.",
-    file: "server/wal/log-store.ts",
+    file: "server/wal/wal.ts",
     line: "segment.file.writeDurably(bytes, offset)",
     broken: "segment.file.writeDurably(bytes, offset).catch(() => undefined)",
   },
   {
     name: "log/vote-not-saved",
     description: "A hard state without entries keeps its term and forgets whom it voted for.",
-    file: "server/wal/log-store.ts",
+    file: "server/wal/wal.ts",
     line: "this.#unwritten.addHardState(save.hardState);",
     broken:
       "const vote = save.entries.length === 0 ? undefined : save.hardState.vote;\n    this.#unwritten.addHardState({ ...save.hardState, vote });",
@@ -41,7 +41,7 @@ export const walMutants: readonly Mutant[] = [
   {
     name: "log/releases-overtake",
     description: "A release of files goes on while an earlier one has not ended.",
-    file: "server/wal/log-store.ts",
+    file: "server/wal/wal.ts",
     line: "this.#removing = this.#removing.then(() => this.#remove(gone));",
     broken: "this.#removing = this.#remove(gone);",
   },

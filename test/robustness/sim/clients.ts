@@ -166,7 +166,7 @@ export class LeaseHolder {
     const member = this.#contact.next();
     if (member === undefined) return true;
     const asked = scheduler.nowMs;
-    const answer = await door.ask(member, 2000, ({ replica }) => replica.leaderCalls.renewLease(id));
+    const answer = await door.ask(member, 2000, ({ replica }) => replica.leaderForwarder.renewLease(id));
     if (answer.kind !== "value") this.#contact.leave();
     else if (answer.value > 0 && leaderOf(this.#world) !== member) this.#world.note("lease renewed through a follower");
     renewals.push({

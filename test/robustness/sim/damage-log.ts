@@ -2,7 +2,7 @@
 
 import type { Random } from "../../../server/lib/random.ts";
 import { emptyHardState, noEntryId } from "../../../server/raft/types.ts";
-import { recoverLog } from "../../../server/wal/recover.ts";
+import { recoverWal } from "../../../server/wal/recover.ts";
 import type { SimMember } from "./sim-member.ts";
 import { pick } from "./world.ts";
 
@@ -19,7 +19,7 @@ export function damageLog(member: SimMember, random: Random): boolean {
   const path = `${folder}/${random.below(2) === 0 ? names.at(-1) : pick(random, names)}`;
   if (names.length === 0) return false;
   const nothing = { base: noEntryId, hardState: emptyHardState };
-  const { index } = recoverLog(member.disk.copy(), folder, nothing);
+  const { index } = recoverWal(member.disk.copy(), folder, nothing);
   const bytes = member.disk.fileBytes(path);
   let end = bytes.length;
   while (end > 0 && bytes[end - 1] === 0) end--;

@@ -197,7 +197,7 @@ export class Nemesis {
       const whole = learners.filter(({ id }) => !this.#isLost(id));
       const learner = pick(this.#random, whole);
       if (member?.core === undefined || learner === undefined) return false;
-      this.#operate(member.core.replica.leaderCalls.promoteMember(learner.id));
+      this.#operate(member.core.replica.leaderForwarder.promoteMember(learner.id));
       return true;
     },
     remove: () => {

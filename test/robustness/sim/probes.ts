@@ -10,7 +10,7 @@ export const probes = {
   "forwarded proposal": "A proposal reached the leader through another member.",
   "proposal made again": "A proposal that leadership left behind was made to another leader.",
   "request timed out": "A client was told that there is no outcome within the time for requests.",
-  "installed a snapshot": "A snapshot took the place of a member's state.",
+  "installed snapshot": "A snapshot took the place of a member's state.",
   "snapshot installed while applying": "A snapshot took the place of a state that had committed entries to apply.",
   "snapshot while a flush is running": "A snapshot was to be installed while rows were on their way to disk.",
   "two snapshots in one life": "A member installed a second snapshot.",

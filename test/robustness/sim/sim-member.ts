@@ -8,7 +8,7 @@ import type { LogFields, Logger, LogLevel } from "../../../server/lib/logger.ts"
 import { noMetrics } from "../../../server/lib/metrics.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import { type MemberCore, openMemberCore } from "../../../server/member/core.ts";
-import { EmptiedError } from "../../../server/peers/peer-verifier.ts";
+import { DataDirMismatchError } from "../../../server/peers/peer-verifier.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import type { RoleState } from "../../../server/raft/types.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
@@ -16,7 +16,7 @@ import type { EventBatch } from "../../../server/state/mvcc/events.ts";
 import { StorageError } from "../../../server/storage/backend.ts";
 import { createMemoryImage, type MemoryImage } from "../../../server/storage/memory-store.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
-import { LogError } from "../../../server/wal/log-error.ts";
+import { WalError } from "../../../server/wal/wal-error.ts";
 import type { Weather } from "./fault-profile.ts";
 import { weigh } from "./heavy-bytes.ts";
 import type { Network } from "./network.ts";
@@ -237,7 +237,7 @@ export class SimMember {
         initialPeers: [...initialIds.map(peerOf), ...peers],
       },
       disk,
-      folder,
+      dir: folder,
       store,
       clock: process.clock,
       random: lifeRandom,
@@ -249,25 +249,30 @@ export class SimMember {
       authTokenTtlMs: 300_000,
       strictReconfigCheck: weather.strictReconfigCheck,
       catchUpEntries: weather.catchUpEntries,
-      requestBytesMax: 1 << 20,
+      maxRequestBytes: 1 << 20,
       quotaBytes: 0,
       slowApplyMs: 100,
-      upkeepTimes: { compareEveryMs: 3000, firstAfterMs: 1000, compactionsEveryMs: 1000, scrubPeriodMs: 5000 },
+      maintenanceIntervals: {
+        corruptCheckIntervalMs: 3000,
+        corruptCheckDelayMs: 1000,
+        compactHashCheckIntervalMs: 1000,
+        scrubPeriodMs: 5000,
+      },
       log: {
         segmentBytes: weather.segmentBytes,
         frameBytes: weather.segmentBytes / 4,
         cacheBytes: weather.cacheBytes,
       },
       watchLimits: weather.watchLimits,
-      drawId: () => this.#drawId(),
+      randomId: () => this.#randomId(),
       forceNewCluster: false,
-      askMembers: async (asked) => {
+      fetchMembers: async (asked) => {
         await new Promise<void>((resolve) => process.clock.setTimer(network.delayMs(), resolve));
         const isReached = (other: bigint): boolean => !network.isCut(id, other) && !network.isCut(other, id);
         const answering = asked.find((peer) => isReached(peer.id) && endpoint(peer.id) !== undefined);
         return answering && endpoint(answering.id)?.members();
       },
-      createTransport: (handler, gatekeeper) => {
+      createTransport: (handler, peerVerifier) => {
         transport = new SimTransport({
           ownId: id,
           process,
@@ -278,7 +283,7 @@ export class SimMember {
           isEncoded: weather.network.isEncoded,
           nowMs: () => scheduler.nowMs,
           handler,
-          gatekeeper,
+          peerVerifier,
           endpoint: this.#options.endpoint,
           onSend: (message) => observer.onSend(this, message),
           onSnapshotsUnderWay: (change) => observer.onSnapshotsUnderWay(change),
@@ -305,7 +310,7 @@ export class SimMember {
       ended: life.ended,
       transport: transport as unknown as SimTransport,
       handler: core.peerHandler,
-      gatekeeper: core.gatekeeper,
+      peerVerifier: core.peerVerifier,
       members: () => replica.machine.members.list(),
     };
     observer.onOpened(this, core);
@@ -323,9 +328,13 @@ export class SimMember {
     await ready.promise;
     await this.#untilCurrent(core, life.process);
     life.isServing = true;
-    const { directoryId } = core.gatekeeper.greeting;
+    const { directoryId } = core.peerVerifier.greeting;
     const attributes = { id, name: `member ${id}`, clientUrls: [], directoryId };
-    await publish(replica, attributes, { drawId: () => this.#drawId(), clock: process.clock, logger: this.#logger() });
+    await publish(replica, attributes, {
+      randomId: () => this.#randomId(),
+      clock: process.clock,
+      logger: this.#logger(),
+    });
   }
 
   /** As server.ts does before it opens its client port. */
@@ -341,7 +350,7 @@ export class SimMember {
     }
   }
 
-  #drawId(): bigint {
+  #randomId(): bigint {
     return BigInt(this.#disks.below(2 ** 32)) + 1n;
   }
 
@@ -357,7 +366,7 @@ export class SimMember {
   #onFailed(life: Life, error: unknown): void {
     if (this.#life !== life || life.process.isDead) return;
     const { observer } = this.#options;
-    if (error instanceof EmptiedError && this.isEmptied) {
+    if (error instanceof DataDirMismatchError && this.isEmptied) {
       observer.note("emptied member refused");
       this.isGone = true;
       this.crash("kill");
@@ -365,7 +374,7 @@ export class SimMember {
     }
     if (error instanceof ReplicaError && error.code.startsWith("stopped")) return;
     const isInjected =
-      (error instanceof LogError &&
+      (error instanceof WalError &&
         (error.code === "io" || (error.code === "corrupt" && this.damagedAfter !== undefined))) ||
       (error instanceof StorageError && error.code === "io") ||
       String((error as Error).message).startsWith("EIO") ||
@@ -375,7 +384,7 @@ export class SimMember {
       observer.onViolation(this, "stopped with", error);
       return;
     }
-    if (error instanceof LogError && error.code === "corrupt") {
+    if (error instanceof WalError && error.code === "corrupt") {
       observer.note("damaged log refused");
       this.isGone = true;
     } else observer.note("stopped by its disk");

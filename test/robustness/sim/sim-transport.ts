@@ -3,7 +3,7 @@
 import type { Random } from "../../../server/lib/random.ts";
 import { ByteReader, ByteWriter } from "../../../server/peers/byte-buffer.ts";
 import { readMessage, writeMessage } from "../../../server/peers/message-codec.ts";
-import type { Gatekeeper } from "../../../server/peers/peer-verifier.ts";
+import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import type { Message, SnapshotMessage } from "../../../server/raft/message.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
 import type {
@@ -28,7 +28,7 @@ export interface Endpoint {
   /** Resolves when its process is gone. */
   readonly ended: Promise<void>;
   readonly transport: SimTransport;
-  readonly gatekeeper: Gatekeeper;
+  readonly peerVerifier: PeerVerifier;
   /** Who belongs to the cluster, as far as it knows. */
   members(): readonly Member[];
 }
@@ -43,7 +43,7 @@ export interface SimTransportOptions {
   readonly isEncoded: boolean;
   readonly nowMs: () => number;
   readonly handler: () => PeerHandler;
-  readonly gatekeeper: Gatekeeper;
+  readonly peerVerifier: PeerVerifier;
   /** The member of that id, if it runs. */
   readonly endpoint: (id: bigint) => Endpoint | undefined;
   readonly onSend: (message: Message) => void;
@@ -78,7 +78,7 @@ export class SimTransport implements Transport {
     this.#peers.clear();
     if (isLeaderKept) this.#peers.add(leader);
     for (const { id } of peers) this.#peers.add(id);
-    for (const id of this.#peers) if (this.#options.gatekeeper.missing.includes(id)) this.#greet(id);
+    for (const id of this.#peers) if (this.#options.peerVerifier.missing.includes(id)) this.#greet(id);
   }
 
   /**
@@ -86,32 +86,32 @@ export class SimTransport implements Transport {
    * connection: those who know each other are taken for connected.
    */
   #greet(id: bigint): void {
-    const { gatekeeper, process, handler } = this.#options;
+    const { peerVerifier, process, handler } = this.#options;
     if (this.#isClosed || this.#greeting.has(id)) return;
     this.#greeting.add(id);
     const asked = this.#ask(id, async (receiver) => {
-      if (receiver.handler.isDismissed(this.#options.ownId)) return "removed";
-      const refusal = await receiver.gatekeeper.admit(gatekeeper.greeting);
-      return refusal ?? receiver.gatekeeper.greeting;
+      if (receiver.handler.isRemoved(this.#options.ownId)) return "removed";
+      const refusal = await receiver.peerVerifier.admit(peerVerifier.greeting);
+      return refusal ?? receiver.peerVerifier.greeting;
     });
     const greeted = asked.then(async (answer) => {
       if (answer === "removed") handler().onRemoved();
-      else if (typeof answer === "string") gatekeeper.onRefusedBy(id, answer);
-      else if ((await gatekeeper.admit(answer)) === undefined) gatekeeper.onAdmittedBy(id);
+      else if (typeof answer === "string") peerVerifier.onRefusedBy(id, answer);
+      else if ((await peerVerifier.admit(answer)) === undefined) peerVerifier.onAdmittedBy(id);
     });
     const done = (): void => {
       this.#greeting.delete(id);
-      if (gatekeeper.missing.includes(id)) process.clock.setTimer(greetingRetryMs, () => this.#greet(id));
+      if (peerVerifier.missing.includes(id)) process.clock.setTimer(greetingRetryMs, () => this.#greet(id));
     };
     greeted.then(done, done);
   }
 
   /** Whether two members have let each other in. */
   #isWelcome(receiver: Endpoint): boolean {
-    const { gatekeeper } = this.#options;
-    if (!gatekeeper.isReady || !receiver.gatekeeper.isReady) return false;
-    const there = receiver.gatekeeper.judge(gatekeeper.greeting);
-    const here = gatekeeper.judge(receiver.gatekeeper.greeting);
+    const { peerVerifier } = this.#options;
+    if (!peerVerifier.isReady || !receiver.peerVerifier.isReady) return false;
+    const there = receiver.peerVerifier.judge(peerVerifier.greeting);
+    const here = peerVerifier.judge(receiver.peerVerifier.greeting);
     return there === "welcome" && here === "welcome";
   }
 
@@ -157,7 +157,7 @@ export class SimTransport implements Transport {
   #deliver(receiver: Endpoint, message: Message): void {
     const { network, random, ownId, process, handler, note } = this.#options;
     if (network.isCut(ownId, message.to)) return;
-    if (receiver.handler.isDismissed(ownId) && random.below(4) === 0) {
+    if (receiver.handler.isRemoved(ownId) && random.below(4) === 0) {
       note("removed member told");
       process.input(network.delayMs(), () => handler().onRemoved());
       return;

@@ -9,7 +9,7 @@ const seeds = iterations(8, 100);
 /** Probes that even so few seeds must hit, or the simulation has lost its teeth. */
 const expected = [
   "leader changed",
-  "installed a snapshot",
+  "installed snapshot",
   "torn write recovered",
   "lease expired",
   "applying waited for the store",

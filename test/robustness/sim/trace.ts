@@ -15,13 +15,13 @@ import { leaderOf, running, type World } from "./world.ts";
 
 const logProbes: readonly (readonly [beginning: string, probe: Probe])[] = [
   ["zeroing a torn write", "torn write recovered"],
-  ["finishing the installation of a snapshot", "snapshot installation finished at start"],
-  ["installed a snapshot", "installed a snapshot"],
-  ["finished comparing members", "members compared"],
+  ["resuming an interrupted snapshot installation", "snapshot installation finished at start"],
+  ["installed snapshot", "installed snapshot"],
+  ["finished peer corruption check", "members compared"],
   ["finished compaction hash check", "compactions compared"],
-  ["every row of the store was looked at", "store looked through"],
+  ["finished scrubbing the store", "store looked through"],
   ["the disk is full", "disk was full"],
-  ["the process stood still", "process stood still"],
+  ["process was paused", "process stood still"],
   ["membership changed", "membership changed"],
 ];
 
@@ -186,7 +186,7 @@ export class Notebook implements MemberObserver {
     if (probe !== undefined) this.note(probe);
     if (probe === "membership changed" && this.#snapshotsUnderWay > 0)
       this.note("membership changed while a snapshot travelled");
-    if (probe === "installed a snapshot" && (member.core?.hub.counts.watchers ?? 0) > 0)
+    if (probe === "installed snapshot" && (member.core?.hub.counts.watchers ?? 0) > 0)
       this.note("watcher resumed over a snapshot");
     if (this.#onLine !== undefined) this.#line(`${member.name} ${level}: ${message} ${describe(fields)}`);
   }

@@ -133,7 +133,7 @@ test("a build that is too old cannot join, and a supported one receives the vers
   await assertRefuses(learner, { args: joining }, /failed to join the cluster: .* this build supports at most/);
   await using member = createMember(learner, { ...nextBuild, args: joining });
   await member.start();
-  assert.match(leader.log, /sending a snapshot/);
+  assert.match(leader.log, /sending snapshot/);
   assert.equal(await featureVersionAt(learner), next);
 });
 

@@ -70,7 +70,7 @@ test("no store is deleted when the newest one does not match the WAL", async (t)
   await writeWithOldBuild(spec, writes);
   renameSync(join(dir, "stale"), join(storeDir, "2"));
   await using member = createMember(spec);
-  await assert.rejects(member.start(), /a part of it is missing or was replaced/);
+  await assert.rejects(member.start(), /files are missing or were replaced/);
   // The recovery steps of docs/operations/upgrading.md.
   for (const name of ["gen-1", "2"]) rmSync(join(storeDir, name), { recursive: true });
   await upgradeAndVerify(spec, writes);

@@ -7,7 +7,7 @@ import { systemClock } from "../../../server/lib/system-clock.ts";
 import { KnownDirectories } from "../../../server/peers/known-directories.ts";
 import { PeerListener } from "../../../server/peers/peer-listener.ts";
 import { PeerTransport } from "../../../server/peers/peer-transport.ts";
-import { Gatekeeper } from "../../../server/peers/peer-verifier.ts";
+import { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { PeerVersions } from "../../../server/peers/peer-versions.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import type { PeerHandler } from "../../../server/replica/transport.ts";
@@ -27,8 +27,8 @@ export async function openEnd(
 ) {
   const peerUrls: string[] = [];
   const disk = new MemoryDisk({ random: createRandom(1) });
-  const directories = await KnownDirectories.open(disk, "/", { drawId: () => ownId, isIntroduced: true });
-  const gatekeeper = new Gatekeeper({
+  const directories = await KnownDirectories.open(disk, "/", { randomId: () => ownId, isIntroduced: true });
+  const peerVerifier = new PeerVerifier({
     memberId: ownId,
     directories,
     otherVoters: [],
@@ -53,7 +53,7 @@ export async function openEnd(
     metrics,
     random: createRandom(Number(ownId)),
     ownPeerUrls: () => peerUrls,
-    gatekeeper,
+    peerVerifier,
     versions,
     onUnreachable: () => undefined,
     onConnected: () => onConnected(transport),
@@ -61,7 +61,7 @@ export async function openEnd(
   });
   const handler = {
     onMessage: (message: Message) => onMessage(message, transport),
-    isDismissed: () => false,
+    isRemoved: () => false,
   } as Partial<PeerHandler> as PeerHandler;
   const listener = new PeerListener({
     clusterId,
@@ -70,7 +70,7 @@ export async function openEnd(
     logger,
     metrics,
     handler,
-    gatekeeper,
+    peerVerifier,
     versions,
     connectionsMax: 10,
     members: () => [],

@@ -5,7 +5,7 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { KnownDirectories } from "../../../server/peers/known-directories.ts";
-import { EmptiedError, Gatekeeper } from "../../../server/peers/peer-verifier.ts";
+import { DataDirMismatchError, PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 
 export interface Rule {
@@ -37,10 +37,10 @@ class Group {
     this.#disks.set(id, new MemoryDisk({ random: createRandom(Number(id)) }));
   }
 
-  async start(memberId: bigint): Promise<Gatekeeper> {
+  async start(memberId: bigint): Promise<PeerVerifier> {
     const disk = this.#disks.get(memberId) as MemoryDisk;
-    const beginning = { drawId: () => ++this.#drawn, isIntroduced: false };
-    return new Gatekeeper({
+    const beginning = { randomId: () => ++this.#drawn, isIntroduced: false };
+    return new PeerVerifier({
       memberId,
       directories: await KnownDirectories.open(disk, "/", beginning),
       otherVoters: this.#ids.filter((id) => id !== memberId),
@@ -55,19 +55,19 @@ class Group {
   }
 }
 
-async function greet(caller: Gatekeeper, listener: Gatekeeper): Promise<void> {
+async function greet(caller: PeerVerifier, listener: PeerVerifier): Promise<void> {
   const refusal = await listener.admit(caller.greeting);
   if (refusal === undefined) caller.onAdmittedBy(listener.greeting.memberId);
   else caller.onRefusedBy(listener.greeting.memberId, refusal);
 }
 
 /** What has become of a member after everything that is under way. */
-async function stateOf(gatekeeper: Gatekeeper): Promise<"waits" | "introduced" | "emptied"> {
+async function stateOf(peerVerifier: PeerVerifier): Promise<"waits" | "introduced" | "emptied"> {
   const waits = new Promise<"waits">((resolve) => setImmediate(() => resolve("waits")));
-  const introduced = gatekeeper.introduced.then(
+  const introduced = peerVerifier.introduced.then(
     () => "introduced" as const,
     (error: unknown) => {
-      assert(error instanceof EmptiedError);
+      assert(error instanceof DataDirMismatchError);
       return "emptied" as const;
     },
   );

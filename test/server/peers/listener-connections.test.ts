@@ -8,7 +8,7 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { encodeHello, type HelloPurpose } from "../../../server/peers/hello.ts";
 import { PeerListener } from "../../../server/peers/peer-listener.ts";
-import type { Gatekeeper } from "../../../server/peers/peer-verifier.ts";
+import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import { PeerVersions, unversioned } from "../../../server/peers/peer-versions.ts";
 import type { PeerHandler } from "../../../server/replica/transport.ts";
 
@@ -24,7 +24,7 @@ async function openListener(): Promise<{ readonly listener: PeerListener; readon
     handler: {} as PeerHandler,
     versions: new PeerVersions({ supported: unversioned, current: () => 1, onFailed: assert.ifError }),
     // Nobody gets as far as that.
-    gatekeeper: {} as Gatekeeper,
+    peerVerifier: {} as PeerVerifier,
     connectionsMax,
     members: () => [],
     onCaller: () => undefined,

@@ -4,7 +4,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import {
-  type ConfChangeRefusal,
+  type ConfChangeRejection,
   type ConfChangeStep,
   changeSimply,
   enterJoint,
@@ -16,7 +16,7 @@ import type { ConfState } from "../../../server/raft/types.ts";
 import { hasFlag, runDataDriven, type TestCommand } from "../../support/datadriven.ts";
 import { externalPath } from "../../support/external-data.ts";
 
-const refusalTexts: Readonly<Record<ConfChangeRefusal, string>> = {
+const refusalTexts: Readonly<Record<ConfChangeRejection, string>> = {
   "already-joint": "config is already joint",
   joint: "can't apply simple config change in joint config",
   "not-joint": "can't leave a non-joint config",

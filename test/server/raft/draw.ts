@@ -5,7 +5,7 @@ import type { Save } from "../../../server/raft/ready.ts";
 import type { Status } from "../../../server/raft/status.ts";
 import type { ConfState, Entry, EntryId } from "../../../server/raft/types.ts";
 
-export function drawId({ term, index }: EntryId): string {
+export function randomId({ term, index }: EntryId): string {
   return `${term}/${index}`;
 }
 
@@ -21,13 +21,13 @@ export function drawConfState({ voters, votersOutgoing, learners, learnersNext, 
 export function drawEntry(entry: Entry): string {
   switch (entry.kind) {
     case "no-op":
-      return `${drawId(entry)} no-op`;
+      return `${randomId(entry)} no-op`;
     case "normal":
-      return `${drawId(entry)} "${new TextDecoder().decode(entry.data)}"`;
+      return `${randomId(entry)} "${new TextDecoder().decode(entry.data)}"`;
     case "conf-change": {
       const change = decodeConfChange(entry.data);
       const steps = change?.steps.map(({ kind, id }) => `${kind} ${id}`).join(", ") ?? "?";
-      return `${drawId(entry)} ${steps === "" ? "leave joint" : steps}`;
+      return `${randomId(entry)} ${steps === "" ? "leave joint" : steps}`;
     }
     default:
       return entry.kind satisfies never;
@@ -43,24 +43,24 @@ export function drawMessage(message: Message): string {
 function drawBody(message: Message): string {
   switch (message.type) {
     case "append":
-      return ` after ${drawId(message.previous)} ${drawEntries(message.entries)} commit ${message.commit}`;
+      return ` after ${randomId(message.previous)} ${drawEntries(message.entries)} commit ${message.commit}`;
     case "append-accepted":
       return ` up to ${message.index}, keeps commit ${message.commit}`;
     case "append-rejected":
-      return ` after ${message.index}, hint ${drawId(message.hint)}`;
+      return ` after ${message.index}, hint ${randomId(message.hint)}`;
     case "heartbeat":
       return ` commit ${message.commit} round ${message.round}`;
     case "heartbeat-response":
       return ` round ${message.round}, keeps commit ${message.commit}`;
     case "snapshot":
-      return ` ${drawId(message.snapshot)} ${drawConfState(message.snapshot.confState)}`;
+      return ` ${randomId(message.snapshot)} ${drawConfState(message.snapshot.confState)}`;
     case "vote-request":
-      return ` last ${drawId(message.last)}${message.transfer ? " by transfer" : ""}`;
+      return ` last ${randomId(message.last)}${message.transfer ? " by transfer" : ""}`;
     case "pre-vote-request":
-      return ` last ${drawId(message.last)}`;
+      return ` last ${randomId(message.last)}`;
     case "vote-response":
     case "pre-vote-response":
-      return ` ${message.granted ? "granted" : "refused"}, committed ${drawId(message.committed)}`;
+      return ` ${message.granted ? "granted" : "refused"}, committed ${randomId(message.committed)}`;
     case "timeout-now":
     case "newer-term":
       return "";
@@ -81,7 +81,7 @@ function drawBody(message: Message): string {
 export function drawSave({ id, hardState, snapshot, entries, messagesAfter }: Save): string {
   const { term, vote, commit } = hardState;
   const parts = [`save ${id}: term ${term} vote ${vote ?? "-"} commit ${commit}`];
-  if (snapshot !== undefined) parts.push(`snapshot ${drawId(snapshot)}`);
+  if (snapshot !== undefined) parts.push(`snapshot ${randomId(snapshot)}`);
   if (entries.length > 0) parts.push(drawEntries(entries));
   return [parts.join(" "), ...messagesAfter.map((message) => `  then ${drawMessage(message)}`)].join("\n");
 }

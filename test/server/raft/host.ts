@@ -9,7 +9,7 @@ import type { RaftOptions } from "../../../server/raft/config.ts";
 import { MemoryLog } from "../../../server/raft/memory-log.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import { RawNode } from "../../../server/raft/raw-node.ts";
-import type { ForwardRefusal, ReadState, Ready, Save } from "../../../server/raft/ready.ts";
+import type { ForwardRejection, ReadState, Ready, Save } from "../../../server/raft/ready.ts";
 import {
   type Entry,
   emptyConfState,
@@ -59,7 +59,7 @@ export class Host {
   toApply: Entry[] = [];
   outgoing: Message[] = [];
   readStates: ReadState[] = [];
-  refusals: ForwardRefusal[] = [];
+  refusals: ForwardRejection[] = [];
   roleStates: RoleState[] = [];
   /** Everything applied in this life or a former one, in order; a snapshot leaves a hole. */
   readonly history: Entry[] = [];

@@ -142,8 +142,8 @@ test("settings that make no sense are refused in plain words", () => {
   };
   assert.throws(() => resolveOptions({ ...base, electionTicks: 1 }), /electionTicks \(1\) must be greater than/);
   assert.throws(() => resolveOptions({ ...base, appendBytesMax: 0 }), /appendBytesMax must be a whole number/);
-  assert.throws(() => resolveOptions({ ...base, id: 0n }), /id must not be 0/);
+  assert.throws(() => resolveOptions({ ...base, id: 0n }), /ID must not be 0/);
   const confState = { ...base.confState, learners: [0n] };
-  assert.throws(() => resolveOptions({ ...base, confState }), /must not contain the id 0/);
+  assert.throws(() => resolveOptions({ ...base, confState }), /must not contain member ID 0/);
   assert.equal(resolveOptions({ ...base, heartbeatTicks: 2 }).heartbeatTicks, 2);
 });

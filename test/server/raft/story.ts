@@ -7,7 +7,7 @@ import type { Message } from "../../../server/raft/message.ts";
 import type { MemberId } from "../../../server/raft/types.ts";
 import { noBytes } from "../../../server/raft/types.ts";
 import { argValue, argValues, hasFlag, type TestCommand } from "../../support/datadriven.ts";
-import { drawEntry, drawId, drawMessage, drawSave, drawStatus } from "./draw.ts";
+import { drawEntry, drawMessage, drawSave, drawStatus, randomId } from "./draw.ts";
 import { Host } from "./host.ts";
 import { entriesOf, entry } from "./rule.ts";
 
@@ -254,7 +254,7 @@ export class Story {
     host.crash(Number(argValue(command, "saved", "0")), Number(argValue(command, "entries", "-1")));
     const { term, vote, commit } = host.disk.hardState;
     const last = host.disk.lastIndex();
-    return `disk: term ${term} vote ${vote ?? "-"} commit ${commit} last ${drawId({ term: Number(host.disk.term(last)), index: last })}`;
+    return `disk: term ${term} vote ${vote ?? "-"} commit ${commit} last ${randomId({ term: Number(host.disk.term(last)), index: last })}`;
   }
 }
 

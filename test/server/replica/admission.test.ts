@@ -35,7 +35,7 @@ function scene() {
     alarms: machine.alarms,
     logger: silentLogger,
     featureVersion: () => 1,
-    requestBytesMax: 1000,
+    maxRequestBytes: 1000,
     quotaBytes: 5000,
     storeBytes: () => now.storeBytes,
     backlog: () => now.backlog,

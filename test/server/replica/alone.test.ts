@@ -33,7 +33,7 @@ test("a command is carried out once and answered once, and watchers hear of it b
 });
 
 test("a command that is too large is refused, and so is everything once the member stops", async () => {
-  const { world, member } = await alone({ requestBytesMax: 1000 });
+  const { world, member } = await alone({ maxRequestBytes: 1000 });
   const before = member.replica.machine.appliedIndex;
   assert.equal(await world.failure(member.put("a", Buffer.alloc(1000))), "too-large");
   await world.clock.advance(100);
@@ -249,11 +249,11 @@ test("leases end by themselves, and those that are renewed do not", async () => 
   }
   for (let i = 0; i < 8; i++) {
     await world.clock.advance(3000);
-    assert.equal(await world.value(replica.leaderCalls.renewLease(1n)), 10);
+    assert.equal(await world.value(replica.leaderForwarder.renewLease(1n)), 10);
   }
   assert.equal(await member.read("k1"), "x");
   assert.equal(await member.read("k2"), undefined);
-  assert.equal(await world.value(replica.leaderCalls.renewLease(2n)), 0);
+  assert.equal(await world.value(replica.leaderForwarder.renewLease(2n)), 0);
   // After a crash nobody knows how old a lease was: it starts anew.
   member.crash();
   await world.clock.advance(60_000);
@@ -272,7 +272,7 @@ test("compaction is swept, and who waits for that hears of it when it is on disk
     member.replica.propose({ kind: "compact", revision: 30, isPhysical: true }, Buffer.from([0x08, 30, 0x10, 1])),
   );
   assert.equal(result.kind, "compact");
-  await world.value(member.replica.upkeep.waitForSweep(30));
+  await world.value(member.replica.maintenance.waitForSweep(30));
   const rows = [...member.image.events.entries()].length;
   assert.equal(rows, 2);
   member.storeFault = "no-space";
@@ -280,7 +280,7 @@ test("compaction is swept, and who waits for that hears of it when it is on disk
   const compaction = { kind: "compact", revision: 32, isPhysical: true } as const;
   await world.value(member.replica.propose(compaction, Buffer.from([0x08, 32, 0x10, 1])));
   // It is compacted for everybody who reads, though not on disk: not a refusal.
-  assert.equal(await world.failure(member.replica.upkeep.waitForSweep(32)), "timed-out");
+  assert.equal(await world.failure(member.replica.maintenance.waitForSweep(32)), "timed-out");
   await world.close();
 });
 

@@ -44,7 +44,7 @@ test("a leader that is cut off answers no read and acknowledges no write", async
   world.cut(leader, first, second);
   const read = leader.read("k");
   const write = leader.put("k", "lost");
-  const renewal = leader.replica.leaderCalls.renewLease(1n);
+  const renewal = leader.replica.leaderForwarder.renewLease(1n);
   const results = Promise.allSettled([read, write, renewal]);
   await world.until(() => world.leader !== undefined && world.leader !== leader);
   const next = world.leader as WorldMember;
@@ -135,7 +135,7 @@ test("without a leader nothing is proposed, and it is said for certain; reads of
   world.cut(first, leader, second);
   await world.until(() => first.replica.roleState.leader === undefined);
   assert.equal(await world.failure(first.put("k", "never")), "no-leader");
-  assert.equal(await world.failure(first.replica.leaderCalls.renewLease(1n)), "no-leader");
+  assert.equal(await world.failure(first.replica.leaderForwarder.renewLease(1n)), "no-leader");
   assert.equal(first.replica.localBarrier(), undefined);
   assert.equal(first.local("k"), "v");
   assert.equal(await world.failure(first.read("k")), "timed-out");
@@ -149,13 +149,13 @@ test("leases: asked at any member the leader answers; they outlive their leader,
   const { world, leader, first, second } = await three();
   await world.value(first.replica.proposeInternal({ kind: "lease-grant", id: 5n, ttlSeconds: 10 }));
   await world.value(second.put("k", "v", 5n));
-  assert.equal(await world.value(second.replica.leaderCalls.renewLease(5n)), 10);
-  assert.deepEqual(await world.value(first.replica.leaderCalls.leaseTimeToLive(5n)), {
+  assert.equal(await world.value(second.replica.leaderForwarder.renewLease(5n)), 10);
+  assert.deepEqual(await world.value(first.replica.leaderForwarder.leaseTimeToLive(5n)), {
     kind: "lease-time",
     grantedTtlSeconds: 10,
     remainingSeconds: 9,
   });
-  assert.equal(await world.value(second.replica.leaderCalls.renewLease(6n)), 0);
+  assert.equal(await world.value(second.replica.leaderForwarder.renewLease(6n)), 0);
   const renewedMs = world.clock.nowMs();
   await world.clock.advance(8000);
   leader.crash();
@@ -176,7 +176,7 @@ test("a leader that was cut off does not end leases that are renewed elsewhere",
   await world.until(() => world.leader !== undefined && world.leader !== leader);
   for (let i = 0; i < 10; i++) {
     const other = first.replica.roleState.leader === undefined ? second : first;
-    await world.value(other.replica.leaderCalls.renewLease(5n));
+    await world.value(other.replica.leaderForwarder.renewLease(5n));
     await world.clock.advance(2000);
   }
   world.healAll();
@@ -283,7 +283,7 @@ test("a learner is added, caught up, promoted only when it is, and counts from t
   const again = await world.value(leader.replica.changeMembership({ ...add, member: { ...added, id: 5n } }));
   assert(again.result.kind === "rejected", "a second learner, or the same URL");
   // It is not started yet: promoting it could cost the quorum.
-  const promote = (): Promise<void> => second.replica.leaderCalls.promoteMember(4n);
+  const promote = (): Promise<void> => second.replica.leaderForwarder.promoteMember(4n);
   assert.equal(await world.failure(promote()), "learner-not-ready");
   const learner = world.createMember(4n);
   await learner.open(world.members.slice(0, 3).map(({ id }) => ({ id, peerUrls: [`http://10.0.0.${id}:2380`] })));
@@ -318,7 +318,7 @@ test("a single member takes a second one in as a learner, and promotes it as soo
   await world.until(() => learner.local("k29") === "x", 60_000);
   // It has just come, and nobody has heard its name yet.
   assert.equal(leader.replica.machine.members.list().find(({ id }) => id === 2n)?.name, "");
-  const promote = (): Promise<void> => leader.replica.leaderCalls.promoteMember(2n);
+  const promote = (): Promise<void> => leader.replica.leaderForwarder.promoteMember(2n);
   // Without it there would be no quorum of two, ever.
   leader.connectedMs = () => undefined;
   assert.equal(await world.failure(promote()), "learner-not-ready");

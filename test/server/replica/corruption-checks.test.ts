@@ -2,19 +2,24 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { differingOf } from "../../../server/replica/maintenance/corruption-checks.ts";
-import { DamagedCopyError } from "../../../server/replica/maintenance/maintenance.ts";
+import { CorruptStoreError } from "../../../server/replica/maintenance/maintenance.ts";
 import type { Alarm } from "../../../server/state/command.ts";
 import { encodeKeyValue } from "../../../server/state/mvcc/key-value.ts";
 import { eventRowLength, putEventRow } from "../../../server/state/mvcc/record.ts";
 import { eventKeyOf } from "../../../server/state/mvcc/revision.ts";
 import { World, type WorldMember } from "./world.ts";
 
-const quick = { compareEveryMs: 500, firstAfterMs: 500, compactionsEveryMs: 300, scrubPeriodMs: 0 };
+const quick = {
+  corruptCheckIntervalMs: 500,
+  corruptCheckDelayMs: 500,
+  compactHashCheckIntervalMs: 300,
+  scrubPeriodMs: 0,
+};
 
 const alarmsOf = (member: WorldMember): readonly Alarm[] => member.replica.machine.alarms.list();
 
-async function cluster(upkeepTimes: typeof quick) {
-  const world = await World.start(3, { upkeepTimes });
+async function cluster(maintenanceIntervals: typeof quick) {
+  const world = await World.start(3, { maintenanceIntervals });
   for (const member of world.members) await world.value(member.publish());
   const leader = world.leader as WorldMember;
   await world.value(Promise.all(Array.from({ length: 9 }, (_, i) => leader.put(`k${i}`, "sound"))));
@@ -66,7 +71,7 @@ test("sound members are compared again and again without an alarm, also while th
 });
 
 test("a member with another value gets the alarm, and writes are refused until it is disarmed", async () => {
-  const { world, leader, follower } = await cluster({ ...quick, compactionsEveryMs: 0 });
+  const { world, leader, follower } = await cluster({ ...quick, compactHashCheckIntervalMs: 0 });
   changeValue(follower, 5);
   await world.until(() => alarmsOf(leader).length > 0);
   assert.deepEqual(alarmsOf(leader), [{ memberId: follower.id, type: "corrupt" }]);
@@ -77,7 +82,7 @@ test("a member with another value gets the alarm, and writes are refused until i
 });
 
 test("the sums of a compaction tell, too, without anything being hashed for it", async () => {
-  const { world, leader, follower } = await cluster({ ...quick, compareEveryMs: 0 });
+  const { world, leader, follower } = await cluster({ ...quick, corruptCheckIntervalMs: 0 });
   changeValue(follower, 5);
   await world.value(leader.replica.propose({ kind: "compact", revision: 8, isPhysical: false }, Buffer.from([8, 8])));
   await world.until(() => alarmsOf(leader).length > 0);
@@ -94,26 +99,26 @@ function damage(member: WorldMember): void {
 }
 
 for (const finder of ["scrub", "comparison"] as const) {
-  const times = finder === "scrub" ? { ...quick, compareEveryMs: 0, scrubPeriodMs: 1000 } : quick;
+  const times = finder === "scrub" ? { ...quick, corruptCheckIntervalMs: 0, scrubPeriodMs: 1000 } : quick;
 
   test(`a damaged row is found by ${finder}: its member stops, hands over and says what to do`, async () => {
     const { world, leader } = await cluster(times);
     damage(leader);
     await world.until(() => leader.failures.length > 0);
     const [error] = leader.failures;
-    assert(error instanceof DamagedCopyError && /quorate member remove \d/.test(error.message), String(error));
+    assert(error instanceof CorruptStoreError && /quorate member remove \d/.test(error.message), String(error));
     assert.notEqual(world.leader, leader);
     for (const member of world.members) assert.deepEqual(alarmsOf(member), []);
     await world.close();
   });
 
   test(`a member without others goes on when ${finder} finds a damaged row, and raises the alarm`, async () => {
-    const world = await World.start(1, { upkeepTimes: times });
+    const world = await World.start(1, { maintenanceIntervals: times });
     const [member] = world.members as [WorldMember];
     await world.value(Promise.all(Array.from({ length: 9 }, (_, i) => member.put(`k${i}`, "sound"))));
     damage(member);
     // There is nobody to compare it with; a client that asks for the hash finds it, too.
-    if (finder === "comparison") await world.settled(member.replica.upkeep.keyHashes.at(0));
+    if (finder === "comparison") await world.settled(member.replica.maintenance.keyHashes.at(0));
     await world.until(() => alarmsOf(member).length > 0);
     assert.deepEqual(alarmsOf(member), [{ memberId: member.id, type: "corrupt" }]);
     assert.equal(await world.value(member.read("k1")), "sound");

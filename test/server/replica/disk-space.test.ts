@@ -18,7 +18,7 @@ function scene(capacityBytes = 64 * unit) {
   const backend = { memoryBytes: 0, freePageBytes: 0, sizeBytes: () => ({ total: backend.freePageBytes, inUse: 0 }) };
   const open = (): DiskSpace =>
     new DiskSpace({
-      ...{ disk, folder: "/member", backend, clock, logger: silentLogger, metrics: noMetrics },
+      ...{ disk, dir: "/member", backend, clock, logger: silentLogger, metrics: noMetrics },
       isWriteFailing: () => false,
       onFull: () => undefined,
     });

@@ -24,7 +24,7 @@ test("all members give the same hash at a revision, and of the last ten compacti
   const leader = world.leader as WorldMember;
   await world.value(Promise.all(Array.from({ length: 30 }, (_, i) => leader.put(`a${i % 7}`, `${i}`))));
   const hashesAt = (revision: number) =>
-    world.value(Promise.all(world.members.map(({ replica }) => replica.upkeep.keyHashes.at(revision))));
+    world.value(Promise.all(world.members.map(({ replica }) => replica.maintenance.keyHashes.at(revision))));
   const applied = () => world.until(() => world.members.every((m) => m.replica.machine.mvcc.currentRevision === 31));
   await applied();
   const before = await hashesAt(12);
@@ -37,8 +37,8 @@ test("all members give the same hash at a revision, and of the last ten compacti
   }
   assert.equal((await hashesAt(12))[0]?.compactRevision, 11);
   assert.equal(before[0]?.compactRevision, -1);
-  await assert.rejects(leader.replica.upkeep.keyHashes.at(10), { code: "compacted" });
-  await assert.rejects(leader.replica.upkeep.keyHashes.at(32), { code: "future-revision" });
+  await assert.rejects(leader.replica.maintenance.keyHashes.at(10), { code: "compacted" });
+  await assert.rejects(leader.replica.maintenance.keyHashes.at(32), { code: "future-revision" });
   await world.close();
 });
 
@@ -46,7 +46,7 @@ test("a hash waits for a deletion under way, and holds what a compaction would t
   const world = await World.start(1, { commandSteps });
   const [member] = world.members as [WorldMember];
   await world.value(Promise.all(Array.from({ length: 40 }, (_, i) => member.put(`a${i}`, "x"))));
-  const { keyHashes } = member.replica.upkeep;
+  const { keyHashes } = member.replica.maintenance;
   const deletion = deleteAll(member);
   const isUnderWay = (): boolean => !member.replica.machine.isAtCommandBoundary;
   const [during] = await inTurn(world, isUnderWay, () => [keyHashes.at(0)]);
@@ -55,7 +55,7 @@ test("a hash waits for a deletion under way, and holds what a compaction would t
   assert.deepEqual(await world.value(during), after);
   const asked = keyHashes.at(20);
   await world.value(compact(member, 42));
-  const sweep = member.replica.upkeep.waitForSweep(42);
+  const sweep = member.replica.maintenance.waitForSweep(42);
   const { revision, compactRevision } = await world.value(asked);
   assert.deepEqual({ revision, compactRevision }, { revision: 20, compactRevision: -1 });
   await world.value(sweep);
@@ -67,13 +67,13 @@ test("a hash that nobody waits for any more is given up, and a closing member re
   const world = await World.start(1);
   const [member] = world.members as [WorldMember];
   await world.value(Promise.all(Array.from({ length: 100 }, (_, i) => member.put(`a${i}`, "x"))));
-  const { keyHashes } = member.replica.upkeep;
+  const { keyHashes } = member.replica.maintenance;
   const gone = new AbortController();
   const hash = keyHashes.at(0, gone.signal);
   gone.abort();
   await assert.rejects(hash, isAbortError);
   await world.value(compact(member, 101));
-  await world.value(member.replica.upkeep.waitForSweep(101));
+  await world.value(member.replica.maintenance.waitForSweep(101));
   const late = keyHashes.at(0);
   const refused = assert.rejects(late, { code: "stopped" });
   await world.close();

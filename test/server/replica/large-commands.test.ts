@@ -193,7 +193,7 @@ test("what a read has held while it was compacted is swept once the read is over
   const request = CompactionRequest.encode(CompactionRequest.fromPartial({ revision: BigInt(revision) })).finish();
   await world.value(replica.propose({ kind: "compact", revision, isPhysical: true }, request));
   let isSwept = false;
-  const sweep = replica.upkeep.waitForSweep(revision).then(() => {
+  const sweep = replica.maintenance.waitForSweep(revision).then(() => {
     isSwept = true;
   });
   await world.clock.advance(5000);

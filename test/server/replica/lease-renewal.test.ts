@@ -27,10 +27,10 @@ test("renewals are answered and keep a lease alive while apply is blocked", asyn
   const { world, leader, follower, resume } = await withBlockedLeader();
   for (let second = 0; second < 10; second++) {
     const member = second % 2 === 0 ? leader : follower;
-    assert.equal(await world.value(member.replica.leaderCalls.renewLease(1n)), 2);
+    assert.equal(await world.value(member.replica.leaderForwarder.renewLease(1n)), 2);
     await world.clock.advance(1000);
   }
-  assert.equal(await world.value(leader.replica.leaderCalls.renewLease(2n)), 0, "an unknown lease");
+  assert.equal(await world.value(leader.replica.leaderForwarder.renewLease(2n)), 0, "an unknown lease");
   assert.equal(leader.local("blocked"), undefined);
   await resume();
   assert(leader.replica.machine.leases.has(1n));
@@ -42,7 +42,7 @@ test("a renewal sees a grant and a revoke that only a follower has applied", asy
   const { world, leader, follower, resume } = await withBlockedLeader();
   await world.value(follower.replica.proposeInternal(revoke(1n)));
   await world.value(follower.replica.proposeInternal(grant(2n)));
-  const renewals = Promise.all([1n, 2n].map((id) => leader.replica.leaderCalls.renewLease(id)));
+  const renewals = Promise.all([1n, 2n].map((id) => leader.replica.leaderForwarder.renewLease(id)));
   await world.clock.advance(500);
   await resume();
   assert.deepEqual(await world.value(renewals), [0, 2]);
@@ -53,7 +53,7 @@ test("a lease does not expire while its renewal waits for apply", async () => {
   const { world, leader, follower, resume } = await withBlockedLeader();
   // Rejected as a duplicate, but the leader learns that only by applying it.
   await world.value(follower.replica.proposeInternal(grant(1n)));
-  const renewal = leader.replica.leaderCalls.renewLease(1n);
+  const renewal = leader.replica.leaderForwarder.renewLease(1n);
   await world.clock.advance(5000);
   await resume();
   assert.equal(await world.value(renewal), 2);

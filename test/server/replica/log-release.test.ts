@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { LogRelease } from "../../../server/replica/maintenance/wal-retention.ts";
+import { WalRetention } from "../../../server/replica/maintenance/wal-retention.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
 /** What is logged when the store has `flushed` entries, the log begins with `first`, and one member has those up to `after`. */
@@ -13,7 +13,7 @@ function warningsOf({ flushed, first, after }: { flushed: number; first: number;
     ...silentLogger,
     log: (level, _message, fields) => level === "warn" && warnings.push(fields),
   };
-  const release = new LogRelease({
+  const release = new WalRetention({
     log: { release: async () => undefined, firstIndex: () => first, isShort: false },
     node: { straggler: { id: 2n, after } },
     clock: new VirtualClock(),

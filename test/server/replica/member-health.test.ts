@@ -41,7 +41,7 @@ for (const [name, [stall, resume]] of Object.entries(stalls)) {
     await world.value(Promise.all([grant(1n), grant(2n)]));
     stall(leader);
     for (let second = 0; second < 10; second++) {
-      assert.equal(await world.value(first.replica.leaderCalls.renewLease(1n)), 2);
+      assert.equal(await world.value(first.replica.leaderForwarder.renewLease(1n)), 2);
       await writeFor(world, first, 1);
     }
     assert.notEqual(world.leader, leader);

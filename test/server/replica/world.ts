@@ -8,7 +8,7 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import { createRandom } from "../../../server/lib/random.ts";
 import { WireReader } from "../../../server/lib/wire-reader.ts";
 import { type MemberCore, type MemberCoreOptions, openMemberCore } from "../../../server/member/core.ts";
-import type { Gatekeeper } from "../../../server/peers/peer-verifier.ts";
+import type { PeerVerifier } from "../../../server/peers/peer-verifier.ts";
 import type { Message, SnapshotMessage } from "../../../server/raft/message.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
 import type { Replica } from "../../../server/replica/replica.ts";
@@ -26,14 +26,20 @@ const hopMs = 1;
 type Settings = Partial<
   Pick<
     MemberCoreOptions,
-    "quotaBytes" | "catchUpEntries" | "strictReconfigCheck" | "requestBytesMax" | "log" | "commandSteps" | "upkeepTimes"
+    | "quotaBytes"
+    | "catchUpEntries"
+    | "strictReconfigCheck"
+    | "maxRequestBytes"
+    | "log"
+    | "commandSteps"
+    | "maintenanceIntervals"
   >
 > & { readonly capacityBytes?: number };
 
 const urlOf = (id: bigint): string => `http://10.0.0.${id}:2380`;
 
 /** What a connection begins with, on wires that never fail. */
-async function greet(caller: Gatekeeper, listener: Gatekeeper): Promise<void> {
+async function greet(caller: PeerVerifier, listener: PeerVerifier): Promise<void> {
   const refusal = await listener.admit(caller.greeting);
   if (refusal !== undefined) caller.onRefusedBy(listener.greeting.memberId, refusal);
   else caller.onAdmittedBy(listener.greeting.memberId);
@@ -257,11 +263,11 @@ export class WorldMember {
     const initialMembers = this.#initial.map(toInitialMember);
     const initialPeers = others.map((peer) => ({ ...peer, name: `m${peer.id}`, isLearner: false }));
     const core = await openMemberCore({
-      askMembers: async () => undefined,
+      fetchMembers: async () => undefined,
       quotaBytes: 0,
       catchUpEntries: 1000,
       strictReconfigCheck: false,
-      requestBytesMax: 1024 * 1024,
+      maxRequestBytes: 1024 * 1024,
       preVote: true,
       authTokenTtlMs: 300_000,
       heartbeatIntervalMs: 100,
@@ -269,13 +275,13 @@ export class WorldMember {
       ...this.#settings,
       identity: { memberId: this.id, clusterId: 1n, initialMembers, initialPeers },
       disk: this.disk,
-      folder,
+      dir: folder,
       store: new MemoryStore({ image: this.image, faults: () => this.storeFault }),
       clock,
       random: createRandom(Number(this.id) * 1000 + this.#lives++),
       logger: silentLogger,
       metrics: noMetrics,
-      drawId: () => this.id,
+      randomId: () => this.id,
       forceNewCluster: false,
       createTransport: (peerHandler) => this.#createTransport(clock, peerHandler),
       onEvents: ({ revision }) => {
@@ -293,8 +299,8 @@ export class WorldMember {
     core.start().catch((error: unknown) => this.failures.push(error));
     for (const other of this.#world.members) {
       if (other === this || !other.isUp) continue;
-      await greet(core.gatekeeper, other.core.gatekeeper);
-      await greet(other.core.gatekeeper, core.gatekeeper);
+      await greet(core.peerVerifier, other.core.peerVerifier);
+      await greet(other.core.peerVerifier, core.peerVerifier);
     }
   }
 

@@ -156,7 +156,7 @@ function keepAlives(random: Random, answersAtOnce: () => boolean) {
   const replica = {
     lessor: { isPrimary: true, renewAtOnce: () => 60 },
     leadershipBarrier: () => (answersAtOnce() ? undefined : Promise.resolve()),
-    leaderCalls: { renewLease: () => new Promise<number>((resolve) => waiting.push(() => resolve(60))) },
+    leaderForwarder: { renewLease: () => new Promise<number>((resolve) => waiting.push(() => resolve(60))) },
   } as unknown as Replica;
   const reads = new RangeReads(new VirtualClock());
   const service = createKeepAliveService({ replica, header, interceptor, clock, random, reads, minTtlSeconds: 1 });

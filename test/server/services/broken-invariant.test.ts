@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { assert as assertInvariant, InvariantError } from "../../../server/lib/assert.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
-import { machineGround } from "../../../server/member/system-env.ts";
+import { systemEnv } from "../../../server/member/system-env.ts";
 import { type OpenMember, startMemberOn } from "../../../server/server.ts";
 import { memberConfigOf } from "../../../server/testing/member-config.ts";
 import { WireClient } from "../../compat/conformance/wire-client.ts";
@@ -31,7 +31,7 @@ const cases: { readonly [name: string]: (member: OpenMember, wire: WireClient) =
     return fetch(`${clientUrls[0]}/livez`);
   },
   "a peer's hash request": ({ replica }) => {
-    replica.upkeep.keyHashes.prepare = broken;
+    replica.maintenance.keyHashes.prepare = broken;
     return replica.peerHandler.onRequest({ kind: "key-hash", revision: 1 });
   },
 };
@@ -42,7 +42,7 @@ for (const [name, provoke] of Object.entries(cases)) {
     t.after(() => rmSync(dataDir, { recursive: true, force: true }));
     const failures: unknown[] = [];
     const config = { ...memberConfigOf("http://127.0.0.1:0", {}), dataDir };
-    await using member = await startMemberOn(machineGround, config, {
+    await using member = await startMemberOn(systemEnv, config, {
       logger: silentLogger,
       onFailed: (error) => failures.push(error),
     });

@@ -7,7 +7,7 @@ import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.t
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import { connect } from "../../../sdk/index.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
-import { LeaderCalls } from "../../../server/replica/leader-forwarder.ts";
+import { LeaderForwarder } from "../../../server/replica/leader-forwarder.ts";
 import { MemberHealth } from "../../../server/replica/member-health.ts";
 import { Replica } from "../../../server/replica/replica.ts";
 import { startLocalMember } from "../../support/local-member.ts";
@@ -24,7 +24,7 @@ test("a member that stalls during a call", async (t) => {
   t.after(() => channel.close());
 
   await t.test("MemberPromote reports an unknown outcome after the promotion", async ({ mock }) => {
-    mock.method(LeaderCalls.prototype, "promoteMember", async () => undefined);
+    mock.method(LeaderForwarder.prototype, "promoteMember", async () => undefined);
     mock.method(Replica.prototype, "readBarrier", rejectRead);
     await assert.rejects(createClient(ClusterDefinition, channel).memberPromote({ ID: 1n }), timedOut);
   });

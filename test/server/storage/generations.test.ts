@@ -120,7 +120,7 @@ test("received snapshots are kept when the store does not match the WAL", async 
   renameSync(join(otherDir, "member", "store"), join(dataDir, "member", "store"));
   const snapshots = join(dataDir, "member", "snapshots");
   writeFileSync(join(snapshots, "received-9-2.snapshot"), "");
-  await assert.rejects(startLocalMember(dataDir), /a part of it is missing or was replaced/);
+  await assert.rejects(startLocalMember(dataDir), /files are missing or were replaced/);
   assert.deepEqual(readdirSync(snapshots), ["received-9-2.snapshot"]);
 });
 

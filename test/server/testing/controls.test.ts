@@ -234,7 +234,7 @@ test("compaction forgets what was", async () => {
 });
 
 test("a limit is run into as a test has set it", async () => {
-  await using server = await startTestServer({ settings: { requestBytesMax: 1000 } });
+  await using server = await startTestServer({ settings: { maxRequestBytes: 1000 } });
   await using client = await connect(server.endpoint);
   assert.match((await rejection(client.kv.put("a", "x".repeat(2000)))).message, /too large/);
 });

@@ -194,7 +194,7 @@ test("a reloaded CRL closes the connection that a member has dialled to the revo
     args: (i) => [...tlsFlags("peer-", own[i]!, root.certFile), ...(i === 0 ? ["--peer-crl-file", crlFile] : [])],
   });
   concatenate(pki, "peers.crl", [root.revoke([own[1].serial])]);
-  await waitFor("the member rejects the peer", () => /a member cannot be reached.*is revoked/.test(first!.log));
+  await waitFor("the member rejects the peer", () => /peer is unreachable.*is revoked/.test(first!.log));
 });
 
 test("a CA file that holds only an intermediate CA works for clients, peers, the SDK and diagnostics", async (t) => {

@@ -60,7 +60,7 @@ const rejections = (member: ServerUnderTest): readonly string[] =>
 
 /** Reasons why it could not reach others. */
 const failures = (member: ServerUnderTest): readonly string[] =>
-  logLines(member, "a member cannot be reached").map(({ reason }) => String(reason));
+  logLines(member, "peer is unreachable").map(({ reason }) => String(reason));
 
 async function closed(socket: Socket): Promise<void> {
   // It is told why, and the end comes behind that.

@@ -1,10 +1,10 @@
-// LogIndex and EntryCache against plain arrays.
+// WalIndex and EntryCache against plain arrays.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
 import { type Entry, entrySizeBytes } from "../../../server/raft/types.ts";
 import { EntryCache } from "../../../server/wal/entry-cache.ts";
-import { LogIndex } from "../../../server/wal/log-index.ts";
+import { WalIndex } from "../../../server/wal/wal-index.ts";
 import { entryOf } from "../../bench/micro/wal.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
@@ -14,7 +14,7 @@ test("the index knows the term and the frame of every entry, whatever was cut of
   const random = createRandom(seed);
   for (let round = 0; round < 150; round++) {
     const base = { index: random.below(3), term: 1 };
-    const index = new LogIndex(base);
+    const index = new WalIndex(base);
     // By index: the entry's term, and the number of its frame.
     const entries = new Map<number, { term: number; frame: number }>();
     let last = base.index;
@@ -66,7 +66,7 @@ test("the index knows the term and the frame of every entry, whatever was cut of
 });
 
 test("an entry that replaces one before the beginning becomes the beginning", () => {
-  const index = new LogIndex({ index: 9, term: 1 });
+  const index = new WalIndex({ index: 9, term: 1 });
   index.addEntry(entryOf(10, 1));
   index.addEntry(entryOf(11, 1));
   index.addEntry(entryOf(8, 2));

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import type { Save } from "../../../server/raft/ready.ts";
 import { type Entry, type EntryId, type HardState, noEntryId } from "../../../server/raft/types.ts";
-import type { LogStore } from "../../../server/wal/log-store.ts";
+import type { Wal } from "../../../server/wal/wal.ts";
 import {
   contentOf,
   diskWithWalDir,
@@ -243,7 +243,7 @@ class LogTrial {
 }
 
 /** Whether the log holds what the model does, from the later of their two beginnings on. */
-function isSameFrom(log: LogStore, content: string, model: LogModel): boolean {
+function isSameFrom(log: Wal, content: string, model: LogModel): boolean {
   const { term, vote, commit } = model.hardState;
   const first = Math.max(log.firstIndex(), model.base.index + 1);
   const expected = model.entries.filter(({ index }) => index >= first).map(textOfEntry);
@@ -439,7 +439,7 @@ test("files whose entries were overwritten before they were given up leave a log
   await again.log.close();
 });
 
-test("a log whose folder is new survives a crash with all that was reported", async () => {
+test("a log whose dir is new survives a crash with all that was reported", async () => {
   for (let round = 0; round < 20; round++) {
     const disk = diskWithWalDir(createRandom(round));
     const opened = await openLog(disk);

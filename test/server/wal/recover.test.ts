@@ -6,8 +6,8 @@ import { createRandom } from "../../../server/lib/random.ts";
 import type { Save } from "../../../server/raft/ready.ts";
 import type { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 import { frameAt } from "../../../server/wal/frame-codec.ts";
-import { LogError } from "../../../server/wal/log-error.ts";
 import { decodeSegmentHeader, segmentDataStart } from "../../../server/wal/segment.ts";
+import { WalError } from "../../../server/wal/wal-error.ts";
 import {
   contentOf,
   diskWithWalDir,
@@ -111,7 +111,7 @@ async function checkIsDamageOrEnd(disk: MemoryDisk, expected: readonly string[],
   try {
     opened = await openLog(disk, { random });
   } catch (error) {
-    assert(error instanceof LogError && error.code === "corrupt", `zeros from byte ${size}: ${error}`);
+    assert(error instanceof WalError && error.code === "corrupt", `zeros from byte ${size}: ${error}`);
     return;
   }
   assert.deepEqual(contentOf(opened.log), expected, `zeros from byte ${size}`);
@@ -130,7 +130,7 @@ test("every flipped bit in the file's header and frames is reported, and nothing
       damaged.replaceFile(path, flipped);
       await assert.rejects(
         openLog(damaged, { random }),
-        (error: unknown) => error instanceof LogError && error.code === "corrupt",
+        (error: unknown) => error instanceof WalError && error.code === "corrupt",
         `bit ${bit & 7} of byte ${bit >>> 3}`,
       );
       assert(damaged.fileBytes(path).equals(flipped), "a damaged log was changed");
@@ -246,7 +246,7 @@ test("an entry that is damaged while the log is open is not served", async () =>
   assert(second !== undefined);
   bytes[second.from + 40] = (bytes[second.from + 40] as number) ^ 8;
   await disk.open(path, "existing").writeDurably(bytes, 0);
-  assert.throws(() => opened.log.entries(3, 4, 1000), { name: "LogError", code: "corrupt" });
+  assert.throws(() => opened.log.entries(3, 4, 1000), { name: "WalError", code: "corrupt" });
   assert.equal((opened.log.entries(1, 2, 1) as unknown[]).length, 1);
   await opened.log.close();
 });

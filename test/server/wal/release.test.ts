@@ -35,7 +35,7 @@ test("files that are given up while others still go leave no gap, whenever the m
     async () => {
       for (let steps = 0; steps < 20; steps++) await releaseTwice(broken, steps);
     },
-    { name: "LogError", code: "corrupt" },
+    { name: "WalError", code: "corrupt" },
   );
 });
 

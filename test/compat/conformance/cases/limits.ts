@@ -22,7 +22,7 @@ import {
 const everything = { rangeEnd: "\x00" } as const;
 const MiB = 1024 * 1024;
 /** etcd's limit, which counts the whole proposal, not the value alone. */
-const requestBytesMax = 1.5 * MiB;
+const maxRequestBytes = 1.5 * MiB;
 
 const lengths = [1, 2, 1000, 1977, 1978, 1979, 2000, 10_000, 200_000];
 
@@ -113,9 +113,9 @@ export const limits: Group = {
       setup: [put("a", "1")],
       note: "the limit counts the encoded request with etcd's own envelope; only clear distances are compared",
       steps: [
-        put("big", "x".repeat(requestBytesMax - 100)),
-        put("big", "x".repeat(requestBytesMax + 1)),
-        put("big", "x".repeat(requestBytesMax + 400_000)),
+        put("big", "x".repeat(maxRequestBytes - 100)),
+        put("big", "x".repeat(maxRequestBytes + 1)),
+        put("big", "x".repeat(maxRequestBytes + 400_000)),
         put("a", "2"),
       ],
     },
@@ -123,9 +123,9 @@ export const limits: Group = {
       name: "a key that is too large",
       rows: ["N1"],
       steps: [
-        put("x".repeat(requestBytesMax + 1), "1"),
-        del("x".repeat(requestBytesMax + 1)),
-        range("x".repeat(requestBytesMax + 1)),
+        put("x".repeat(maxRequestBytes + 1), "1"),
+        del("x".repeat(maxRequestBytes + 1)),
+        range("x".repeat(maxRequestBytes + 1)),
       ],
     },
     {
@@ -135,8 +135,8 @@ export const limits: Group = {
       steps: [
         txn({ success: [op.put("a", "x".repeat(MiB)), op.put("b", "x".repeat(MiB / 2))] }),
         txn({ success: [op.range("x".repeat(MiB)), op.range("y".repeat(MiB / 2))] }),
-        txn({ when: [cmp.value("a", "=", "x".repeat(requestBytesMax))], success: [op.range("a")] }),
-        txn({ when: [cmp.value("a", "=", "x".repeat(requestBytesMax))], failure: [op.put("a", "2")] }),
+        txn({ when: [cmp.value("a", "=", "x".repeat(maxRequestBytes))], success: [op.range("a")] }),
+        txn({ when: [cmp.value("a", "=", "x".repeat(maxRequestBytes))], failure: [op.put("a", "2")] }),
         all(),
       ],
     },
@@ -144,9 +144,9 @@ export const limits: Group = {
       name: "a bad request that is too large is named by what is bad",
       rows: ["N1", "KV12", "KV18"],
       steps: [
-        put("", "x".repeat(requestBytesMax + 1)),
-        put("a", "x".repeat(requestBytesMax + 1), { ignoreValue: true }),
-        put("a", "x".repeat(requestBytesMax + 1), { lease: 99n }),
+        put("", "x".repeat(maxRequestBytes + 1)),
+        put("a", "x".repeat(maxRequestBytes + 1), { ignoreValue: true }),
+        put("a", "x".repeat(maxRequestBytes + 1), { lease: 99n }),
         txn({ success: [op.put("a", "x".repeat(MiB)), op.put("a", "x".repeat(MiB / 2))] }),
       ],
     },

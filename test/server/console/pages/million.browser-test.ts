@@ -26,7 +26,7 @@ async function fill(client: Client): Promise<void> {
 }
 
 test("a million keys are looked through as quickly as a few", async (context) => {
-  await using member = await startTestServer({ settings: { txnOperationsMax: keysAtOnce, requestBytesMax: 2 ** 24 } });
+  await using member = await startTestServer({ settings: { maxTxnOps: keysAtOnce, maxRequestBytes: 2 ** 24 } });
   await using client = await connect({ endpoints: member.endpoint, requestTimeout: "60s" });
   await fill(client);
   await using server = await startConsole({ endpoints: member.endpoint });

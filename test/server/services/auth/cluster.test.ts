@@ -149,7 +149,7 @@ test("accounts hold at every member, after a restart, and at one that joins by a
   await b.start(members.slice(0, 3), "new");
   await a.must("Cluster/MemberAdd", { peerURLs: [late.peerUrl] }, root);
   await late.start(members, "existing");
-  assert(late.messages.includes("installed a snapshot"), late.messages.join("\n"));
+  assert(late.messages.includes("installed snapshot"), late.messages.join("\n"));
   for (const member of [b, late]) {
     assert.equal(await member.mayRead("app/a", undefined), nobody, member.name);
     const anew = await member.login("app");

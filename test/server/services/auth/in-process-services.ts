@@ -14,7 +14,7 @@ import { silentLogger } from "../../../../server/lib/logger.ts";
 import { noMetrics } from "../../../../server/lib/metrics.ts";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
-import { createClientSite } from "../../../../server/member/client-http-handler.ts";
+import { createClientHttpHandler } from "../../../../server/member/client-http-handler.ts";
 import { openMemberCore } from "../../../../server/member/core.ts";
 import { MemberMemory } from "../../../../server/member/memory.ts";
 import { createAuthComponents } from "../../../../server/services/auth/auth-components.ts";
@@ -67,7 +67,7 @@ export class InProcessServices {
     t.after(async () => {
       for (const close of closers.reverse()) await close();
     });
-    const { replica, backend, hub, gatekeeper, start } = await openMemberCore({
+    const { replica, backend, hub, peerVerifier, start } = await openMemberCore({
       ...config,
       catchUpEntries: config.snapshotCatchUpEntries,
       identity: {
@@ -77,14 +77,14 @@ export class InProcessServices {
         initialPeers: [peer],
       },
       disk,
-      folder,
+      dir: folder,
       store: new MemoryStore({ schedule: (commit) => setImmediate(commit) }),
       clock,
       random,
       logger,
       metrics: noMetrics,
-      drawId: () => 5n,
-      askMembers: async () => undefined,
+      randomId: () => 5n,
+      fetchMembers: async () => undefined,
       createTransport: () => ({
         send: () => undefined,
         setPeers: () => undefined,
@@ -121,7 +121,7 @@ export class InProcessServices {
       clusterId: 1n,
       replica,
       storeSizeBytes: () => backend.sizeBytes(),
-      hasDivergedPeer: () => gatekeeper.meetsOtherHistory,
+      hasDivergedPeer: () => peerVerifier.meetsOtherHistory,
       snapshots,
       authComponents: accounts,
       hub,
@@ -131,10 +131,10 @@ export class InProcessServices {
       random,
       logger,
     });
-    const site = createClientSite({
+    const site = createClientHttpHandler({
       isStarting: () => false,
       access: accounts.access,
-      memory: new MemberMemory(config.memoryBudgetBytes, config.requestBytesMax),
+      memory: new MemberMemory(config.memoryBudgetBytes, config.maxRequestBytes),
       config,
       services,
       observer: {},

@@ -1,11 +1,11 @@
-// Which entries the log holds and where: the place it begins after, the term of every entry, the frame each one is in.
-// It follows the records in the order they are written, and is rebuilt by reading them in that order.
+// In-memory index of the WAL: its base position, the term of each entry and the frame that contains it. Updated as
+// records are written, and rebuilt at startup by replaying them in the same order.
 import { assert } from "../lib/assert.ts";
 import type { Entry, EntryId, HardState, SnapshotMeta } from "../raft/types.ts";
 import { emptyHardState } from "../raft/types.ts";
 import type { LogRecord } from "./frame-codec.ts";
 
-/** A frame on disk, and the entries that are read from it: those that no later frame replaced. */
+/** The location of a frame, and the range of its entries that later frames have not replaced. */
 export interface FrameReference {
   readonly sequence: number;
   readonly offset: number;
@@ -20,7 +20,7 @@ interface TermRange {
   readonly term: number;
 }
 
-export class LogIndex {
+export class WalIndex {
   #base: EntryId;
   #lastIndex: number;
   #terms: TermRange[] = [];
@@ -33,7 +33,7 @@ export class LogIndex {
     this.#lastIndex = base.index;
   }
 
-  /** The place before the first entry. */
+  /** The position just before the first entry. */
   get base(): EntryId {
     return this.#base;
   }
@@ -46,12 +46,12 @@ export class LogIndex {
     return this.#hardState;
   }
 
-  /** The snapshot that the log last began anew with. */
+  /** The snapshot of the most recent reset record. */
   get snapshot(): SnapshotMeta | undefined {
     return this.#snapshot;
   }
 
-  /** Term of an entry from the base on; undefined for one that is not here. */
+  /** Returns the term of the base or a later entry; undefined if `index` is out of range. */
   term(index: number): number | undefined {
     if (index === this.#base.index) return this.#base.term;
     if (index < this.#base.index || index > this.#lastIndex) return undefined;
@@ -65,7 +65,7 @@ export class LogIndex {
     return this.#terms[low]?.term;
   }
 
-  /** The frame that holds an entry. */
+  /** Returns the frame that contains an entry. */
   frameOf(index: number): FrameReference | undefined {
     let low = 0;
     let high = this.#frames.length - 1;
@@ -79,7 +79,7 @@ export class LogIndex {
     return undefined;
   }
 
-  /** Follows one record. Entries that replace earlier ones cut them and all behind them off. */
+  /** Applies one record. An entry with an existing index truncates the log at that index. */
   addRecord(record: LogRecord): void {
     if (record.kind === "hard-state") this.#hardState = record.hardState;
     else if (record.kind === "entry") this.addEntry(record.entry);
@@ -92,10 +92,13 @@ export class LogIndex {
 
   addEntry(entry: Entry): void {
     const { index, term } = entry;
-    assert(index <= this.#lastIndex + 1, () => `entry ${index} after ${this.#base.index}..${this.#lastIndex}`);
+    assert(
+      index <= this.#lastIndex + 1,
+      () => `entry ${index} leaves a gap after [${this.#base.index}, ${this.#lastIndex}]`,
+    );
     if (index <= this.#base.index) {
-      // What it replaced was in a file that is gone: 8 and 9 in the first file, 10 in the second, then another 8 there,
-      // and the first file was given up when its 8 and 9 had long been of no account.
+      // The entry replaces one in a deleted segment. For example: segment 1 held entries 8 and 9, segment 2 holds 10
+      // and then a new 8, and segment 1 was deleted later.
       this.#beginAfter({ index, term });
       return;
     }
@@ -123,16 +126,16 @@ export class LogIndex {
     if (last !== undefined && last.lastIndex >= index) last.lastIndex = index - 1;
   }
 
-  /** Says that the next entries, those from `firstIndex` to `lastIndex`, are in this frame. */
+  /** Records the frame that contains the entries `firstIndex` to `lastIndex`. Frames must be added in order. */
   addFrame(frame: FrameReference): void {
     this.#frames.push(frame);
   }
 
-  /** Forgets the entries up to `index`, which are not needed any more. */
+  /** Removes the entries up to `index`. */
   dropTo(index: number): void {
     if (index <= this.#base.index) return;
     const term = this.term(index);
-    assert(term !== undefined, () => `drop to ${index} of a log that ends at ${this.#lastIndex}`);
+    assert(term !== undefined, () => `cannot drop entries up to ${index}: last index is ${this.#lastIndex}`);
     this.#base = { index, term };
     const first = this.#frames.findIndex((frame) => frame.lastIndex > index);
     this.#frames.splice(0, first === -1 ? this.#frames.length : first);

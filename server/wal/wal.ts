@@ -1,7 +1,7 @@
-// The durable log: takes saves from raft in order, makes them durable in groups, and reads entries back for raft.
+// The write-ahead log: persists Raft's saves in order with group commit, and reads entries back.
 //
-// While one frame is being synced, everything that arrives goes into the next: the number of syncs follows the disk,
-// not the number of requests. One frame is in flight at a time; recovery relies on that (frame-codec.ts).
+// Saves that arrive during an fsync are batched into the next frame, so the fsync rate depends on the disk and not on
+// the request rate. Only one frame is in flight at a time, which recovery relies on (frame-codec.ts).
 import { dirname } from "node:path";
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -14,69 +14,72 @@ import type { Save } from "../raft/ready.ts";
 import { type Entry, type EntryId, entrySizeBytes, type HardState, type SnapshotMeta } from "../raft/types.ts";
 import { EntryCache } from "./entry-cache.ts";
 import { decodeRecords, frameAt, payloadOf } from "./frame-codec.ts";
-import { LogError } from "./log-error.ts";
-import type { FrameReference, LogIndex } from "./log-index.ts";
-import { type OpenSegment, recoverLog } from "./recover.ts";
+import { type OpenSegment, recoverWal } from "./recover.ts";
 import { encodeSegmentHeader, segmentDataStart } from "./segment.ts";
 import { SegmentPool } from "./segment-pool.ts";
-import { type UnwrittenFrame, UnwrittenFrames } from "./write-queue.ts";
+import { WalError } from "./wal-error.ts";
+import type { FrameReference, WalIndex } from "./wal-index.ts";
+import { type QueuedFrame, WriteQueue } from "./write-queue.ts";
 
-export interface LogStoreOptions {
+export interface WalOptions {
   readonly disk: Disk;
-  /** Created when it does not exist. Files with other names in it are left alone. */
-  readonly folder: string;
+  /** Created if it does not exist. Unrelated files in it are ignored. */
+  readonly dir: string;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  /** Without it equal logs have equal bytes, and what clients store can be made to look like a part of the log. */
+  /**
+   * Source of segment salts. Without it the WAL is deterministic, and client data could be crafted to look like a
+   * frame.
+   */
   readonly random?: Random;
-  /** Where a log begins that has no files yet, and the hard state it begins with. */
+  /** The base position and hard state of a new WAL. */
   readonly bootstrap: { readonly base: EntryId; readonly hardState: HardState };
-  /** Size of a file, 16 MiB by default. A larger frame gets a file of its own size. */
+  /** Segment size. A segment is extended to fit a larger frame. Default: 16 MiB. */
   readonly segmentBytes?: number;
   /**
-   * What one sync makes durable at most, 4 MiB by default; an entry that is larger has a frame of its own. A follower that
-   * is behind has a frame read whole for the part that it is sent.
+   * Maximum frame size; a larger entry gets its own frame. Frames are read whole, even if a lagging follower needs only
+   * part of one. Default: 4 MiB.
    */
   readonly frameBytes?: number;
-  /** Recent entries that are kept in memory for followers and for applying, 8 MiB by default. */
+  /** Size of the cache of recent entries. Default: 8 MiB. */
   readonly cacheBytes?: number;
-  /** Called with the id of the newest save that is durable, in order. */
+  /** Called in order with the ID of the latest durable save. */
   readonly onSaved: (id: number) => void;
-  /** Called once when the disk failed; the process must stop. */
-  readonly onFailed: (error: LogError) => void;
+  /** Called once if a write fails. The process must exit. */
+  readonly onFailed: (error: WalError) => void;
 }
 
 const segmentBytesDefault = 16 * 1024 * 1024;
 const frameBytesDefault = 4 * 1024 * 1024;
 const cacheBytesDefault = 8 * 1024 * 1024;
-/** More than the headers and padding of all frames that go into what is left of a file. */
+/** Upper bound for the headers and padding of the frames that fit in the rest of a segment. */
 const overheadBytes = 256;
 
-export class LogStore implements LogReader {
-  readonly #options: LogStoreOptions;
+export class Wal implements LogReader {
+  readonly #options: WalOptions;
   readonly #pool: SegmentPool;
-  readonly #index: LogIndex;
+  readonly #index: WalIndex;
   readonly #segments: OpenSegment[];
   readonly #cache: EntryCache;
   readonly #syncSeconds: Histogram;
   readonly #writtenBytes: Counter;
-  readonly #unwritten: UnwrittenFrames;
-  /** The frame that was read last: a follower that is behind is sent it in parts. */
+  readonly #unwritten: WriteQueue;
+  /** The most recently read frame, cached because a lagging follower reads it in several parts. */
   #lastRead: { readonly reference: FrameReference; readonly entries: readonly Entry[] } | undefined;
-  /** The place after which the log went on, in the order of writing, behind what is written. */
+  /** The last log position in the frames written so far. */
   #writtenEnd: EntryId;
   #offset: number;
   #checksum: number;
   #writing: Promise<void> | undefined;
-  /** Files that go, one after the other in the order of their making, whoever gave them up. */
+  /** Serializes segment deletions across calls to `release`, oldest segment first. */
   #removing: Promise<void> = Promise.resolve();
   #state: "open" | "failed" | "closed" = "open";
 
   private constructor(
-    options: LogStoreOptions,
+    options: WalOptions,
     pool: SegmentPool,
-    index: LogIndex,
+    index: WalIndex,
     segments: OpenSegment[],
     end: { readonly offset: number; readonly checksum: number },
   ) {
@@ -88,32 +91,36 @@ export class LogStore implements LogReader {
     this.#checksum = end.checksum;
     this.#cache = new EntryCache(options.cacheBytes ?? cacheBytesDefault, index.lastIndex + 1);
     this.#writtenEnd = { index: index.lastIndex, term: index.term(index.lastIndex) ?? 0 };
-    this.#unwritten = new UnwrittenFrames(options.frameBytes ?? frameBytesDefault, this.#writtenEnd);
+    this.#unwritten = new WriteQueue(options.frameBytes ?? frameBytesDefault, this.#writtenEnd);
     this.#syncSeconds = options.metrics.histogram("etcd_disk_wal_fsync_duration_seconds");
     this.#writtenBytes = options.metrics.counter("etcd_disk_wal_write_bytes_total");
   }
 
-  /** @throws LogError `corrupt`; nothing was changed then. `io` when there is no room for the first file. */
-  static async open(options: LogStoreOptions): Promise<LogStore> {
-    const { disk, folder, logger } = options;
-    disk.makeDir(folder);
-    // What is durable in a folder whose own name is not, is not durable.
-    await disk.syncDir(dirname(folder));
-    const recovered = recoverLog(disk, folder, options.bootstrap);
+  /**
+   * Opens or creates a WAL and recovers its contents.
+   *
+   * @throws WalError `corrupt`, in which case nothing was modified, or `io` if the first segment cannot be created.
+   */
+  static async open(options: WalOptions): Promise<Wal> {
+    const { disk, dir, logger } = options;
+    disk.makeDir(dir);
+    // Files are durable only if their directory's own entry is durable.
+    await disk.syncDir(dirname(dir));
+    const recovered = recoverWal(disk, dir, options.bootstrap);
     const segments = [...recovered.segments];
     const last = segments.at(-1);
     if (last !== undefined && recovered.tornBytes > 0) {
-      logger.log("warn", "zeroing a torn write at the end of the log", {
+      logger.log("warn", "zeroing a torn write at the end of the WAL", {
         path: last.path,
         offset: recovered.endOffset,
       });
       await last.file.writeDurably(Buffer.alloc(recovered.tornBytes), recovered.endOffset);
     }
     // The previous process may have stopped between renaming a segment and the fsync of this directory.
-    if (last !== undefined) await disk.syncDir(folder);
+    if (last !== undefined) await disk.syncDir(dir);
     const pool = new SegmentPool({ ...options, segmentBytes: options.segmentBytes ?? segmentBytesDefault });
     const end = { offset: recovered.endOffset, checksum: recovered.lastChecksum };
-    const store = new LogStore(options, pool, recovered.index, segments, end);
+    const store = new Wal(options, pool, recovered.index, segments, end);
     if (last === undefined) {
       await pool.makeFirst();
       await store.#roll(0);
@@ -122,29 +129,29 @@ export class LogStore implements LogReader {
     return store;
   }
 
-  /** What raft must not forget, as last saved. */
+  /** The most recently saved hard state. */
   get hardState(): HardState {
     return this.#index.hardState;
   }
 
-  /** The snapshot that the log last began anew with, if it ever did. */
+  /** The snapshot of the most recent reset, if any. */
   get resetSnapshot(): SnapshotMeta | undefined {
     return this.#index.snapshot;
   }
 
-  /** The next file cannot be made, because the disk is full. */
+  /** Whether the next segment cannot be preallocated because the disk is full. */
   get isShort(): boolean {
     return this.#pool.isShort;
   }
 
-  /** The next file cannot be made, or a write is waiting for free space. */
+  /** Whether the next segment cannot be preallocated, or a write is waiting for free space. */
   get isOutOfSpace(): boolean {
     return this.#pool.isOutOfSpace;
   }
 
   /**
-   * Bytes of entries that surely find room. When the next file cannot be made because the disk is full, only what is
-   * left of the current one remains; whoever proposes must stay within it and keep some for what frees space.
+   * Bytes of entries that are guaranteed to fit. If the next segment cannot be preallocated, this is the rest of the
+   * current one. Proposals must stay within it, and leave a reserve for commands that free space.
    */
   get roomBytes(): number {
     if (!this.#pool.isShort) return Number.MAX_SAFE_INTEGER;
@@ -152,11 +159,11 @@ export class LogStore implements LogReader {
   }
 
   /**
-   * Adds entries that count as committed, with all that stand before them, whoever else has them. Either all are there
-   * after a crash or none. Only before the first save.
+   * Atomically appends entries and marks them and all earlier ones as committed, without a quorum. Must be called
+   * before the first save.
    */
   async appendCommitted(entries: readonly Entry[]): Promise<void> {
-    assert(this.#unwritten.bytes === 0, "an addition to a log that is in use");
+    assert(this.#unwritten.bytes === 0, "appendCommitted called while saves are pending");
     const last = entries.at(-1);
     if (last === undefined) return;
     const hardState = { term: last.term, vote: undefined, commit: last.index };
@@ -171,9 +178,9 @@ export class LogStore implements LogReader {
     await this.#writeFrames();
   }
 
-  /** Takes a save. It and all before it are durable once `onSaved` was called with its id. */
+  /** Queues a save. It and all earlier saves are durable once `onSaved` is called with its ID. */
   save(save: Save): void {
-    assert(this.#state !== "closed", "a save for a closed log");
+    assert(this.#state !== "closed", "save called on a closed WAL");
     this.#index.setHardState(save.hardState);
     this.#unwritten.addHardState(save.hardState);
     if (save.snapshot !== undefined) this.#reset(save.snapshot);
@@ -196,10 +203,10 @@ export class LogStore implements LogReader {
     if (this.#writing !== undefined || this.#state === "failed") return;
     this.#writing = this.#writeFrames().catch((cause) => {
       this.#writing = undefined;
-      // Nobody was told that what still waited for room is durable.
+      // The WAL was closed while writes were waiting for free space. They were never acknowledged.
       if (this.#state === "closed") return;
       this.#state = "failed";
-      this.#options.onFailed(new LogError("io", `cannot write the log: ${(cause as Error).message}`, { cause }));
+      this.#options.onFailed(new WalError("io", `failed to write the WAL: ${(cause as Error).message}`, { cause }));
     });
   }
 
@@ -210,12 +217,12 @@ export class LogStore implements LogReader {
       this.#unwritten.onWritten();
       if (saveId !== undefined) this.#options.onSaved(saveId);
     }
-    // In the same breath as the last look: a save that comes any later has to begin anew.
+    // Clear this synchronously after the last check of the queue, so that any later save starts a new write loop.
     this.#writing = undefined;
   }
 
-  async #writeFrame(frame: UnwrittenFrame): Promise<void> {
-    // Rolling changes the checksum's seed only through the file's header, which repeats it.
+  async #writeFrame(frame: QueuedFrame): Promise<void> {
+    // The checksum chain continues across segments: the new segment's header repeats the last checksum.
     const { encoder } = frame;
     if (this.#offset + encoder.length + segmentDataStart > this.#pool.segmentBytes && this.#offset > segmentDataStart) {
       await this.#roll(encoder.length);
@@ -225,14 +232,14 @@ export class LogStore implements LogReader {
     const offset = this.#offset;
     const { bytes, checksum } = encoder.finish({ previousChecksum, offset, salt: segment.header.salt });
     const startedMs = this.#options.clock.nowMs();
-    // The same bytes in the same place do no harm. Any failure but a full disk is final.
-    await this.#pool.whenThereIsRoom(segment.path, () => segment.file.writeDurably(bytes, offset));
+    // Retrying after ENOSPC is safe, because it writes the same bytes at the same offset. Any other error is fatal.
+    await this.#pool.retryWhileFull(segment.path, () => segment.file.writeDurably(bytes, offset));
     this.#syncSeconds.observe((this.#options.clock.nowMs() - startedMs) / 1000);
     this.#writtenBytes.add(bytes.length);
     this.#offset += bytes.length;
     this.#checksum = checksum;
     const { sequence } = segment.header;
-    // Later saves may have cut entries of this frame off again while it was written, and none of theirs are in it.
+    // Read these after the write: later saves may have truncated entries of this frame in the meantime.
     const { first: firstIndex, last: lastIndex, endIndex, endTerm } = frame;
     this.#writtenEnd = { index: endIndex, term: endTerm };
     if (firstIndex <= lastIndex) {
@@ -240,11 +247,11 @@ export class LogStore implements LogReader {
     }
   }
 
-  /** Goes on in a new file. */
+  /** Switches to a new segment. */
   async #roll(frameBytes: number): Promise<void> {
     const before = this.#segments.at(-1);
     const sequence = (before?.header.sequence ?? 0) + 1;
-    // The index is ahead: entries that wait for this file are in it already, and may have cut off what is written.
+    // Use `#writtenEnd`, not the index, which already reflects queued entries and their truncations.
     const salt = this.#options.random?.below(2 ** 32) ?? 0;
     const header = { sequence, previous: this.#writtenEnd, previousChecksum: this.#checksum, salt };
     const segment = await this.#pool.take(encodeSegmentHeader(header), sequence, frameBytes + 2 * segmentDataStart);
@@ -282,7 +289,7 @@ export class LogStore implements LogReader {
         found.push(entry);
         index++;
       }
-      assert(index > before, () => `entry ${before} is not in the frame that is said to hold it`);
+      assert(index > before, () => `entry ${before} is missing from its indexed frame`);
     }
     return found.length > 0 ? found : "unavailable";
   }
@@ -290,22 +297,19 @@ export class LogStore implements LogReader {
   #entriesIn(reference: FrameReference): readonly Entry[] {
     if (this.#lastRead?.reference === reference) return this.#lastRead.entries;
     const entries = this.#readFrame(reference);
-    // One of a single entry is not read in parts, and may be large.
+    // Do not cache a frame with a single entry: it is read only once, and may be large.
     this.#lastRead = entries.length > 1 ? { reference, entries } : undefined;
     return entries;
   }
 
-  /** Entries of a frame, without those that others in it have replaced. */
+  /** Reads a frame's entries, omitting those that later records in the same frame replace. */
   #readFrame(reference: FrameReference): readonly Entry[] {
     const segment = this.#segments.find(({ header }) => header.sequence === reference.sequence);
-    assert(segment !== undefined, () => `no segment ${reference.sequence} for entry ${reference.firstIndex}`);
+    assert(segment !== undefined, () => `segment ${reference.sequence} of entry ${reference.firstIndex} not found`);
     const bytes = segment.file.read(reference.offset, reference.length);
     const frame = frameAt(bytes, 0, segment.header.salt, reference.offset);
     if (frame.kind !== "valid" || frame.previousChecksum !== reference.previousChecksum) {
-      throw new LogError(
-        "corrupt",
-        `${segment.path}: the frame at byte ${reference.offset} was damaged since it was written`,
-      );
+      throw new WalError("corrupt", `${segment.path}: corrupt frame at byte ${reference.offset}`);
     }
     const entries: Entry[] = [];
     for (const record of decodeRecords(payloadOf(bytes, frame))) {
@@ -317,22 +321,22 @@ export class LogStore implements LogReader {
     return entries;
   }
 
-  /** Entries up to `index` will hardly be asked for again: they need not be kept in memory. On disk they stay. */
+  /** Evicts entries up to `index` from the cache. They remain on disk. */
   forget(index: number): void {
     this.#cache.forget(index);
   }
 
-  /** Snapshots are the replica's; the log has none of its own. */
+  /** The WAL stores no snapshots; the replica provides them. */
   snapshot(): undefined {
     return undefined;
   }
 
   /**
-   * Gives files up whose entries are all at or below `index`. The caller has their effect on disk elsewhere. Some
-   * entries at or below `index` stay, since files go whole. Resolves when the files are gone; those of a log that is
-   * closed before their turn has come stay.
-   * @param held Of these files, those with entries after `neededAfter` stay as well, the newest first, as long as
-   *   together they are no larger than `heldBytesMax`.
+   * Deletes the segments that contain only entries up to `index`, whose effects must be durable in the store. Segments
+   * are deleted whole, so some of those entries remain. Resolves when the deletions are done; closing the WAL cancels
+   * those that have not started.
+   *
+   * @param held Also retains segments with entries after `neededAfter`, newest first, up to a total of `heldBytesMax`.
    */
   release(index: number, held?: { readonly neededAfter: number; readonly heldBytesMax: number }): Promise<void> {
     const lastOf = (position: number): number =>
@@ -348,7 +352,7 @@ export class LogStore implements LogReader {
     if (count > 0) {
       const gone = this.#segments.splice(0, count);
       this.#index.dropTo((this.#segments[0] as OpenSegment).header.previous.index);
-      // A second release must not overtake a first one: a gap between the files that a crash leaves is damage.
+      // Deletions must stay in order: after a crash, a gap between segments would look like corruption.
       this.#removing = this.#removing.then(() => this.#remove(gone));
     }
     return this.#removing;
@@ -359,18 +363,18 @@ export class LogStore implements LogReader {
       await segment.file.close();
       if (this.#state === "closed") continue;
       this.#options.disk.remove(segment.path);
-      // One by one, oldest first: two names that are not yet synced might go in either order, and leave a gap.
-      await this.#options.disk.syncDir(this.#options.folder);
+      // Fsync after each deletion. Otherwise a crash could persist them out of order and leave a gap.
+      await this.#options.disk.syncDir(this.#options.dir);
     }
   }
 
-  /** Waits for what was saved to be durable, unless the disk has no room for it, and ends. Twice is fine. */
+  /** Waits until all saves are durable, unless the disk is full, and closes the files. Idempotent. */
   async close(): Promise<void> {
     if (this.#state === "closed") return;
     this.#state = "closed";
     this.#pool.stopWaiting();
     await this.#writing;
-    // Whoever gave the files up hears of a failure.
+    // The error is reported to the caller of `release`.
     await this.#removing.catch(() => undefined);
     await this.#pool.close();
     for (const segment of this.#segments) await segment.file.close();

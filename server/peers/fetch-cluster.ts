@@ -1,4 +1,4 @@
-// Asks a running cluster who belongs to it, before this member is a part of it.
+// Fetches the member list from a running cluster that this member is about to join.
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
@@ -10,8 +10,8 @@ const roundsMax = 10;
 const pauseMs = 500;
 const timeoutMs = 2000;
 
-/** What the first member that answers says; undefined when none does after several rounds. */
-export async function askCluster(
+/** Returns the first response, or undefined if no member responds within several rounds. */
+export async function fetchCluster(
   peerUrls: readonly string[],
   options: { readonly clock: Clock; readonly logger: Logger; readonly tls?: () => PeerClientTls },
 ): Promise<
@@ -36,7 +36,7 @@ export async function askCluster(
         if (answer.kind === "members")
           return { clusterId: answer.clusterId, members: answer.members, featureVersion: answer.versions.current };
       } catch (error) {
-        logger.log("warn", "a member did not say who belongs to the cluster", { url, error: String(error) });
+        logger.log("warn", "failed to fetch the member list from peer", { url, error: String(error) });
       }
     }
     await new Promise<void>((resolve) => clock.setTimer(pauseMs, resolve));

@@ -1,0 +1,18 @@
+// WAL failures caused by the disk or the file system.
+
+/**
+ * - `corrupt`: durable data no longer matches what was written. Nothing was truncated or served, and the member must
+ *   not continue with this WAL.
+ * - `io`: a file system operation failed. The state on disk is unknown until recovery, so the process must exit.
+ */
+export type WalErrorCode = "corrupt" | "io";
+
+export class WalError extends Error {
+  override readonly name = "WalError";
+  readonly code: WalErrorCode;
+
+  constructor(code: WalErrorCode, message: string, options?: { readonly cause?: unknown }) {
+    super(message, options);
+    this.code = code;
+  }
+}
