@@ -1,4 +1,4 @@
-// The near side of the thread that packs snapshots: sends requests and matches answers, which come in order.
+// The main-thread client of export-worker.ts. Responses arrive in request order.
 import type { Worker } from "node:worker_threads";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
 import { startThread } from "../lib/system-thread.ts";
@@ -6,7 +6,7 @@ import type { ExportFailure, ExportRequest, ExportResponse, ExportWorkerData } f
 
 type ResponseOf<Kind extends ExportResponse["kind"]> = Extract<ExportResponse, { readonly kind: Kind }>;
 
-/** `gone`: the thread was ended, or ended by itself. */
+/** A failure of the export thread. Code `gone` means that the thread was terminated or exited. */
 export class ExportError extends Error {
   override readonly name = "ExportError";
   readonly code: ExportFailure | "gone";
@@ -21,18 +21,18 @@ export class ExportThread {
   readonly #worker: Worker;
   readonly #waiting: Deferred<ExportResponse>[] = [];
   #isGone = false;
-  /** A buffer that came back. */
+  /** A buffer that the worker returned for reuse. */
   #spare: ArrayBuffer | undefined;
 
   /**
-   * @param path Where the file is made. It has no name any more when the first response comes. Undefined to have the rows
-   *   hashed up only.
+   * @param path Where to create the spool file, which is unlinked before the first response. If undefined, the rows are
+   *   only hashed.
    */
   constructor(path: string | undefined) {
     this.#worker = startThread(import.meta.url, "export-worker", {
       workerData: { path } satisfies ExportWorkerData,
       trackUnmanagedFds: true,
-      // It keeps nothing of what passes through.
+      // The worker retains no rows, so a small young generation is enough.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     this.#worker.unref();
@@ -50,7 +50,10 @@ export class ExportThread {
     for (const waiting of this.#waiting.splice(0)) waiting.reject(goneError(cause));
   }
 
-  /** Takes a chunk of a dump, which is copied at once. Called again only after it settled. @throws ExportError */
+  /**
+   * Sends a chunk of a dump, which is copied synchronously. Calls must not overlap.
+   * @throws ExportError
+   */
   async addRows(chunk: Uint8Array): Promise<void> {
     const buffer = this.#bufferOf(chunk.length);
     new Uint8Array(buffer).set(chunk);
@@ -59,21 +62,24 @@ export class ExportThread {
   }
 
   /**
-   * Finishes the file and returns its size, without the digest that follows it. Unless it `isSpooled`, the same rows must be
-   * added and finished once more, and {@link ExportThread.read} returns what they have produced so far.
+   * Ends a pass over the rows and returns the file size, excluding the digest. If `isSpooled` is false, the caller must
+   * add the same rows and call `finish` again; {@link ExportThread.read} then returns the output as it is produced.
    * @throws ExportError
    */
   finish(): Promise<{ readonly sizeBytes: number; readonly isSpooled: boolean }> {
     return this.#request<"finished">({ kind: "rows-end" });
   }
 
-  /** The sum of all rows, from a thread without a file. @throws ExportError */
+  /**
+   * Returns the hash of all rows. Only for a thread created without a path.
+   * @throws ExportError
+   */
   async hash(): Promise<number> {
     return (await this.#request<"hashed">({ kind: "rows-end" })).hash;
   }
 
   /**
-   * The next chunk of the file, good until the next is asked for. With the last one comes the digest of all.
+   * Reads the next chunk of the file, which is valid until the next call. The last chunk includes the file's SHA-256.
    * @throws ExportError
    */
   async read(bytesMax: number): Promise<{ readonly bytes: Uint8Array; readonly digest: Uint8Array | undefined }> {
@@ -96,14 +102,14 @@ export class ExportThread {
     return (await response.promise) as ResponseOf<Kind>;
   }
 
-  /** Ends the thread, and with it the file. Whoever waits for an response fails. Twice is fine. */
+  /** Terminates the thread, which deletes the spool file, and rejects pending requests. Idempotent. */
   async close(): Promise<void> {
-    // It may still response for a moment.
+    // Reject first, because the worker may still respond while it terminates.
     this.#onGone();
     await this.#worker.terminate();
   }
 }
 
 function goneError(cause?: unknown): ExportError {
-  return new ExportError("gone", "the thread that packs the snapshot ended", { cause });
+  return new ExportError("gone", "the snapshot export thread exited", { cause });
 }

@@ -1,5 +1,5 @@
-// The thread that packs a snapshot into a file and reads it back for sending, or sums up what the file would hold. It decides nothing: what comes when, and what a
-// failure means, belongs to its caller (export-thread.ts).
+// The worker thread that exports a snapshot to a spool file and reads it back for sending, or only computes its hash.
+// Ordering and error handling are up to the caller (export-thread.ts).
 import { createHash } from "node:crypto";
 import { closeSync, openSync, readSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
@@ -14,19 +14,21 @@ import { CorruptRecordError } from "../state/errors.ts";
 import { SnapshotExporter } from "./snapshot-export.ts";
 
 export interface ExportWorkerData {
-  /** Where the file is while it has a name. Undefined: there is none, and all that is asked for is the sum. */
+  /** Where to create the spool file. If undefined, only the hash is computed. */
   readonly path: string | undefined;
 }
 
-/** Answered one by one, in order. Buffers are handed over with a request, and come back. */
+/**
+ * Each request gets one response, in request order. Buffers are transferred to the worker and returned in the response.
+ */
 export type ExportRequest =
   | { readonly kind: "rows"; readonly buffer: ArrayBuffer; readonly length: number }
-  /** There are no more rows: the file is finished, or the sum. */
+  /** Ends the input and finishes the file or the hash. */
   | { readonly kind: "rows-end" }
-  /** The next chunk of the file, as much as the buffer holds. */
+  /** Reads the next chunk of the file, up to the size of `buffer`. */
   | { readonly kind: "read"; readonly buffer: ArrayBuffer };
 
-/** `corrupt`: a row of the store is damaged. */
+/** `corrupt` means that a row of the store failed its checksum. */
 export type ExportFailure = "corrupt" | "other";
 
 export type ExportResponse =
@@ -34,7 +36,7 @@ export type ExportResponse =
   /** Unless `isSpooled`, the same rows have to be sent again, with reads in between. */
   | { readonly kind: "finished"; readonly sizeBytes: number; readonly isSpooled: boolean }
   | { readonly kind: "hashed"; readonly hash: number }
-  /** `digest` is of the whole file, and there once nothing follows. */
+  /** `digest` is the SHA-256 of the whole file, and is set only on the last chunk. */
   | {
       readonly kind: "chunk";
       readonly buffer: ArrayBuffer;
@@ -44,15 +46,15 @@ export type ExportResponse =
   | { readonly kind: "failed"; readonly code: ExportFailure; readonly message: string };
 
 const writeBytes = 1024 * 1024;
-/** Free space that spooling leaves to the member. It is more than the member needs to avoid its NOSPACE alarm. */
+/** Free disk space that spooling must leave. It is more than the member needs to avoid a NOSPACE alarm. */
 const reserveBytes = 256 * 1024 * 1024;
 
 class LowDiskSpaceError extends Error {}
 
-/** A file of pages that nobody else finds: it goes with the process, however that ends. */
+/** A temporary file that is unlinked immediately, so that it disappears however the process exits. */
 class SpoolFile {
   readonly #dir: string;
-  /** Closed when the thread ends. */
+  /** Node closes this descriptor when the thread exits (`trackUnmanagedFds`). */
   readonly #descriptor: number;
   readonly #waiting = Buffer.allocUnsafe(writeBytes);
   #waitingBytes = 0;
@@ -83,7 +85,7 @@ class SpoolFile {
   #write(bytes: Buffer): void {
     const { bavail, bsize } = statfsSync(this.#dir);
     if (bavail * bsize < reserveBytes + bytes.length)
-      throw new LowDiskSpaceError("the disk has too little room for it");
+      throw new LowDiskSpaceError("not enough free disk space to spool the snapshot");
     this.writeAt(bytes, this.#end);
     this.#end += bytes.length;
   }
@@ -97,7 +99,7 @@ class SpoolFile {
   read(into: Buffer, offset: number): void {
     for (let done = 0; done < into.length; ) {
       const count = readSync(this.#descriptor, into, done, into.length - done, offset + done);
-      if (count === 0) throw new Error(`the snapshot's file ends at byte ${offset + done}`);
+      if (count === 0) throw new Error(`failed to read the snapshot spool file: unexpected end of file at byte ${offset + done}`);
       done += count;
     }
   }
@@ -109,7 +111,7 @@ class SpoolFile {
 
 const isOutOfSpace = (error: unknown): boolean => error instanceof LowDiskSpaceError || isNoSpaceError(error);
 
-/** What becomes of the rows. */
+/** Consumes the rows of a dump. */
 interface RowSink {
   add(chunk: Buffer): void;
   end(): ExportResponse;
@@ -126,12 +128,12 @@ function createHashSink(): RowSink {
       return { kind: "hashed", hash: rows.total() };
     },
     read: () => {
-      throw new Error("there is no file to read");
+      throw new Error("cannot read from an export that only computes a hash");
     },
   };
 }
 
-/** One pass over the rows, which turns them into pages. */
+/** Starts a pass that converts rows to bbolt pages. */
 function startPass(write: (pages: Buffer) => void) {
   const file = new BboltWriter(write);
   const exporter = new SnapshotExporter(file);
@@ -145,14 +147,15 @@ function startPass(write: (pages: Buffer) => void) {
 }
 
 /**
- * The first pages of a file depend on all the others, so the first pass is spooled. If the disk has no space for that, the pass
- * only computes those pages, and a second pass over the same rows produces the rest as it is read.
+ * Produces the snapshot file. Its meta pages come first but depend on all other pages, so the first pass is spooled to
+ * disk. If there is no space, that pass only computes the meta pages, and a second pass over the same rows produces the
+ * rest on demand.
  */
 class FileSink implements RowSink {
   #spool: SpoolFile | undefined;
   #pass: ReturnType<typeof startPass>;
   #head: Buffer | undefined;
-  /** Output of the second pass that was not read yet. */
+  /** Output of the second pass that has not been read yet. */
   readonly #unread: Buffer[] = [];
   readonly #hash = createHash("sha256");
   #sizeBytes = 0;

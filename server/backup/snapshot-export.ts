@@ -1,13 +1,13 @@
-// Makes an etcd snapshot out of a store's rows: which of our rows becomes which of etcd's.
+// Converts the store's rows to the buckets of an etcd snapshot.
 //
-//   events     -> key     a put's KeyValue as it is; of a delete's only the key
-//   leases     -> lease
-//   authUsers, authRoles  the messages as they are
-//   meta       -> meta    position in the log, how far history was given up
-//              -> auth    whether accounts count, and their revision
+//     events                -> key       a put's KeyValue unchanged; for a delete, only the key
+//     leases                -> lease
+//     authUsers, authRoles  -> the buckets of the same names, unchanged
+//     meta                  -> meta      consistent index, term and compact revision
+//                           -> auth      whether auth is enabled, and the auth revision
 //
-// What speaks of the cluster's members is left out: whoever restores the file makes a new cluster of it. So are versions:
-// without them every etcd from 3.5 on takes the file.
+// Membership is omitted, because a restore creates a new cluster. Version fields are omitted too, so that etcd 3.5 and
+// all later versions accept the file.
 import type { BucketsWriter } from "../bbolt/file-writer.ts";
 import { bucketNames, compactionRows, encodeChangeKey, encodeLease, encodeNumber, keyOnly } from "../bbolt/rows.ts";
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
@@ -19,7 +19,7 @@ import { revisionOfEventKey } from "../state/mvcc/revision.ts";
 import { decodeBatch } from "../storage/batch-codec.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
 
-/** What a dump must hold to be finished. */
+/** The tables that a dump must include to be exported. */
 export const exportedTables = [
   "meta",
   "events",
@@ -32,7 +32,7 @@ type ExportedTable = (typeof exportedTables)[number];
 
 export class SnapshotExporter {
   readonly #file: BucketsWriter;
-  /** Rows of the table `meta`. */
+  /** The rows of the `meta` table, kept until `finish`. */
   readonly #meta = new Map<ByteString, Uint8Array>();
 
   readonly #converters: { readonly [T in ExportedTable]: (key: Buffer, value: Buffer) => void } = {
@@ -55,13 +55,13 @@ export class SnapshotExporter {
     authRoles: (key, value) => this.#addAuthRow("authRoles", key, value),
   };
 
-  /** @param file Takes etcd's rows. */
+  /** @param file Receives the converted rows. */
   constructor(file: BucketsWriter) {
     this.#file = file;
   }
 
   /**
-   * Takes the next chunk of a dump.
+   * Converts the next chunk of a dump.
    * @throws CorruptRecordError
    */
   add(chunk: Buffer): void {
@@ -75,16 +75,16 @@ export class SnapshotExporter {
     this.#file.bucket(table).add(key, decodeCheckedRow(table, byteStringFrom(key), value));
   }
 
-  /** Adds what is only known once all rows were seen. */
+  /** Writes the `meta` and `auth` buckets. Call this after the last chunk. */
   finish(): void {
-    // A genuine file has all of them.
+    // etcd's own snapshots contain every bucket, even empty ones.
     for (const name of bucketNames) this.#file.bucket(name);
     const meta = { get: (_table: "meta", key: ByteString) => this.#meta.get(key) } as MetaReader;
     const { appliedIndex, appliedTerm, mvcc } = readPosition(meta);
     const { compactRevision, sweptRevision } = mvcc;
     const rows: [name: string, value: Buffer][] = [
       ["consistent_index", encodeNumber(appliedIndex)],
-      // Where rows are still to be removed, whoever starts from the file does it.
+      // If physical compaction is unfinished, the member that restores the file resumes it.
       ...compactionRows({
         scheduled: compactRevision > 0 ? compactRevision : undefined,
         finished: compactRevision > 0 && sweptRevision >= compactRevision ? compactRevision : undefined,

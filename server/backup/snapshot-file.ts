@@ -1,28 +1,28 @@
-// A snapshot that somebody hands us: is it whole, and if not, where is it not?
+// Verifies the integrity of a snapshot file and locates corruption.
 import { createHash } from "node:crypto";
 import { BboltReader, CorruptFileError, type ReadableFile } from "../bbolt/file-reader.ts";
 import type { Clock } from "../lib/clock.ts";
 
 const digestBytes = 32;
-/** A database consists of whole blocks of this size: what is left over is a digest. */
+/** The size of a database is a multiple of this, so a remainder of 32 bytes indicates a digest. */
 const blockBytes = 512;
 const readBytes = 1024 * 1024;
 
-/** Whether a digest follows the database. A copy of a member's own file has none. */
+/** Whether the file ends with a SHA-256 digest. A database copied from an etcd data directory does not. */
 export function hasDigest(file: ReadableFile): boolean {
   return file.sizeBytes() % blockBytes === digestBytes;
 }
 
 export interface CheckOptions {
-  /** Compare what there is with the digest behind it. */
+  /** Whether to verify the database against the digest at the end of the file. */
   readonly isCompared: boolean;
   readonly clock: Clock;
   readonly signal: AbortSignal;
 }
 
 /**
- * Reads the whole file, and returns the SHA-256 of the database in it.
- * @throws CorruptFileError, and what the signal was aborted with
+ * Reads the whole file and returns the SHA-256 of the database, excluding the digest.
+ * @throws CorruptFileError, or the signal's abort reason.
  */
 export async function digestOf(file: ReadableFile, { isCompared, clock, signal }: CheckOptions): Promise<Buffer> {
   const end = file.sizeBytes() - (hasDigest(file) ? digestBytes : 0);
@@ -41,7 +41,7 @@ export async function digestOf(file: ReadableFile, { isCompared, clock, signal }
   );
 }
 
-/** As near as it can be told: most changes leave a file that can still be read. */
+/** Describes where the file is corrupt, if possible. Most corruption leaves the page structure intact. */
 function locateCorruption(file: ReadableFile): string {
   try {
     const reader = new BboltReader(file);
@@ -50,5 +50,5 @@ function locateCorruption(file: ReadableFile): string {
     if (error instanceof CorruptFileError) return error.message;
     throw error;
   }
-  return "every page can be read, so a key, a value, unused space or the digest itself has changed";
+  return "the page structure is valid, so the corruption is in a key, a value, unused space or the digest itself";
 }

@@ -1,4 +1,4 @@
-// The way back: makes a store's rows out of a snapshot, ours or etcd's. See snapshot-export.ts for which becomes which.
+// Imports a snapshot written by Quorate or etcd into an empty store. See snapshot-export.ts for the mapping.
 import { type BboltReader, CorruptFileError, type FileRow } from "../bbolt/file-reader.ts";
 import { compactRevisionOf, decodeChangeKey, decodeLease, decodeNumber, readCompaction } from "../bbolt/rows.ts";
 import { byteStringFrom } from "../lib/byte-string.ts";
@@ -14,30 +14,32 @@ import { initialRevision, type Revision } from "../state/mvcc/revision.ts";
 import type { Backend } from "../storage/backend.ts";
 
 export interface ImportOptions {
-  /** How far the new store's revision is ahead of the snapshot's. */
+  /** The amount to add to the snapshot's revision (`--bump-revision`). */
   readonly bumpRevision: number;
-  /** Give up all history: clients that know it from elsewhere must not take what follows for its continuation. */
+  /**
+   * Whether to mark all history as compacted (`--mark-compacted`), so that watchers of the old cluster cannot resume.
+   */
   readonly isCompacted: boolean;
   readonly clock: Clock;
   readonly signal: AbortSignal;
 }
 
-/** What there is afterwards. */
+/** A summary of the imported state. */
 export interface ImportResult {
   readonly revision: number;
   readonly isAuthEnabled: boolean;
-  /** Alarms of the old cluster, which are left behind: their members are not in the new one. */
+  /** The number of alarms in the snapshot. They are not imported, because their members are not in the new cluster. */
   readonly alarmCount: number;
 }
 
-/** More than this does not wait for the disk. */
+/** Flush when the write buffer exceeds this size. */
 const bufferedBytesMax = 32 * 1024 * 1024;
-/** So many rows, and whoever waits for a signal gets his turn. */
+/** Yield to the event loop and check the abort signal after this many rows. */
 const turnRows = 2000;
 
 /**
- * Fills an empty store, as if nothing had been applied to it yet: its log begins with the new cluster.
- * @throws CorruptFileError StorageError, and what the signal was aborted with
+ * Fills an empty store from a snapshot. The applied index is 0, because the new cluster starts a new Raft log.
+ * @throws CorruptFileError, StorageError, or the signal's abort reason.
  */
 export async function importSnapshot(
   file: BboltReader,
@@ -58,7 +60,7 @@ export async function importSnapshot(
     mvcc: {
       currentRevision: revision,
       compactRevision: options.isCompacted ? revision : compactRevision,
-      // Where rows are left that compaction should have removed, they go when the member runs.
+      // The member resumes any unfinished physical compaction when it starts.
       sweptRevision: 0,
       sweptSub: 0,
     },
@@ -70,13 +72,13 @@ export async function importSnapshot(
 function importLeases(file: BboltReader, leases: LeaseStore): void {
   for (const row of file.rows("lease")) {
     const { id, ttlSeconds, remainingTtlSeconds } = decoded("lease", row, decodeLease);
-    if (leases.has(id)) throw corruptRow("lease", row, "the lease is there twice");
+    if (leases.has(id)) throw corruptRow("lease", row, "duplicate lease ID");
     leases.grant(id, ttlSeconds);
     if (remainingTtlSeconds > 0) leases.checkpoint(id, remainingTtlSeconds);
   }
 }
 
-/** Returns whether accounts count. */
+/** Imports users and roles, and returns whether auth is enabled. */
 function importAuth(file: BboltReader, backend: Backend): boolean {
   const auth = new AuthStore(backend);
   for (const row of file.rows("authRoles")) auth.setRole(decoded("authRoles", row, decodeRole));
@@ -91,7 +93,7 @@ function importAuth(file: BboltReader, backend: Backend): boolean {
   return isEnabled;
 }
 
-/** Returns the revision of the last change. */
+/** Imports the key history, and returns the revision of its last event. */
 async function importChanges(
   file: BboltReader,
   mvcc: MvccStore,
@@ -105,7 +107,7 @@ async function importChanges(
   for (const row of file.rows("key")) {
     const change = decodeChangeKey(row.key);
     if (change.main === last.main && change.sub === last.sub) {
-      throw corruptRow("key", row, "two changes have the same revision");
+      throw corruptRow("key", row, "duplicate revision");
     }
     last = change;
     importChange(history, change, row);
@@ -119,7 +121,7 @@ async function importChanges(
 
 function importChange(history: HistoryImporter, change: ReturnType<typeof decodeChangeKey>, row: FileRow): void {
   const keyValue = decoded("key", row, decodeKeyValue);
-  // What `etcdutl snapshot restore --bump-revision` leaves to say how far the revision is.
+  // Skip the placeholder row that `etcdutl snapshot restore --bump-revision` writes to record the revision.
   if (keyValue.key === "") return;
   if (change.isDelete) {
     history.delete(change, keyValue.key);
@@ -127,7 +129,7 @@ function importChange(history: HistoryImporter, change: ReturnType<typeof decode
   }
   const { modRevision, createRevision, version } = keyValue;
   if (modRevision !== change.main || createRevision < 1 || createRevision > modRevision || version < 1) {
-    throw corruptRow("key", row, `it holds version ${version} of revisions ${createRevision} to ${modRevision}`);
+    throw corruptRow("key", row, `inconsistent KeyValue: version ${version}, create revision ${createRevision}, mod revision ${modRevision}`);
   }
   history.put(change, keyValue);
 }

@@ -1,6 +1,7 @@
-// Snapshots in etcd's own format for whoever asks for one: the store at one moment, finished into a file by a thread, and sent
-// from there. The store's view is given up as soon as the file is there: a slow client holds disk, not pages of the store.
-// Without space for the file, the view stays open and is finished a second time, straight to the client.
+// Serves point-in-time snapshots in etcd's format. A worker thread exports the store to a spool file, which is then
+// streamed to the client. The store's read transaction ends as soon as the file is complete, so a slow client does not
+// prevent LMDB from reusing pages. Without disk space for the file, the transaction stays open and a second pass
+// streams directly to the client.
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { AbortError } from "../lib/abort.ts";
@@ -14,32 +15,35 @@ import { ExportError, ExportThread } from "./export-thread.ts";
 import { exportedTables } from "./snapshot-export.ts";
 
 export interface SnapshotsOptions {
-  /** A view of these tables, between two commands. */
+  /** Opens a view of the given tables at a command boundary. */
   readonly openDump: (tables: readonly TableName[]) => Promise<TableDump>;
-  /** Where the files are made, under names that nobody else draws. What a crash leaves there with the ending `.snapshot` goes at the next start. */
+  /**
+   * The directory for spool files, which get unique names. Any `.snapshot` file left by a crash is removed at the next
+   * start.
+   */
   readonly dir: string;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Snapshots that exist at the same time; 4 by default. Each takes a thread, and as much disk as it is large. */
+  /** Maximum number of concurrent snapshots. Each uses a thread and its own size in disk space. Default: 4. */
   readonly maxConcurrent?: number;
-  /** How long a client may take nothing; a minute by default. */
+  /** How long a client may go without reading before its snapshot is aborted. Default: 1 minute. */
   readonly sendTimeoutMs?: number;
 }
 
-/** One that is ready to be sent. */
+/** A snapshot that is ready to be sent. */
 export interface Snapshot {
-  /** Without the digest that follows. */
+  /** The file size, excluding the digest. */
   readonly sizeBytes: number;
   /**
-   * The file, and then 32 bytes of SHA-256 of it as a chunk of their own. Each is good until the next is asked for.
-   * @throws ReplicaError StateError AbortError
+   * Yields the file's contents, then its 32-byte SHA-256 as a separate chunk. Each chunk is valid only until the next
+   * is requested.
+   * @throws ReplicaError, StateError or AbortError
    */
   chunks(): AsyncIterable<Uint8Array>;
-  /** Gives it up, sent or not. Twice is fine. */
+  /** Releases the snapshot, whether or not it was sent. Idempotent. */
   close(): Promise<void>;
 }
 
-/** How much is read at once. */
 const chunkBytes = 256 * 1024;
 
 export class Snapshots {
@@ -52,8 +56,8 @@ export class Snapshots {
   }
 
   /**
-   * Makes a snapshot of what this member has now.
-   * @param signal Gives it up, also while it is sent.
+   * Takes a snapshot of this member's current state.
+   * @param signal Aborts the snapshot, including while it is being sent.
    * @throws ReplicaError `too-many-requests`, `stopped`
    * @throws StateError `corrupt`
    */
@@ -66,7 +70,7 @@ export class Snapshots {
       await addRows(thread, dump);
       const { sizeBytes, isSpooled } = await thread.finish();
       if (isSpooled) await closeDump();
-      logger.log("info", "made a snapshot for a client", {
+      logger.log("info", "created snapshot for client", {
         sizeBytes,
         isSpooled,
         tookMs: Math.round(clock.nowMs() - startedMs),
@@ -80,8 +84,7 @@ export class Snapshots {
   }
 
   /**
-   * The sum of what a snapshot would hold now, as etcd's RPC Hash has it. Counts as a snapshot while it is made, and takes
-   * no disk.
+   * Computes the hash of the current state for the Hash RPC. It counts toward `maxConcurrent`, but uses no disk space.
    * @throws ReplicaError `too-many-requests`, `stopped`
    * @throws StateError `corrupt`
    */
@@ -121,7 +124,7 @@ export class Snapshots {
       this.#open.delete(thread);
       await closeDump().catch((error: unknown) => {
         if (!this.#isClosed)
-          this.#options.logger.log("warn", "failed to close the snapshot's view of the store", {
+          this.#options.logger.log("warn", "failed to close the snapshot's read transaction", {
             error: String(error),
           });
       });
@@ -137,7 +140,7 @@ export class Snapshots {
     const { clock, logger, sendTimeoutMs = 60_000 } = this.#options;
     let timer: Timer | undefined;
     const onTimeout = (): void => {
-      logger.log("warn", "gave up sending a snapshot: the client takes nothing", { patienceMs: sendTimeoutMs });
+      logger.log("warn", "failed to send snapshot: the client stopped reading", { patienceMs: sendTimeoutMs });
       void close();
     };
     try {
@@ -153,16 +156,16 @@ export class Snapshots {
     }
   }
 
-  /** What the client hears of it. */
+  /** Maps an error to the one that is reported to the client. */
   #failureOf(error: unknown, signal: AbortSignal): unknown {
-    if (signal.aborted) return new AbortError("the client gave the snapshot up", { cause: error });
+    if (signal.aborted) return new AbortError("the client cancelled the snapshot", { cause: error });
     if (!(error instanceof ExportError || error instanceof StorageError)) return error;
     if (error.code === "gone") return new ReplicaError(this.#isClosed ? "stopped" : "timed-out", error.message);
-    this.#options.logger.log("error", "making a snapshot failed", { error: error.message });
+    this.#options.logger.log("error", "failed to create snapshot", { error: error.message });
     return error.code === "corrupt" ? new StateError("corrupt", error.message) : error;
   }
 
-  /** Ends all of them. */
+  /** Aborts all snapshots in progress. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.all([...this.#open].map((thread) => thread.close()));
@@ -170,7 +173,7 @@ export class Snapshots {
 }
 
 async function addRows(thread: ExportThread, dump: TableDump): Promise<void> {
-  // While one chunk is finished the next is read.
+  // Read the next chunk while the worker exports the previous one.
   let inFlight = Promise.resolve();
   for await (const chunk of dump.chunks()) {
     await inFlight;
@@ -181,7 +184,7 @@ async function addRows(thread: ExportThread, dump: TableDump): Promise<void> {
   await inFlight;
 }
 
-/** The part of the file that the thread has ready, followed by the digest if that completes the file. */
+/** Yields the output that the worker has ready, followed by the digest if the file is complete. */
 async function* readAvailable(thread: ExportThread): AsyncIterable<Uint8Array> {
   for (;;) {
     const { bytes, digest } = await thread.read(chunkBytes);
@@ -193,7 +196,7 @@ async function* readAvailable(thread: ExportThread): AsyncIterable<Uint8Array> {
   }
 }
 
-/** The second pass over the rows of a snapshot that was not spooled. It advances as fast as the client reads. */
+/** Runs the second pass for a snapshot that was not spooled, with backpressure from the client. */
 async function* exportAgain(thread: ExportThread, dump: TableDump): AsyncIterable<Uint8Array> {
   for await (const chunk of dump.chunks()) {
     await thread.addRows(chunk);

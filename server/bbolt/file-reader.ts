@@ -1,5 +1,5 @@
-// Reads a bbolt file: buckets, and the rows of each in order, with one page of each level in memory. Nothing that it says is
-// taken on trust: a page that cannot be what it should be ends the reading, with its number.
+// Reads the buckets and rows of a bbolt file in key order, one page at a time. The file is untrusted: every page is
+// validated, and errors include the page ID.
 import type { DiskFile } from "../lib/disk.ts";
 import {
   bucketFlag,
@@ -14,7 +14,7 @@ import {
   pageHeaderBytes,
 } from "./page-layout.ts";
 
-/** A file that may be read at any place. Fewer bytes than asked for mean that it ends there. */
+/** A random-access file. A short read means end of file. */
 export type ReadableFile = Pick<DiskFile, "read" | "sizeBytes">;
 
 export interface FileRow {
@@ -22,12 +22,12 @@ export interface FileRow {
   readonly value: Buffer;
 }
 
-/** The file is not what it should be. The message says where. */
+/** The file is corrupt or is not a bbolt database. The message includes the location. */
 export class CorruptFileError extends Error {
   override readonly name = "CorruptFileError";
 }
 
-/** A bucket is the page of its root, or so small that it lies in the row that names it. */
+/** A bucket: either the ID of its root page, or an inline leaf page stored in the parent's row. */
 type Bucket = { readonly root: number } | { readonly leaf: Buffer };
 
 interface Page {
@@ -49,7 +49,7 @@ export class BboltReader {
     const { pageBytes, pageCount, root } = this.#meta;
     if (pageCount * pageBytes > file.sizeBytes()) {
       throw new CorruptFileError(
-        `the file has ${file.sizeBytes()} bytes, and ${pageCount} pages of ${pageBytes} bytes should be in it`,
+        `truncated file: expected ${pageCount} pages of ${pageBytes} bytes, got ${file.sizeBytes()} bytes`,
       );
     }
     for (const { key, value } of this.#walk({ root }, bucketFlag)) {
@@ -57,19 +57,19 @@ export class BboltReader {
     }
   }
 
-  /** Bytes of all pages; a checksum, or room for more, may follow them. */
+  /** The size of all pages in bytes. The file may be longer because of a digest or preallocated space. */
   get sizeBytes(): number {
     return this.#meta.pageCount * this.#meta.pageBytes;
   }
 
-  /** Names of all buckets, in order. */
+  /** The names of all buckets, in byte order. */
   get bucketNames(): readonly string[] {
     return [...this.#buckets.keys()];
   }
 
   /**
-   * Rows of a bucket in the order of their keys; none where there is no such bucket. Each is good until the next is asked
-   * for.
+   * Iterates over a bucket's rows in key order. Yields nothing if the bucket does not exist. Each row is valid only
+   * until the next is requested.
    * @throws CorruptFileError
    */
   *rows(bucket: string): IterableIterator<FileRow> {
@@ -79,13 +79,13 @@ export class BboltReader {
 
   *#walk(bucket: Bucket, elementFlags: number): IterableIterator<FileRow> {
     const memory = { bytes: Buffer.alloc(this.#meta.pageBytes) };
-    // Pages that are still to be read, the next one last.
+    // A stack of the page IDs that remain to be read.
     const ahead: number[] = [];
     let page = "leaf" in bucket ? checkedPage(bucket.leaf, 0) : this.#readPage(bucket.root, memory);
     let last: Buffer | undefined;
     for (let pagesRead = 1; ; pagesRead++) {
-      // A page that is in a tree twice would make it endless.
-      if (pagesRead > this.#meta.pageCount) throw corruptPage(page.id, "the pages of a tree form a circle");
+      // Guard against cycles: a valid tree visits each page at most once.
+      if (pagesRead > this.#meta.pageCount) throw corruptPage(page.id, "the page tree contains a cycle");
       if (page.isLeaf) {
         for (let index = 0; index < page.count; index++) {
           const row = rowAt(page, index, elementFlags);
@@ -108,12 +108,12 @@ export class BboltReader {
 
   #readPage(id: number, memory: { bytes: Buffer }): Page {
     const { pageBytes, pageCount } = this.#meta;
-    if (id < 2 || id >= pageCount) throw new CorruptFileError(`there is no page ${id}, to which a tree leads`);
+    if (id < 2 || id >= pageCount) throw new CorruptFileError(`reference to page ${id}, which is out of range`);
     const first = this.#read(id, 1, memory);
     const pages = first.readUInt32LE(12) + 1;
-    if (id + pages > pageCount) throw corruptPage(id, `it would end behind the file's last page, ${pageCount - 1}`);
+    if (id + pages > pageCount) throw corruptPage(id, `overflow pages extend past the last page (${pageCount - 1})`);
     if (first.readUInt32LE(0) !== id || first.readUInt32LE(4) !== 0) {
-      throw corruptPage(id, `it says that it is page ${getUint64(first, 0)}`);
+      throw corruptPage(id, `header has the wrong page ID ${getUint64(first, 0)}`);
     }
     if (pages * pageBytes > memory.bytes.length) memory.bytes = Buffer.alloc(pages * pageBytes);
     return checkedPage(pages === 1 ? first : this.#read(id, pages, memory), id);
@@ -122,17 +122,17 @@ export class BboltReader {
   #read(id: number, pages: number, memory: { readonly bytes: Buffer }): Buffer {
     const { pageBytes } = this.#meta;
     const bytes = this.#file.read(id * pageBytes, pages * pageBytes, memory.bytes);
-    if (bytes.length < pages * pageBytes) throw corruptPage(id, "the file ends within it");
+    if (bytes.length < pages * pageBytes) throw corruptPage(id, "unexpected end of file");
     return bytes;
   }
 }
 
-/** The newer one of the two metas that is whole. */
+/** Returns the valid meta page with the highest transaction ID. */
 function readMeta(file: ReadableFile): Meta {
   const metas: Meta[] = [];
   const first = decodeMetaPage(file.read(0, pageBytesMin));
   if (first !== undefined) metas.push(first);
-  // Where the first one is damaged it is not known how large pages are.
+  // If the first meta page is corrupt, the page size is unknown, so try each possible size.
   for (let pageBytes = pageBytesMin; pageBytes <= pageBytesMax; pageBytes *= 2) {
     if (first !== undefined && first.pageBytes !== pageBytes) continue;
     const second = decodeMetaPage(file.read(pageBytes, pageBytesMin));
@@ -140,22 +140,22 @@ function readMeta(file: ReadableFile): Meta {
   }
   const meta = metas.sort((a, b) => b.transactionId - a.transactionId)[0];
   if (meta === undefined)
-    throw new CorruptFileError("neither of the first two pages says that this is an etcd database");
+    throw new CorruptFileError("not an etcd database: no valid meta page found");
   const { pageBytes } = meta;
   if (pageBytes < pageBytesMin || pageBytes > pageBytesMax || !Number.isInteger(Math.log2(pageBytes))) {
-    throw new CorruptFileError(`pages of ${pageBytes} bytes`);
+    throw new CorruptFileError(`invalid page size ${pageBytes}`);
   }
   return meta;
 }
 
-/** @param bytes The whole page. */
+/** Validates a page header. `bytes` is the whole page, including overflow pages. */
 function checkedPage(bytes: Buffer, id: number): Page {
   const flags = bytes.length < pageHeaderBytes ? 0 : bytes.readUInt16LE(8);
-  if (flags !== pageFlags.leaf && flags !== pageFlags.branch) throw corruptPage(id, "it is neither leaf nor branch");
+  if (flags !== pageFlags.leaf && flags !== pageFlags.branch) throw corruptPage(id, "not a leaf or branch page");
   const count = bytes.readUInt16LE(10);
   const isLeaf = flags === pageFlags.leaf;
   if (pageHeaderBytes + count * elementBytes > bytes.length || (count === 0 && !isLeaf)) {
-    throw corruptPage(id, `it cannot have ${count} elements`);
+    throw corruptPage(id, `invalid element count ${count}`);
   }
   return { id, bytes, count, isLeaf };
 }
@@ -169,13 +169,13 @@ function rowAt({ id, bytes, count }: Page, index: number, elementFlags: number):
     throw corruptPage(id, `element ${index} is ${elementFlags === bucketFlag ? "not a bucket" : "not a row"}`);
   }
   if (keyAt < pageHeaderBytes + count * elementBytes || valueAt === keyAt || end > bytes.length) {
-    throw corruptPage(id, `element ${index} lies outside of it`);
+    throw corruptPage(id, `element ${index} is out of bounds`);
   }
   return { key: bytes.subarray(keyAt, valueAt), value: bytes.subarray(valueAt, end) };
 }
 
 function bucketIn(name: Buffer, value: Buffer): Bucket {
-  if (value.length < bucketHeaderBytes) throw new CorruptFileError(`bucket ${name.toString("latin1")} has no root`);
+  if (value.length < bucketHeaderBytes) throw new CorruptFileError(`bucket ${name.toString("latin1")} has a truncated header`);
   const root = getUint64(value, 0);
   return root === 0 ? { leaf: Buffer.from(value.subarray(bucketHeaderBytes)) } : { root };
 }

@@ -1,5 +1,5 @@
-// Writes a bbolt file as one stream of pages: buckets with rows in order, in bounded memory. The first two pages are known
-// last, and go to the start of the file then.
+// Writes a bbolt file as a stream of pages, from sorted rows and in bounded memory. The two meta pages at the start of
+// the file are produced last.
 import {
   bucketHeaderBytes,
   encodeMetaPage,
@@ -12,17 +12,17 @@ import {
 import { type PageSink, TreeWriter } from "./tree-writer.ts";
 
 const metaPages = 2;
-/** A list of free pages that is there, and empty: whoever opens the file need not look for them in the whole tree. */
+/** The file has an empty freelist page, so that bbolt does not have to scan the whole tree to rebuild it on open. */
 const freelistPage = 2;
 
 export interface BucketWriter {
-  /** Adds a row whose key is greater than those before. The bytes are copied. */
+  /** Appends a row, copying its bytes. Keys must be added in strictly ascending order. */
   add(key: Uint8Array, value: Uint8Array): void;
 }
 
-/** Takes the rows of a database. */
+/** A sink for the rows of a database. */
 export interface BucketsWriter {
-  /** The bucket of this name, made at the first call. Several may be written to in turn. */
+  /** Returns the writer for a bucket, creating it on first use. Writes to different buckets may be interleaved. */
   bucket(name: string): BucketWriter;
 }
 
@@ -31,8 +31,8 @@ export class BboltWriter implements BucketsWriter {
   readonly #buckets = new Map<string, TreeWriter>();
 
   /**
-   * @param write Takes pages one after the other, the first for offset 2 * `pageBytes`. They are to be copied before it
-   *   returns.
+   * @param write Receives consecutive pages, starting at file offset 2 * `pageBytes`. It must copy them before
+   *   returning.
    */
   constructor(write: (pages: Buffer) => void, pageBytes = pageBytesDefault) {
     this.#sink = {
@@ -57,7 +57,7 @@ export class BboltWriter implements BucketsWriter {
     return writer;
   }
 
-  /** Writes what is left, and returns the first two pages. Nothing more may be written then. */
+  /** Writes the remaining pages, and returns the two meta pages as `head`. The writer must not be used afterwards. */
   finish(): { readonly head: Buffer; readonly sizeBytes: number } {
     const top = new TreeWriter(this.#sink, "buckets");
     const buckets = [...this.#buckets].map(([name, writer]) => ({ name: Buffer.from(name), root: writer.finish() }));
@@ -70,7 +70,7 @@ export class BboltWriter implements BucketsWriter {
     const root = top.finish();
     const pageCount = this.#sink.nextPage;
     const meta: Omit<Meta, "transactionId"> = { pageBytes, root, freelist: freelistPage, pageCount };
-    // The next transaction writes the page that its number says, which must be the one with the lower number here.
+    // bbolt writes a transaction's meta to page (txid % 2), so the next one must overwrite the older meta page.
     const head = [2, 1].map((transactionId, page) => encodeMetaPage(page, { ...meta, transactionId }));
     return { head: Buffer.concat(head), sizeBytes: pageCount * pageBytes };
   }

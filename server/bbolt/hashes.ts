@@ -1,4 +1,4 @@
-// What a file comes to: the sums that etcd's own tools print for it.
+// Computes the hashes that etcd reports for a database: `snapshot status`, `hashkv` and the Hash RPC.
 import { byteStringFrom } from "../lib/byte-string.ts";
 import { crc32c, joinCrc32c } from "../lib/crc32c.ts";
 import type { BboltReader, FileRow } from "./file-reader.ts";
@@ -6,11 +6,11 @@ import type { BucketsWriter, BucketWriter } from "./file-writer.ts";
 import { compactRevisionOf, decodeChangeKey, keyOfKeyValue, readCompaction } from "./rows.ts";
 
 export interface FileStatus {
-  /** Over all rows of all buckets; two members of a cluster have different ones. */
+  /** The CRC-32C of all rows in all buckets. It differs between members of a cluster. */
   readonly hash: number;
-  /** Of the last change; 0 when there is none. */
+  /** The revision of the last event, or 0 if there is none. */
   readonly revision: number;
-  /** Rows of all buckets. */
+  /** The total number of rows in all buckets. */
   readonly rowCount: number;
   readonly sizeBytes: number;
 }
@@ -33,21 +33,22 @@ export function statusOf(file: BboltReader): FileStatus {
 
 export interface KeyValueHash {
   readonly hash: number;
-  /** Up to which the hash covers the keys. */
+  /** The last revision that the hash covers. */
   readonly revision: number;
-  /** -1 when nothing was ever compacted. */
+  /** -1 if the store was never compacted. */
   readonly compactRevision: number;
 }
 
 /**
- * The hash of all changes up to a revision that compaction leaves, the same on all members. Takes memory for every key.
- * @param atRevision 0 for all.
+ * Computes HashKV: the hash of the uncompacted events up to a revision, which is equal on all members. Memory use is
+ * proportional to the number of keys.
+ * @param atRevision The last revision to include; 0 for the latest.
  * @throws CorruptFileError
  */
 export function keyValueHashOf(file: BboltReader, atRevision = 0): KeyValueHash {
   const compactRevision = compactRevisionOf(readCompaction(file)) ?? -1;
   const until = atRevision === 0 ? Number.POSITIVE_INFINITY : atRevision;
-  // Where the newest change of each key is, if the key is there after it.
+  // Maps each live key to the row key of its latest event.
   const newest = new Map<string, string>();
   let revision = Math.max(1, compactRevision);
   for (const row of file.rows("key")) {
@@ -70,10 +71,10 @@ export function keyValueHashOf(file: BboltReader, atRevision = 0): KeyValueHash 
   return { hash, revision: atRevision === 0 ? revision : atRevision, compactRevision };
 }
 
-/** How far a member is in its log says nothing of what it holds. */
+/** Rows that the Hash RPC ignores, because they describe the Raft log position rather than the data. */
 const positionRows = ["consistent_index", "term"];
 
-/** Sums rows up without keeping them: what etcd's RPC Hash answers for a database that has them. */
+/** Computes the result of etcd's Hash RPC for the rows that are written to it, without retaining them. */
 export class BucketHasher implements BucketsWriter {
   readonly #buckets = new Map<string, { hash: number; bytes: number }>();
 
@@ -89,7 +90,7 @@ export class BucketHasher implements BucketsWriter {
     };
   }
 
-  /** Over the buckets in the order of their names, whichever was written first. */
+  /** Combines the bucket hashes in name order, regardless of the order in which they were written. */
   total(): number {
     let total = 0;
     const names = [...this.#buckets.keys()].sort();

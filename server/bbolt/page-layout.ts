@@ -1,14 +1,17 @@
-// How bbolt lays out a file: pages of equal size, two of them metas, the rest leaves and branches of trees. All numbers are
-// little-endian.
+// The bbolt file format: fixed-size pages, of which the first two are meta pages and the rest are leaf, branch or
+// freelist pages. Integers are little-endian, and sizes below are in bytes.
 //
-//   page := id 8, flags 2, count 2, overflow 4, content; goes on over the next `overflow` pages, which have no header
-//   leaf element := flags 4, pos 4, key size 4, value size 4        branch element := pos 4, key size 4, page 8
-//   `pos` counts from the start of its element; keys and values lie behind all elements
-//   meta := magic 4, version 4, page size 4, flags 4, root 8, sequence 8, freelist 8, pages 8, txid 8, FNV-1a of these 8
+//     page           := id 8, flags 2, count 2, overflow 4, content
+//     leaf element   := flags 4, pos 4, key size 4, value size 4
+//     branch element := pos 4, key size 4, page 8
+//     meta           := magic 4, version 4, page size 4, flags 4, root 8, sequence 8, freelist 8, pages 8, txid 8, FNV-1a 8
+//
+// A page's content continues over `overflow` further pages, which have no header. Keys and values follow the array of
+// elements, and `pos` is relative to the start of its element.
 
 export const pageHeaderBytes = 16;
 export const elementBytes = 16;
-/** What the value of a bucket begins with: the page of its root 8, sequence 8. */
+/** The size of the header of a bucket's value: root page ID 8, sequence 8. */
 export const bucketHeaderBytes = 16;
 
 export const pageFlags = { branch: 1, leaf: 2, meta: 4, freelist: 16 } as const;
@@ -26,12 +29,12 @@ const checksumAt = 56;
 
 export interface Meta {
   readonly pageBytes: number;
-  /** Page of the top tree, whose rows are the buckets. */
+  /** The root page of the top-level tree, whose rows are the buckets. */
   readonly root: number;
   readonly freelist: number;
-  /** Pages of the file, the metas among them. */
+  /** The number of pages in the file, including the meta pages. */
   readonly pageCount: number;
-  /** Of two valid metas the one with the higher number counts. */
+  /** If both meta pages are valid, the one with the higher transaction ID is used. */
   readonly transactionId: number;
 }
 
@@ -48,12 +51,11 @@ export function putUint64(target: Buffer, value: number, at: number): void {
   target.writeUInt32LE(Math.floor(value / 0x1_0000_0000), at + 4);
 }
 
-/** What no number can hold comes out as more than any file has pages. */
+/** Values above 2^53 lose precision, but still fail every bounds check on page IDs. */
 export function getUint64(source: Buffer, at: number): number {
   return source.readUInt32LE(at) + source.readUInt32LE(at + 4) * 0x1_0000_0000;
 }
 
-/** A whole meta page. */
 export function encodeMetaPage(id: number, meta: Meta): Buffer {
   const page = Buffer.alloc(meta.pageBytes);
   putPageHeader(page, id, pageFlags.meta, 0, 0);
@@ -69,7 +71,7 @@ export function encodeMetaPage(id: number, meta: Meta): Buffer {
   return page;
 }
 
-/** The meta on a page; undefined when there is none, or a damaged one. */
+/** Decodes a meta page. Returns undefined if its magic number, version or checksum is wrong. */
 export function decodeMetaPage(page: Buffer): Meta | undefined {
   const body = page.subarray(pageHeaderBytes, pageHeaderBytes + metaBytes);
   if (body.length < metaBytes || body.readUInt32LE(0) !== magic || body.readUInt32LE(4) !== version) return undefined;

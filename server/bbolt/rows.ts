@@ -1,10 +1,10 @@
-// The rows of an etcd database, as far as we read or write them: which buckets there are, and what keys and values look like.
-// Numbers in keys are big-endian.
+// The parts of etcd's database schema that snapshots use: bucket names and the formats of keys and values. Integers in
+// keys are big-endian.
 import { putVarint, putVarint64, varint64BytesMax, varintBytesMax } from "../lib/wire-put.ts";
 import { WireReader } from "../lib/wire-reader.ts";
 import { type BboltReader, CorruptFileError } from "./file-reader.ts";
 
-/** All buckets. A genuine file has every one of them, be it empty. */
+/** All buckets. etcd's own snapshots contain every one of them, even if it is empty. */
 export const bucketNames = [
   "alarm",
   "auth",
@@ -18,10 +18,10 @@ export const bucketNames = [
   "meta",
 ] as const;
 
-/** Where a change stands: key of a row of the bucket `key`. */
+/** A decoded key of the `key` bucket: the revision of an event, and its tombstone flag. */
 export interface ChangeKey {
   readonly main: number;
-  /** Position of the change in its transaction. */
+  /** The sub-revision: the event's position within its transaction. */
   readonly sub: number;
   readonly isDelete: boolean;
 }
@@ -30,10 +30,10 @@ const putKeyBytes = 17;
 const deleteKeyBytes = 18;
 const underscore = 0x5f;
 const deleteMark = 0x74;
-/** Beyond it a revision is no revision: a store that counts a million a second gets there in nine years. */
+/** The largest supported revision. At a million writes per second, reaching it takes nine years. */
 const revisionMax = 2 ** 48 - 1;
 
-/** main 8, `_`, sub 8, and `t` behind a delete. */
+/** Encodes the main revision (8 bytes), `_` and the sub-revision (8 bytes), followed by `t` for a tombstone. */
 export function encodeChangeKey({ main, sub, isDelete }: ChangeKey): Buffer {
   const key = Buffer.allocUnsafe(isDelete ? deleteKeyBytes : putKeyBytes);
   putUint64(key, main, 0);
@@ -47,10 +47,10 @@ export function encodeChangeKey({ main, sub, isDelete }: ChangeKey): Buffer {
 export function decodeChangeKey(key: Buffer): ChangeKey {
   const isDelete = key.length === deleteKeyBytes && key[putKeyBytes] === deleteMark;
   if ((key.length !== putKeyBytes && !isDelete) || key[8] !== underscore) {
-    throw new CorruptFileError(`bucket key: ${key.toString("hex", 0, 32)} is no revision`);
+    throw new CorruptFileError(`bucket key: invalid revision key ${key.toString("hex", 0, 32)}`);
   }
   const [main, sub] = [getUint64(key, 0), getUint64(key, 9)];
-  if (main > revisionMax || sub > 0xffff_ffff) throw new CorruptFileError(`bucket key: revision ${main}, ${sub}`);
+  if (main > revisionMax || sub > 0xffff_ffff) throw new CorruptFileError(`bucket key: revision ${main}.${sub} is out of range`);
   return { main, sub, isDelete };
 }
 
@@ -63,7 +63,7 @@ function getUint64(source: Buffer, at: number): number {
   return source.readUInt32BE(at) * 0x1_0000_0000 + source.readUInt32BE(at + 4);
 }
 
-/** A number as a value of the buckets `meta` and `auth`. */
+/** Encodes an integer value of the `meta` or `auth` bucket. */
 export function encodeNumber(value: number): Buffer {
   const bytes = Buffer.alloc(8);
   putUint64(bytes, value, 0);
@@ -73,11 +73,11 @@ export function encodeNumber(value: number): Buffer {
 /** @throws CorruptFileError */
 export function decodeNumber(value: Buffer): number {
   const number = value.length === 8 ? getUint64(value, 0) : Number.NaN;
-  if (!Number.isSafeInteger(number)) throw new CorruptFileError(`${value.toString("hex", 0, 32)} is no number`);
+  if (!Number.isSafeInteger(number)) throw new CorruptFileError(`invalid 64-bit integer ${value.toString("hex", 0, 32)}`);
   return number;
 }
 
-/** How far a store's history was given up, and its rows removed; undefined where that never happened. */
+/** The revisions of the last scheduled and the last finished compaction; undefined if there was none. */
 export interface Compaction {
   readonly scheduled: number | undefined;
   readonly finished: number | undefined;
@@ -85,7 +85,7 @@ export interface Compaction {
 
 const compactionKeys = { scheduled: "scheduledCompactRev", finished: "finishedCompactRev" } as const;
 
-/** Rows of the bucket `meta`. */
+/** Encodes the compaction state as rows of the `meta` bucket. */
 export function compactionRows(compaction: Compaction): [name: string, value: Buffer][] {
   const rows: [string, Buffer][] = [];
   for (const name of ["finished", "scheduled"] as const) {
@@ -109,7 +109,7 @@ export function readCompaction(file: BboltReader): Compaction {
   };
 }
 
-/** The revision below which history is given up; undefined where none is. */
+/** Returns the compact revision, or undefined if the store was never compacted. */
 export function compactRevisionOf({ scheduled, finished }: Compaction): number | undefined {
   if (scheduled === undefined || finished === undefined) return scheduled ?? finished;
   return Math.max(scheduled, finished);
@@ -118,11 +118,11 @@ export function compactRevisionOf({ scheduled, finished }: Compaction): number |
 export interface LeaseRow {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** 0 for all of it. */
+  /** 0 means the full TTL. */
   readonly remainingTtlSeconds: number;
 }
 
-/** A row of the bucket `lease`. */
+/** Encodes a row of the `lease` bucket. */
 export function encodeLease({ id, ttlSeconds, remainingTtlSeconds }: LeaseRow): {
   readonly key: Buffer;
   readonly value: Buffer;
@@ -158,14 +158,14 @@ export function decodeLease(value: Buffer): LeaseRow {
   return { id, ttlSeconds, remainingTtlSeconds };
 }
 
-/** The key that a KeyValue in wire form is about; undefined where it names none. */
+/** Returns the key of an encoded KeyValue, or undefined if it has none. */
 export function keyOfKeyValue(keyValue: Buffer): Buffer | undefined {
   if (keyValue[0] !== 0x0a) return undefined;
   const reader = new WireReader(keyValue, 1);
   return reader.readBytes();
 }
 
-/** A KeyValue with nothing but its key, which is what the row of a delete holds. */
+/** Truncates an encoded KeyValue to its key field, which is what etcd stores for a tombstone. */
 export function keyOnly(keyValue: Buffer): Buffer {
   const reader = new WireReader(keyValue, 1);
   reader.readBytes();

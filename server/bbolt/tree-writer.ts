@@ -1,18 +1,18 @@
-// Packs rows that come in order into the pages of a tree, from the leaves up, each page full before the next begins. It keeps
-// one page of every level, so that a tree of any size takes the same memory.
+// Bulk-loads a B+tree from sorted rows, bottom-up, filling each page before starting the next. It buffers at most two
+// pages per level, so memory use barely depends on the size of the tree.
 import { bucketFlag, elementBytes, pageFlags, pageHeaderBytes, putPageHeader, putUint64 } from "./page-layout.ts";
 
-/** Where pages go. They are given their numbers in the order of writing. */
+/** Receives pages. Page IDs are assigned in write order. */
 export interface PageSink {
   readonly pageBytes: number;
-  /** The number that the next page gets. */
+  /** The ID of the next page. */
   readonly nextPage: number;
-  /** Takes whole pages, to be copied before this returns. */
+  /** Writes whole pages. The implementation must copy them before returning. */
   write(pages: Buffer): void;
 }
 
 interface Child {
-  /** First key on the page. */
+  /** The first key of the child page. */
   readonly key: Uint8Array;
   readonly page: number;
 }
@@ -21,11 +21,11 @@ export class TreeWriter {
   readonly #sink: PageSink;
   readonly #branches: BranchLevel;
   readonly #page: Buffer;
-  /** Keys and values of the page that is being filled, one behind the other. */
+  /** The concatenated keys and values of the current leaf. */
   readonly #content: Buffer;
   #contentBytes = 0;
   readonly #sizes: number[] = [];
-  /** Flags of all elements: a tree holds buckets or rows. */
+  /** The flags of every leaf element. A tree holds either only buckets or only rows. */
   readonly #elementFlags: number;
 
   constructor(sink: PageSink, holds: "rows" | "buckets" = "rows") {
@@ -36,7 +36,7 @@ export class TreeWriter {
     this.#elementFlags = holds === "buckets" ? bucketFlag : 0;
   }
 
-  /** Adds a row whose key is greater than those before. The bytes are copied. */
+  /** Appends a row, copying its bytes. Keys must be added in strictly ascending order. */
   add(key: Uint8Array, value: Uint8Array): void {
     const rowBytes = elementBytes + key.length + value.length;
     const usedBytes = pageHeaderBytes + (this.#sizes.length / 2) * elementBytes + this.#contentBytes;
@@ -53,13 +53,13 @@ export class TreeWriter {
     this.#sizes.push(key.length, value.length);
   }
 
-  /** Writes what is left and returns the page of the tree's root. */
+  /** Writes the remaining pages and returns the ID of the root page. */
   finish(): number {
     this.#writeLeaf();
     return this.#branches.finish() ?? this.#writePage(0);
   }
 
-  /** Writes the leaf that is being filled, if there is anything in it. */
+  /** Writes the current leaf, unless it is empty. */
   #writeLeaf(): void {
     const sizes = this.#sizes;
     if (sizes.length === 0) return;
@@ -93,7 +93,7 @@ export class TreeWriter {
     page.writeUInt32LE(valueBytes, at + 12);
   }
 
-  /** A row that no page holds is a leaf of its own, over several. */
+  /** Writes a row that exceeds the page size as a separate leaf with overflow pages. */
   #writeLargeRow(key: Uint8Array, value: Uint8Array): void {
     const { pageBytes, nextPage } = this.#sink;
     const contentAt = pageHeaderBytes + elementBytes;
@@ -112,8 +112,8 @@ function pagesFor(contentBytes: number, pageBytes: number): Buffer {
 }
 
 /**
- * One level of branch pages. Each must have two children or more, also the last one. So a full page is held back until the
- * next has two, and gives it one of its own where it would not get there.
+ * One level of branch pages. bbolt requires at least two children per branch page, including the last one. A full page
+ * is therefore held back until the next has two children, so that they can be rebalanced at the end.
  */
 class BranchLevel {
   readonly #sink: PageSink;
@@ -128,7 +128,7 @@ class BranchLevel {
 
   add(child: Child): void {
     const childBytes = elementBytes + child.key.length;
-    // Two children stay together, whatever room their keys take.
+    // Always keep at least two children on a page, even if their keys need overflow pages.
     if (this.#open.length >= 2 && this.#openBytes + childBytes > this.#sink.pageBytes) {
       this.#held = this.#open;
       this.#open = [];
@@ -142,11 +142,11 @@ class BranchLevel {
     }
   }
 
-  /** The root of everything that was added; undefined when nothing was. */
+  /** Writes the remaining pages. Returns the ID of the root page, or undefined if no child was added. */
   finish(): number | undefined {
     const [held, open] = [this.#held, this.#open];
     if (held.length > 0) {
-      // The open page has one child here.
+      // The open page has only one child, so borrow one from the held page or merge into it.
       if (held.length > 2) open.unshift(held.pop() as Child);
       else held.push(open.pop() as Child);
     }

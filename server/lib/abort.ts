@@ -1,4 +1,4 @@
-// Cancellation, as Node's own APIs do it: an error named AbortError.
+// Cancellation errors. Like Node's own APIs, they are identified by the name "AbortError".
 
 export class AbortError extends Error {
   override readonly name = "AbortError";
@@ -8,7 +8,9 @@ export class AbortError extends Error {
   }
 }
 
-/** Whether an error says that somebody cancelled; other libraries have classes of their own with this name. */
+/**
+ * Whether `error` reports a cancellation. Checks the name, because other libraries have their own AbortError classes.
+ */
 export function isAbortError(error: unknown): boolean {
   return error instanceof Error && error.name === "AbortError";
 }

@@ -1,5 +1,5 @@
-// The one way to state an invariant. A broken invariant means that this process no longer knows what is true, so it stops.
-// That does not depend on where the error is thrown to: a catch block that handles it cannot keep the member running.
+// Invariant checks. After a violation the member's state cannot be trusted, so it stops. Listeners are notified when
+// the error is constructed, so a catch block cannot keep the member running.
 
 const listeners = new Set<(error: InvariantError) => void>();
 
@@ -9,7 +9,7 @@ export function onBrokenInvariant(listener: (error: InvariantError) => void): ()
   return () => void listeners.delete(listener);
 }
 
-/** A broken invariant: a bug of ours or damaged memory, never bad input and never an operating error. */
+/** An invariant violation, caused by a bug or memory corruption. Never used for invalid input or operational errors. */
 export class InvariantError extends Error {
   override readonly name = "InvariantError";
 
@@ -19,17 +19,17 @@ export class InvariantError extends Error {
   }
 }
 
-/** Throws {@link InvariantError} unless `condition` holds. `message` says what was expected, with the numbers. */
+/** Throws {@link InvariantError} unless `condition` is true. `message` should include the offending values. */
 export function assert(condition: boolean, message: string | (() => string)): asserts condition {
   if (!condition) throw new InvariantError(typeof message === "string" ? message : message());
 }
 
-/** Closes a switch over a union: the compiler refuses a forgotten case, the process stops on a value from outside. */
+/** Exhaustiveness check for a switch over a union: a missing case is a compile error, an unknown value throws. */
 export function assertNever(value: never, what: string): never {
   throw new InvariantError(`unexpected ${what}: ${JSON.stringify(value)}`);
 }
 
-/** Revisions, indexes and terms are numbers; beyond 2^53 they would silently lose digits. */
+/** Asserts that a revision, index or term is a non-negative integer that a number represents exactly (below 2^53). */
 export function assertSafeInteger(value: number, what: string): void {
   if (!Number.isSafeInteger(value) || value < 0) throw new InvariantError(`${what} is not a safe integer: ${value}`);
 }

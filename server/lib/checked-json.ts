@@ -1,19 +1,19 @@
-// Small files of JSON that are replaced whole and durably, and carry a checksum: a digit that changed in one of them
-// would be believed otherwise. A crash leaves the old file or the new one.
+// Small JSON files with a checksum, which detects corruption that still parses as JSON. Files are replaced atomically
+// and durably: a crash leaves either the old or the new version.
 import { crc32 } from "./crc32.ts";
 import type { Disk } from "./disk.ts";
 
-/** @throws Error when the file is not to the letter what was written. */
+/** @throws Error if the file is not byte for byte what {@link writeCheckedJson} wrote. */
 export function readCheckedJson(disk: Disk, path: string): object {
   const file = disk.open(path, "existing");
   const text = file.read(0, file.sizeBytes()).toString("utf8");
   void file.close();
   const { checksum: _, ...content } = JSON.parse(text) as { readonly checksum?: string };
-  if (textOf(content) !== text) throw new Error("its checksum does not match");
+  if (textOf(content) !== text) throw new Error("checksum mismatch");
   return content;
 }
 
-/** Replaces `path`, a file in `dir`. Resolves once it survives a loss of power. */
+/** Atomically replaces the file `path` in `dir`. Resolves after the file and the directory are fsynced. */
 export async function writeCheckedJson(disk: Disk, dir: string, path: string, content: object): Promise<void> {
   const temporary = `${path}.tmp`;
   disk.remove(temporary);

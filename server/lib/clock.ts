@@ -1,18 +1,18 @@
-// The door through which time comes in. Tests and the simulator hand in a clock of their own; system-clock.ts is the
-// real one. Nothing else in server/ reads the time or sets a timer.
+// The clock interface. Server code reads the time and sets timers only through it, so that tests and the simulator can
+// inject their own. The real implementation is in system-clock.ts.
 
-/** A pending timer. Cancelling twice, or after it fired, is fine. */
+/** A pending timer. `cancel` is idempotent and may be called after the timer has fired. */
 export interface Timer {
   cancel(): void;
 }
 
 export interface Clock {
-  /** Milliseconds on a clock that never goes back and does not follow the wall clock. Fractions are allowed. */
+  /** Monotonic time in milliseconds, possibly fractional. */
   nowMs(): number;
-  /** Milliseconds since 1970, for log lines and ids. It may jump; nothing that must be correct may depend on it. */
+  /** Unix time in milliseconds, for logs and IDs. It may jump, so correctness must not depend on it. */
   wallMs(): number;
-  /** Calls `callback` once, not before `delayMs` has passed. */
+  /** Calls `callback` once, after at least `delayMs`. */
   setTimer(delayMs: number, callback: () => void): Timer;
-  /** Calls `callback` on a later turn of the event loop, after the input that is ready now was handled. */
+  /** Calls `callback` in a later event loop iteration, after pending I/O has been handled (like `setImmediate`). */
   nextTurn(callback: () => void): void;
 }

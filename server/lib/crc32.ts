@@ -1,5 +1,5 @@
-// CRC-32 (ISO-HDLC, the one of zlib) over bytes. Every record on disk carries one: neither the file system nor LMDB
-// detects a flipped bit. Short inputs are done here, since a call into zlib costs more than the work.
+// CRC-32 (ISO-HDLC, as in zlib). Every record on disk has one, because neither the file system nor LMDB detects bit
+// flips. Short inputs are hashed in JavaScript, where the overhead of calling zlib would dominate.
 import { crc32 as zlibCrc32 } from "node:zlib";
 
 const nativeFromBytes = 128;
@@ -25,7 +25,7 @@ for (let slice = 1; slice < 4; slice++) {
 }
 const [table0, table1, table2, table3] = tables;
 
-/** Checksum of bytes [start, end). `seed` is the checksum of what came before, to go on from there. */
+/** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
   if (end - start >= nativeFromBytes) {
     return zlibCrc32(end - start === bytes.length ? bytes : bytes.subarray(start, end), seed);
@@ -49,12 +49,12 @@ export function crc32(bytes: Uint8Array, start = 0, end: number = bytes.length, 
 }
 
 /**
- * What {@link crc32} gives for any bytes that end with their own checksum, least significant byte first (RFC 1952,
- * section 8): a way to check them without taking them apart.
+ * The {@link crc32} of any data followed by its own checksum in little-endian order (RFC 1952, section 8). Comparing
+ * against it verifies a record without parsing it.
  */
 export const crc32Residue = 0x2144df1c;
 
-/** Checksum of a byte string, going on from `seed`. */
+/** Returns the checksum of a byte string, continuing from `seed`. */
 export function crc32OfByteString(text: string, seed = 0): number {
   let c = ~seed;
   for (let at = 0; at < text.length; at++) {

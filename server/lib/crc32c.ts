@@ -1,4 +1,4 @@
-// CRC-32C (Castagnoli), the one that etcd makes its hashes with. Eight bytes at a time: a snapshot's status reads every row.
+// CRC-32C (Castagnoli), which etcd uses for its hashes. Uses slicing-by-8, because `snapshot status` hashes every row.
 
 const polynomial = 0x82f63b78;
 
@@ -26,7 +26,7 @@ const [table0, table1, table2, table3, table4, table5, table6, table7] = tables 
   Uint32Array,
 ];
 
-/** Checksum of bytes [start, end). `seed` is the checksum of what came before, to go on from there. */
+/** Returns the checksum of the bytes in [start, end). Pass a previous checksum as `seed` to continue it. */
 export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length, seed = 0): number {
   let c = ~seed;
   let at = start;
@@ -50,10 +50,10 @@ export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length,
   return ~c >>> 0;
 }
 
-/** The checksum of two stretches of bytes one finished the other, from the checksum of each and the length of the second. */
+/** Returns the checksum of two concatenated byte sequences, given their checksums and the length of the second. */
 export function joinCrc32c(first: number, second: number, secondBytes: number): number {
-  // What follows shifts the first checksum by a zero bit each. That is linear, so a matrix does it, and its squares do it for
-  // twice as many bits.
+  // Advance the first checksum by one zero bit for each bit of the second sequence. That step is linear over GF(2), so
+  // it can be expressed as a matrix and applied by repeated squaring.
   let shift = Uint32Array.from({ length: 32 }, (_, bit) => (bit === 0 ? polynomial : 2 ** (bit - 1)));
   let shifted = first;
   for (let bits = secondBytes * 8; bits > 0; bits = Math.floor(bits / 2)) {

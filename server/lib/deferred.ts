@@ -1,4 +1,4 @@
-// A promise together with its two ends. (Promise.withResolvers is not in Node 20.)
+// Equivalent of `Promise.withResolvers`, which Node 20 lacks.
 
 export interface Deferred<T> {
   readonly promise: Promise<T>;

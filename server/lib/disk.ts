@@ -1,46 +1,49 @@
-// The door to files. system-disk.ts is the real one; the simulator hands in a disk that loses what was not synced.
+// The file system interface. The real implementation is in system-disk.ts; the simulator injects one that loses
+// unsynced writes on a crash.
 //
-// What is done once, at start or at a change of files, is synchronous; what happens while requests wait is not.
+// Operations that are needed only at startup or on file rotation are synchronous. Writes and fsyncs are asynchronous.
 
 export interface DiskFile {
   /**
-   * Writes bytes so that they survive a loss of power once the promise resolves. On an error it is unknown what of
-   * them is on disk; the caller must not try again on the same file.
+   * Writes bytes that are durable once the promise resolves. After an error the file's contents are unknown, and the
+   * caller must not retry on the same file.
    */
   writeDurably(bytes: Uint8Array, offset: number): Promise<void>;
   /** Writes bytes that are durable only after a later {@link DiskFile.sync}. */
   write(bytes: Uint8Array, offset: number): Promise<void>;
   sync(): Promise<void>;
   /**
-   * Up to `length` bytes from `offset`; fewer where the file ends.
-   * @param memory Where they go, if they fit: for whoever reads much and needs one chunk at a time.
+   * Reads up to `length` bytes at `offset`. Returns fewer only at the end of the file.
+   * @param memory A buffer to read into if it is large enough, which avoids an allocation per read.
    */
   read(offset: number, length: number, memory?: Buffer): Buffer;
   sizeBytes(): number;
-  /** Nothing more will be written. From now on the file, which is at `path`, takes a descriptor only while it is read. */
+  /**
+   * Marks the file, now at `path`, as read-only. From then on it holds a file descriptor only while it is being read.
+   */
   retire(path: string): void;
   close(): Promise<void>;
 }
 
 export interface Disk {
-  /** Makes a dir and those above it. Fine when it exists. */
+  /** Creates a directory and its parents, like `mkdir -p`. */
   makeDir(path: string): void;
-  /** Names in a dir, sorted. */
+  /** Returns the sorted names of a directory's entries. */
   list(dir: string): string[];
-  /** Opens a file for reading and writing. `create` makes a new one, and fails when there is one. */
+  /** Opens a file for reading and writing. Mode `create` fails if the file already exists. */
   open(path: string, mode: "existing" | "create"): DiskFile;
   /** Replaces `to` if it exists. Durable after {@link Disk.syncDir}. */
   rename(from: string, to: string): void;
   remove(path: string): void;
-  /** Makes names in a dir durable: files that were made, renamed or removed in it. */
+  /** Fsyncs a directory, which makes file creations, renames and removals in it durable. */
   syncDir(path: string): Promise<void>;
-  /** Bytes that may still be written to the file system that holds `path`. */
+  /** Returns the available space, in bytes, of the file system that contains `path`. */
   freeBytes(path: string): number;
-  /** The size of that file system in bytes. */
+  /** Returns the size, in bytes, of the file system that contains `path`. */
   totalBytes(path: string): number;
 }
 
-/** Whether an error of the file system says that there is no room: the disk, a quota, or a limit on the file's size. */
+/** Whether a file system error means a full disk, an exceeded quota or an exceeded file size limit. */
 export function isNoSpaceError(error: unknown): boolean {
   const code = (error as { code?: unknown } | undefined)?.code;
   return code === "ENOSPC" || code === "EDQUOT" || code === "EFBIG";

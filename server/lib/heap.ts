@@ -1,4 +1,4 @@
-// A binary min-heap whose items can be moved and removed: each item keeps its place in a field of the heap's own.
+// A binary min-heap that tracks the position of each item, so that items can be reprioritized and removed.
 
 interface Slot<T> {
   readonly item: T;
@@ -13,7 +13,7 @@ export class Heap<T> {
     return this.#slots.length;
   }
 
-  /** The item of the lowest rank, and that rank. */
+  /** Returns the item with the lowest rank without removing it. */
   peek(): { readonly item: T; readonly rank: number } | undefined {
     return this.#slots[0];
   }
@@ -27,7 +27,7 @@ export class Heap<T> {
     return position === undefined ? undefined : this.#slots[position]?.rank;
   }
 
-  /** Adds an item, or moves it to another rank. */
+  /** Inserts an item, or updates its rank if it is already present. */
   set(item: T, rank: number): void {
     const position = this.#positions.get(item);
     if (position === undefined) {

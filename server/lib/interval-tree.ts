@@ -1,17 +1,17 @@
-// Intervals of byte strings, each with a value, and the question which of them contain a key. A treap ordered by
-// start, in which every node knows the furthest end below it, so that a search passes over whole subtrees.
-// Insert, delete and search take logarithmic time on average, plus the answers found.
+// An interval tree over byte strings, for finding the intervals that contain a key. It is a treap ordered by interval
+// start; each node stores the maximum end in its subtree, so that searches can skip subtrees. Insert, delete and search
+// take expected logarithmic time, plus the number of matches.
 import type { ByteString } from "./byte-string.ts";
 
 interface Node<V> {
   readonly from: ByteString;
-  /** First key not contained; undefined for no end. */
+  /** Exclusive end; undefined if unbounded. */
   readonly to: ByteString | undefined;
   readonly value: V;
   readonly priority: number;
   left: Node<V> | undefined;
   right: Node<V> | undefined;
-  /** Furthest end in this subtree; undefined for none, which is beyond all. */
+  /** Maximum end in this subtree; undefined if unbounded. */
   maxTo: ByteString | undefined;
 }
 
@@ -26,7 +26,7 @@ export class IntervalTree<V> {
     return this.#size;
   }
 
-  /** Adds [from, to). One interval may be there once only. */
+  /** Inserts [from, to), which must not be present. */
   insert(from: ByteString, to: ByteString | undefined, value: V): void {
     const node: Node<V> = { from, to, value, priority: this.#priority(), left: undefined, right: undefined, maxTo: to };
     const [left, right] = split(this.#root, from, to);
@@ -34,7 +34,7 @@ export class IntervalTree<V> {
     this.#size++;
   }
 
-  /** Removes [from, to), which is there. */
+  /** Removes [from, to), which must be present. */
   delete(from: ByteString, to: ByteString | undefined): void {
     this.#root = remove(this.#root, from, to);
     this.#size--;
@@ -55,14 +55,14 @@ export class IntervalTree<V> {
     visitNode(this.#root, key, visit);
   }
 
-  // The shape of the tree needs chance, not secrecy; a fixed sequence keeps runs repeatable.
+  // Priorities need not be unpredictable, and a fixed pseudorandom sequence keeps runs reproducible.
   #priority(): number {
     this.#seed = (Math.imul(this.#seed, 1664525) + 1013904223) >>> 0;
     return this.#seed;
   }
 }
 
-/** An end of undefined is finished every other. */
+/** An undefined end is unbounded. */
 function isEndAfter(end: ByteString | undefined, key: ByteString): boolean {
   return end === undefined || end > key;
 }
@@ -93,7 +93,7 @@ function update<V>(node: Node<V>): Node<V> {
   return node;
 }
 
-/** Parts a subtree into what lies before an interval and what does not. */
+/** Splits a subtree into the nodes that sort before the given interval and the rest. */
 function split<V>(node: Subtree<V>, from: ByteString, to: ByteString | undefined): [Subtree<V>, Subtree<V>] {
   if (node === undefined) return [undefined, undefined];
   if (compare(node.from, node.to, from, to) < 0) {
@@ -129,7 +129,7 @@ function remove<V>(node: Subtree<V>, from: ByteString, to: ByteString | undefine
 function visitNode<V>(node: Subtree<V>, key: ByteString, visit: (value: V) => void): void {
   if (node === undefined || !isEndAfter(node.maxTo, key)) return;
   visitNode(node.left, key, visit);
-  // Everything to the right starts at or finished this node.
+  // Every interval in the right subtree starts at or after this one.
   if (node.from > key) return;
   if (isEndAfter(node.to, key)) visit(node.value);
   visitNode(node.right, key, visit);

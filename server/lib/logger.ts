@@ -1,11 +1,12 @@
-// What the floors below cli/ know of logging. system-logger.ts writes the lines.
+// The logging interface of the server. The implementation is in system-logger.ts.
 
+/** The severity of a log entry, from lowest to highest. */
 export type LogLevel = "debug" | "info" | "warn" | "error" | "fatal";
 
-/** Order of severity, for comparing levels. */
+/** Numeric severity of each level, for comparisons. */
 export const logLevelRank: { readonly [L in LogLevel]: number } = { debug: 0, info: 1, warn: 2, error: 3, fatal: 4 };
 
-/** The least level that is logged. It can be changed while the program runs. */
+/** The minimum log level, which can be changed at run time. */
 export class MutableLogLevel {
   #level: LogLevel;
 
@@ -17,7 +18,7 @@ export class MutableLogLevel {
     return this.#level;
   }
 
-  /** False when there is no such level; nothing has changed then. */
+  /** Sets the level. Returns false and changes nothing if `level` is not a valid level name. */
   set(level: string): boolean {
     if (!Object.hasOwn(logLevelRank, level)) return false;
     this.#level = level as LogLevel;
@@ -25,12 +26,14 @@ export class MutableLogLevel {
   }
 }
 
-/** Values that go into a line beside the message. A bigint is printed in decimal. */
+/** Structured fields of a log entry, by name. The built-in logger prints a bigint in decimal. */
 export type LogFields = { readonly [key: string]: unknown };
 
+/** A structured logger. */
 export interface Logger {
+  /** Writes one entry. Must not throw. */
   log(level: LogLevel, message: string, fields?: LogFields): void;
-  /** A logger whose lines name `caller` as their source, `dir/file` without ending. */
+  /** Returns a logger whose entries have `caller` as their source, in the form `module/file` without an extension. */
   child(caller: string): Logger;
 }
 

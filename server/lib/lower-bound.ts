@@ -1,7 +1,7 @@
-// Searching sorted lists.
+// Binary search over sorted byte strings.
 import type { ByteString } from "./byte-string.ts";
 
-/** Index of the first key that is not below `key` in a sorted list; its length when there is none. */
+/** Returns the index of the first element >= `key`, or `sorted.length` if there is none. */
 export function lowerBound(sorted: readonly ByteString[], key: ByteString): number {
   let low = 0;
   let high = sorted.length;

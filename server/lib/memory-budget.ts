@@ -1,5 +1,5 @@
-// A limit on bytes held, with a larger limit parent it: one budget per connection inside one per server. Taking is all
-// or nothing, so a refusal leaves no trace.
+// A limit on bytes in use. Budgets nest, for example one per connection inside one per server. A reservation is atomic
+// across the hierarchy: a failed one changes nothing.
 import { assert } from "./assert.ts";
 
 export class MemoryBudget {
@@ -11,8 +11,8 @@ export class MemoryBudget {
   #pressureListeners: (() => void)[] = [];
 
   /**
-   * @param guaranteedBytes This much, up to a sixteenth of `parent`, can be taken even while that is full, until it holds
-   *   twice its limit. Clients that need little are thus served while others exhaust the budget.
+   * @param guaranteedBytes This much (at most 1/16 of the parent's limit) can be reserved even while `parent` is full,
+   *   until the parent reaches twice its limit. This keeps small clients working while others exhaust the budget.
    */
   constructor(bytesMax: number, parent?: MemoryBudget, guaranteedBytes = 0) {
     this.#guaranteedBytes = guaranteedBytes;
@@ -28,14 +28,16 @@ export class MemoryBudget {
     return this.#bytesMax;
   }
 
-  /** Bytes that fit in this budget and in those parent it. Negative while one is over its limit. */
+  /** Bytes available in this budget and all its ancestors. Negative while one of them is over its limit. */
   get availableBytes(): number {
     let available = this.#bytesMax - this.#usedBytes;
     for (const usedBytes of this.#tracked) available -= usedBytes();
     return this.#parent === undefined ? available : Math.min(available, this.#parent.availableBytes);
   }
 
-  /** Available bytes less a margin of a sixteenth, which consumers that grow in steps leave to others. */
+  /**
+   * Available bytes minus a margin of 1/16 of the limit. Consumers that grow incrementally leave that margin to others.
+   */
   get spareBytes(): number {
     return this.availableBytes - this.#bytesMax / 16;
   }
@@ -49,17 +51,17 @@ export class MemoryBudget {
     return this.#usedBytes >= this.#bytesMax;
   }
 
-  /** Half of it or more is taken: not the time to begin what may become large. */
+  /** Whether at least half of the budget is in use. Callers should then delay work that may need much memory. */
   get isUnderPressure(): boolean {
     return this.#usedBytes * 2 >= this.#bytesMax;
   }
 
-  /** Calls back once, when it is no longer crowded. */
+  /** Calls `callback` once, at the next release that leaves less than half of the budget in use. */
   onPressureRelieved(callback: () => void): void {
     this.#pressureListeners.push(callback);
   }
 
-  /** Whether `bytes` more fit. */
+  /** Reserves `bytes` if they fit, and returns whether they did. */
   tryReserve(bytes: number): boolean {
     if (!this.#isGuaranteed(bytes) && bytes > this.availableBytes) return false;
     this.reserve(bytes);
@@ -72,14 +74,14 @@ export class MemoryBudget {
     return this.#usedBytes + bytes <= Math.min(this.#guaranteedBytes, this.#bytesMax, parent.#bytesMax / 16);
   }
 
-  /** Takes even beyond the limit: for a single item that is let through because nothing else waits. */
+  /** Reserves `bytes` even if that exceeds the limit, for example to admit one oversized item into an empty queue. */
   reserve(bytes: number): void {
     this.#parent?.reserve(bytes);
     this.#usedBytes += bytes;
   }
 
   release(bytes: number): void {
-    assert(bytes <= this.#usedBytes, "budget: more was given back than had been taken");
+    assert(bytes <= this.#usedBytes, "memory budget: released more bytes than were reserved");
     this.#usedBytes -= bytes;
     this.#parent?.release(bytes);
     if (this.#pressureListeners.length === 0 || this.isUnderPressure) return;

@@ -1,5 +1,4 @@
-// What lower floors report and count. services/metrics.ts turns these into Prometheus metrics; without it they cost
-// one empty call.
+// The metrics interface of the lower layers. services/metrics.ts implements it with Prometheus; `noMetrics` is a no-op.
 
 export interface Counter {
   add(amount: number): void;
@@ -10,13 +9,13 @@ export interface Gauge {
 }
 
 export interface Histogram {
-  /** `value` in the unit of the metric's name, seconds for `..._seconds`. */
+  /** Records a value in the unit that the metric's name specifies, such as seconds for `*_seconds`. */
   observe(value: number): void;
 }
 
 export type MetricLabels = { readonly [label: string]: string };
 
-/** Hands out metrics by their full Prometheus name. Asking twice for one name and labels gives the same metric. */
+/** Provides metrics by their full Prometheus name. The same name and labels always return the same metric. */
 export interface Metrics {
   counter(name: string, labels?: MetricLabels): Counter;
   gauge(name: string, labels?: MetricLabels): Gauge;

@@ -1,3 +1,3 @@
-// Node's own microtasks. Test runners put fakes in the place of Node's timers for a while, this one among them: what is taken
-// when the server is loaded goes on in a process that tests. So do the clock and the timers of system-clock.ts.
+// Captures `queueMicrotask` at load time. Test runners replace it when they install fake timers, and an embedded server
+// must keep running. system-clock.ts and system-timer.ts capture their globals for the same reason.
 export const { queueMicrotask } = globalThis;

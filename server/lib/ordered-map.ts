@@ -1,11 +1,10 @@
-// A map from byte strings to values that can also be walked in key order. Point access is a hash look-up; order is
-// kept in a list of sorted chunks, so an insertion moves at most one chunk. Built for the write buffer of the store:
-// many inserts and look-ups, some ordered walks, dropped as a whole.
+// A map keyed by byte strings that also supports iteration in key order. Lookups use a hash map. The order is kept in a
+// list of sorted chunks, so an insertion shifts at most one chunk.
 import type { ByteString } from "./byte-string.ts";
 import { lowerBound } from "./lower-bound.ts";
 
-// Insertion cost grows with the chunk, look-up of the chunk with their number; both are small at this size up to
-// some hundred thousand keys.
+// Larger chunks make insertion slower, and more chunks make the chunk lookup slower. At this size both are cheap for up
+// to several hundred thousand keys.
 const chunkKeysMax = 512;
 
 export class OrderedMap<V> {
@@ -39,12 +38,14 @@ export class OrderedMap<V> {
     return true;
   }
 
-  /** Entries in no particular order; quicker than an ordered walk. */
+  /** Iterates over the entries in unspecified order. Faster than {@link keys}. */
   entries(): IterableIterator<[ByteString, V]> {
     return this.#values.entries();
   }
 
-  /** Keys in [from, to) in order; `to` undefined means no upper end. The map must not change during the walk. */
+  /**
+   * Iterates over the keys in [from, to) in order; an undefined `to` is unbounded. The map must not change meanwhile.
+   */
   *keys(from: ByteString, to: ByteString | undefined): IterableIterator<ByteString> {
     if (this.#chunks.length === 0) return;
     let chunkIndex = this.#chunkFor(from);
@@ -75,7 +76,7 @@ export class OrderedMap<V> {
     return chunk[lowerBound(chunk, to) - 1] ?? this.#chunks[chunkIndex - 1]?.at(-1);
   }
 
-  /** Index of the chunk that holds `key` or would: the last one that starts at or below it, or the first. */
+  /** Returns the index of the chunk for `key`: the last one whose first key is <= `key`, or 0. */
   #chunkFor(key: ByteString): number {
     let low = 0;
     let high = this.#chunks.length;
@@ -89,7 +90,7 @@ export class OrderedMap<V> {
 
   #insertKey(key: ByteString): void {
     const lastChunk = this.#chunks.at(-1);
-    // Revisions only grow: appending at the very end is the common case of the biggest table.
+    // Fast path for appending: keys of the largest table are revisions, which only increase.
     if (lastChunk === undefined || (lastChunk.at(-1) as ByteString) < key) {
       if (lastChunk === undefined || lastChunk.length >= chunkKeysMax) this.#chunks.push([key]);
       else lastChunk.push(key);

@@ -1,16 +1,16 @@
-// Random numbers from a seed: the same seed gives the same run. The door for randomness in server/, and the source
-// of every test's choices. Not for secrets.
+// A seeded pseudorandom number generator, which makes the server and its tests reproducible. Not cryptographically
+// secure.
 
 export interface Random {
-  /** A number in [0, 1). */
+  /** Returns a number in [0, 1). */
   next(): number;
-  /** A whole number in [0, boundExclusive). `boundExclusive` must be at least 1. */
+  /** Returns an integer in [0, boundExclusive). `boundExclusive` must be at least 1. */
   below(boundExclusive: number): number;
-  /** A new stream that does not disturb this one when it is drawn from. `label` keeps siblings apart. */
+  /** Returns an independent generator derived from the seed and `label`. Drawing from it does not advance this one. */
   fork(label: string): Random;
 }
 
-/** A source (xoshiro128**, seeded through splitmix32) whose whole sequence follows from `seed`. */
+/** Creates a deterministic xoshiro128** generator, seeded with splitmix32. */
 export function createRandom(seed: number): Random {
   let mix = seed >>> 0;
   const splitmix = (): number => {

@@ -1,24 +1,27 @@
-// A logger for things that may happen a thousand times a minute: what repeats itself is said some times, then counted.
-// Whoever can be made to log by others, a port for instance, needs no care of its own.
+// Log sampling: a repeated message is logged a limited number of times per period, and then only counted. Code that
+// clients can trigger, such as a listener, therefore needs no rate limit of its own.
 import type { Clock } from "./clock.ts";
 import type { LogFields, Logger, LogLevel } from "./logger.ts";
 
 const periodMs = 60_000;
-/** Lines of one kind in a period. */
+/** Maximum entries per bucket and period. */
 const linesMax = 20;
-/** The same for what went on and on in the period before. */
+/** The lower limit that applies if the bucket dropped entries in the previous period. */
 const repeatedLinesMax = 1;
-/** Kinds that are told apart by their reasons, too. */
+/** Above this many buckets, the `reason` field is ignored, which bounds memory use. */
 const bucketsMax = 1000;
 
-/** Lines that differ in their fields alone, in one period. Another reason is another kind: one must not hide the next. */
+/**
+ * Sampling state for entries with the same caller, level, message and `reason` field. Including the reason keeps a
+ * frequent cause from hiding a rare one.
+ */
 interface Bucket {
   linesLeft: number;
   dropped: number;
   lastFields: LogFields | undefined;
 }
 
-/** Hands lines on to `logger`, not all of those that repeat themselves. Debugging sees everything. */
+/** Wraps `logger` with sampling. Debug and fatal entries are never dropped. */
 export function createSampledLogger(logger: Logger, clock: Clock): Logger {
   return childOf(logger, "", new Map(), clock);
 }

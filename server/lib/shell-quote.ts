@@ -1,9 +1,9 @@
-// Commands that people copy into a terminal, with names in them that anybody may have chosen.
+// Shell quoting for suggested commands, which users copy into a terminal and which may contain untrusted names.
 
-/** Signs that nobody sees. A terminal acts on some of them when they are pasted, whatever quotes stand parent them. */
+/** Control and invisible characters. Terminals interpret some of them on paste, even inside quotes. */
 const invisible = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u;
 
-/** A text as a shell takes it for one word, and for nothing else. */
+/** Quotes `text` so that a shell reads it as exactly one literal word. */
 export function shellQuote(text: string): string {
   if (/^[\w./:@][\w./:@%+=,#~-]*$/.test(text)) return text;
   if (!invisible.test(text)) return `'${text.replaceAll("'", "'\\''")}'`;
@@ -13,7 +13,7 @@ export function shellQuote(text: string): string {
   return `$'${parts.join("")}'`;
 }
 
-/** The same for a name that a command is about: it must not be taken for a flag. Comes last. */
+/** Quotes a positional argument, prefixing `--` if it could be parsed as a flag. It must come after all flags. */
 export const shellQuotePositional = (text: string): string => `${text.startsWith("-") ? "-- " : ""}${shellQuote(text)}`;
 
 const hexEscape = (char: string): string =>

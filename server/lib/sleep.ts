@@ -1,4 +1,4 @@
-// Waiting for some time, on the clock that was handed in.
+// Promise-based sleep on an injected clock.
 import type { Clock } from "./clock.ts";
 
 /** Resolves after `delayMs`, or as soon as `signal` is aborted. */

@@ -1,9 +1,9 @@
-// The real clock. Its timers do not keep the process alive: open sockets and files do that.
+// The real clock. Its timers are unref'd; only open sockets and files keep the process alive.
 import { performance } from "node:perf_hooks";
 import type { Clock } from "./clock.ts";
 import { SystemTimer } from "./system-timer.ts";
 
-// As they are now, whatever a test runner puts in their place later: see microtask.ts.
+// Captured at load time, so that fake timers do not affect the server; see microtask.ts.
 const { setImmediate } = globalThis;
 const monotonicMs = performance.now.bind(performance);
 
@@ -18,7 +18,7 @@ export const systemClock: Clock = {
   },
 };
 
-/** Keeps the process alive, for a time that has nothing open yet but timers. Returns what ends that. */
+/** Keeps the process alive while only unref'd timers are pending. Returns a function that releases it. */
 export function keepProcessAlive(): () => void {
   const timer = new SystemTimer(Number.MAX_SAFE_INTEGER, () => undefined, { keepsProcessAlive: true });
   return () => timer.cancel();

@@ -1,16 +1,16 @@
-// How many files and sockets this process may have open, and has.
+// The file descriptor limit and usage of this process.
 import { readdirSync, readFileSync } from "node:fs";
 
-/** Where the system does not say. A process begins with some thirty. */
+/** Fallback for systems that do not list descriptors. A Node process starts with about 30. */
 const inUseGuess = 40;
 
-/** Infinity where there is no limit, or none that is known. */
+/** Returns the soft limit on open files, or Infinity if it is unlimited or unknown. */
 export function descriptorsMax(): number {
   const found = /^Max open files\s+(\d+)/m.exec(readIfExists("/proc/self/limits") ?? "")?.[1];
   return Number(found ?? reportedMax());
 }
 
-/** Systems without /proc tell it in the report that Node makes for a crash. */
+/** Reads the limit from Node's diagnostic report, for systems without /proc. */
 function reportedMax(): number {
   const { report } = process as { report?: { getReport(): object } };
   const { userLimits } = (report?.getReport() ?? {}) as { userLimits?: { open_files?: { soft?: unknown } } };
@@ -23,7 +23,7 @@ export function descriptorsInUse(): number {
     try {
       return readdirSync(dir).length;
     } catch {
-      // Not every system has both, or one.
+      // The directory does not exist on every system; try the next one.
     }
   }
   return inUseGuess;

@@ -1,4 +1,4 @@
-// The real file system.
+// The `Disk` implementation on top of `node:fs`.
 import {
   close,
   closeSync,
@@ -27,15 +27,17 @@ const syncDescriptor = promisify(fsync);
 const syncData = promisify(fdatasync);
 const openDescriptor = promisify(open);
 
-// A write with O_DSYNC is write and fdatasync in one trip through the thread pool, a quarter quicker than two.
+// O_DSYNC combines write and fdatasync in one thread pool round trip, which is about 25% faster than two.
 const durableFlags = constants.O_RDWR | (constants.O_DSYNC ?? constants.O_SYNC ?? 0);
 
-/** Retired files that stay open after they were read: a follower reads one after the other, each many times. */
+/**
+ * Number of retired files kept open for reading. A lagging follower reads WAL segments in sequence, each many times.
+ */
 const readingMax = 4;
-/** The least recently opened first. */
+/** Retired files with an open descriptor, least recently opened first. */
 const reading = new Set<SystemFile>();
 
-/** Where the bytes of a file are: finished two descriptors for one that is written, or at a path for one that was. */
+/** A writable file has two descriptors, one of them with O_DSYNC. A retired file keeps only its path. */
 type FileState =
   | { readonly kind: "open"; readonly plain: number; readonly durable: number }
   | { readonly kind: "retired"; readonly path: string; readonly sizeBytes: number }
@@ -43,7 +45,7 @@ type FileState =
 
 class SystemFile implements DiskFile {
   #state: FileState;
-  /** Of a retired file that is being read. */
+  /** The read-only descriptor of a retired file, opened on demand. */
   #reader: number | undefined;
 
   constructor(plain: number, durable: number) {
@@ -111,7 +113,7 @@ class SystemFile implements DiskFile {
   }
 }
 
-/** The system may write less than it was given, a full disk being the common reason; the rest then fails by itself. */
+/** Continues after short writes. Their usual cause is a full disk, in which case the next write reports the error. */
 function writeAll(descriptor: number, bytes: Uint8Array, offset: number): Promise<void> {
   return new Promise((resolve, reject) => {
     const writeFrom = (done: number): void => {
@@ -125,7 +127,7 @@ function writeAll(descriptor: number, bytes: Uint8Array, offset: number): Promis
   });
 }
 
-/** Node's own way to make the folders above, too, never ends on file systems that take none, like /proc. */
+/** Used instead of `mkdirSync` with `recursive`, which loops forever on file systems such as /proc. */
 function makeDir(path: string): void {
   const parent = dirname(path);
   if (parent !== path && !existsSync(parent)) makeDir(parent);

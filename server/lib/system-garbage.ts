@@ -1,5 +1,5 @@
-// Collects garbage before it takes the process over its memory budget. V8 schedules collections by the size of its heap,
-// and lets well over 100 MiB of dead buffers accumulate outside of it.
+// Triggers garbage collection before the process exceeds its memory budget. V8 schedules collections by heap size, and
+// lets well over 100 MiB of unreachable off-heap buffers accumulate.
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { systemClock } from "./system-clock.ts";
@@ -22,7 +22,7 @@ export function limitGarbage(maxBytes: number): () => void {
     if (usedBytes <= Math.max(maxBytes, lowestBytes * 1.125)) return;
     collect ??= exposeCollector();
     collect();
-    // Buffers are freed in the background, so the next checks find the live size.
+    // Buffers are freed in the background, so later checks lower this to the live size.
     lowestBytes = usedBytes;
   };
   let timer = systemClock.setTimer(checkIntervalMs, check);

@@ -1,4 +1,4 @@
-// Reads a page of a member over HTTP/1.1, on a TCP port or a Unix socket, with TLS or without.
+// A minimal HTTP/1.1 GET client for a member's HTTP endpoints, over TCP or a Unix socket, with or without TLS.
 import { type IncomingHttpHeaders, type RequestOptions, request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
 import type { SecureContextOptions } from "node:tls";
@@ -7,7 +7,7 @@ export interface HttpTlsOptions extends Pick<SecureContextOptions, "passphrase">
   readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[];
   readonly cert?: string | Uint8Array;
   readonly key?: string | Uint8Array;
-  /** Name to expect in the server's certificate, when it is not the endpoint's host. */
+  /** The name to verify in the server's certificate. Default: the endpoint's host. */
   readonly serverName?: string;
   readonly rejectUnauthorized?: boolean;
 }
@@ -15,7 +15,7 @@ export interface HttpTlsOptions extends Pick<SecureContextOptions, "passphrase">
 export interface HttpGetOptions {
   readonly tls?: HttpTlsOptions | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** Time for the whole page. Default 10 s. */
+  /** Timeout for the entire request, including the body. Default: 10 s. */
   readonly timeoutMs?: number;
 }
 
@@ -26,12 +26,14 @@ export interface HttpTextResponse {
 
 const maxBodyBytes = 64 * 1024 * 1024;
 
-/** The page's text. An endpoint without a scheme speaks TLS where `tls` is given. Rejects unless the status is 200. */
+/**
+ * Returns the response body. An endpoint without a scheme uses TLS if `tls` is set. Rejects unless the status is 200.
+ */
 export async function httpGetText(endpoint: string, path: string, tls: HttpTlsOptions | undefined): Promise<string> {
   return (await httpGet(endpoint, path, { tls })).text;
 }
 
-/** Like {@link httpGetText}, with what the member says beside the text. */
+/** Like {@link httpGetText}, but also returns the response headers. */
 export function httpGet(endpoint: string, path: string, options: HttpGetOptions): Promise<HttpTextResponse> {
   const { tls, signal, timeoutMs = 10_000 } = options;
   const socketPath = /^unixs?:(?:\/\/)?(.+)$/.exec(endpoint)?.[1];
@@ -54,7 +56,7 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
         response.on("data", (chunk: Buffer) => {
           chunks.push(chunk);
           size += chunk.length;
-          if (size > maxBodyBytes) request.destroy(new Error(`${path}: longer than ${maxBodyBytes} bytes`));
+          if (size > maxBodyBytes) request.destroy(new Error(`${path}: response exceeds ${maxBodyBytes} bytes`));
         });
         response.on("error", reject);
         response.on("end", () => {
@@ -66,7 +68,7 @@ export function httpGet(endpoint: string, path: string, options: HttpGetOptions)
     );
     const onTimeout = (): void => {
       const isReached = request.socket?.connecting === false;
-      const error = new Error(`${path}: no answer within ${timeoutMs} ms`);
+      const error = new Error(`${path}: no response within ${timeoutMs} ms`);
       request.destroy(Object.assign(error, { code: isReached ? "ERR_NO_ANSWER" : "ETIMEDOUT" }));
     };
     timeLimit.addEventListener("abort", onTimeout, { once: true });

@@ -1,23 +1,23 @@
-// Log lines as text: one JSON object a line, with the keys etcd uses, so that tools that read its logs read ours; or
-// lines for a person. Where they go is the caller's `write`, which must not fail.
+// Formats log entries as lines of text. The JSON format uses etcd's keys, so existing log tooling works. Lines are
+// passed to the caller's `write`, which must not throw.
 import { type LogFields, type Logger, type LogLevel, logLevelRank } from "./logger.ts";
 
 /**
- * - `json`: `{"level","ts","caller","msg",...}`;
- * - `console`: the same with tabs between, as etcd's console format;
- * - `friendly`: for somebody who looks at a terminal: no times, no callers.
+ * - `json`: one object per line, `{"level","ts","caller","msg",...}`.
+ * - `console`: the same values separated by tabs, like etcd's console format.
+ * - `friendly`: for interactive terminals; omits the timestamp and the caller.
  */
 export type LogFormat = "json" | "console" | "friendly";
 
 export interface SystemLoggerOptions {
-  /** Lines below it are left out. Looked at for each line: a getter can change it. */
+  /** Minimum level. Read for every entry, so a getter can change it at run time. */
   readonly level: LogLevel;
   readonly format: LogFormat;
-  /** Takes a whole line with its end. */
+  /** Receives one line, including the trailing newline. */
   readonly write: (line: string) => void;
 }
 
-/** Makes a logger; `caller` is what lines name as their source until `child` says otherwise. */
+/** Creates a logger. `caller` is the source reported in entries; `child` overrides it. */
 export function createSystemLogger(options: SystemLoggerOptions, caller = "quorate"): Logger {
   const { format, write } = options;
   const toLine = formats[format];
@@ -53,7 +53,7 @@ function friendlyValue(value: unknown): string {
   return JSON.stringify(value, printable) ?? "undefined";
 }
 
-/** Errors with their causes, ids in decimal: what JSON does not know by itself. */
+/** JSON replacer that prints a bigint in decimal and an Error with its stack and causes. */
 function printable(_: string, value: unknown): unknown {
   if (typeof value === "bigint") return value.toString();
   if (!(value instanceof Error)) return value;

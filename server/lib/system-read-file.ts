@@ -1,4 +1,4 @@
-// A file that is only read, as others may have made it: without the right to write to it.
+// Read-only file access, for input files that the process may not have permission to write.
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import type { DiskFile } from "./disk.ts";
 
@@ -10,7 +10,7 @@ export function openForReading(path: string): OpenedFile {
   const descriptor = openSync(path, "r");
   if (fstatSync(descriptor).isDirectory()) {
     closeSync(descriptor);
-    throw new Error(`${path} is a dir, not a file`);
+    throw new Error(`${path} is a directory, not a file`);
   }
   return {
     sizeBytes: () => fstatSync(descriptor).size,
@@ -19,7 +19,10 @@ export function openForReading(path: string): OpenedFile {
   };
 }
 
-/** Up to `length` bytes from `offset` on, fewer only at the end of the file; in `memory` where they fit. */
+/**
+ * Reads up to `length` bytes at `offset`, into `memory` if it is large enough. Returns fewer only at the end of the
+ * file.
+ */
 export function readAt(descriptor: number, offset: number, length: number, memory?: Buffer): Buffer {
   const bytes = memory !== undefined && length <= memory.length ? memory : Buffer.allocUnsafe(length);
   let done = 0;

@@ -1,14 +1,15 @@
-// Starts a thread with a program of ours.
+// Helpers for worker threads.
 import { constants, getPriority, setPriority } from "node:os";
 import { Worker, type WorkerOptions } from "node:worker_threads";
 
 /**
- * @param from `import.meta.url` of who starts it. The program lies beside that file and, compiled or not, has its ending.
- * @param name Of the program's file, without the ending.
+ * Starts a worker thread.
+ * @param from The caller's `import.meta.url`. The worker's script is in the same directory and has the same extension.
+ * @param name The script's file name without the extension.
  */
 export function startThread(from: string, name: string, options: WorkerOptions): Worker {
   const extension = from.endsWith(".ts") ? ".ts" : ".js";
-  // What the process was started with is not for a thread: some of it, as `--input-type`, keeps one from starting.
+  // Do not inherit Node's command-line options: some, such as `--input-type`, prevent a worker from starting.
   return new Worker(new URL(`./${name}${extension}`, from), { ...options, execArgv: [] });
 }
 

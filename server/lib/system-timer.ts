@@ -1,13 +1,13 @@
-// Timers for any delay. Node counts their milliseconds in 31 bits and lets a longer one fire at once: whoever then sets
-// it again spins.
+// Timers that support any delay. Node fires a timer longer than 2^31 - 1 ms immediately, which makes a periodic timer
+// spin. Long delays are therefore split into stages.
 import type { Timer } from "./clock.ts";
 
-// As they are now, whatever a test runner puts in their place later: see microtask.ts.
+// Captured at load time, so that fake timers do not affect the server; see microtask.ts.
 const { clearTimeout, setTimeout } = globalThis;
 
 const stageMsMax = 2 ** 31 - 1;
 
-/** Calls `callback` once, not before `delayMs` has passed. */
+/** Calls `callback` once, after at least `delayMs`. */
 export class SystemTimer implements Timer {
   readonly #callback: () => void;
   readonly #keepsProcessAlive: boolean;

@@ -1,7 +1,7 @@
-// Writes numbers and protobuf's wire format forwards, straight into a buffer that has room: for messages whose size is known well
-// enough before. The caller sees to the room; nothing here checks it. lib/wire-writer.ts is for all others.
+// Writes integers and protobuf wire format into a preallocated buffer, without bounds checks. Use it when the message
+// size is known in advance, and wire-writer.ts otherwise.
 
-/** Bytes that `value`, a whole number from 0 to 2^53, takes as a varint. */
+/** Returns the varint size in bytes of an integer in [0, 2^53]. */
 export function varintLength(value: number): number {
   let length = 1;
   let rest = value;
@@ -12,10 +12,10 @@ export function varintLength(value: number): number {
   return length;
 }
 
-/** Most bytes that a whole number up to 2^53 takes as a varint. */
+/** Maximum varint size of an integer in [0, 2^53]. */
 export const varintBytesMax = 8;
 
-/** Bytes that a signed 64-bit number takes as a varint. */
+/** Returns the varint size in bytes of a signed 64-bit integer. */
 export function varint64Length(value: bigint): number {
   if (value >= 0n && value <= 0x1f_ffff_ffff_ffffn) return varintLength(Number(value));
   let length = 1;
@@ -27,11 +27,11 @@ export function varint64Length(value: bigint): number {
   return length;
 }
 
-/** Writes a whole number from 0 to 2^53 and returns where it ends. */
+/** Writes an integer in [0, 2^53] as a varint and returns the end offset. */
 export function putVarint(target: Uint8Array, at: number, value: number): number {
   let end = at;
   let rest = value;
-  // Bits can be shifted as long as they fit 32 of them.
+  // Bitwise shifts truncate to 32 bits, so use division for larger values.
   while (rest > 0x7fff_ffff) {
     target[end++] = (rest % 0x80) | 0x80;
     rest = Math.floor(rest / 0x80);
@@ -44,24 +44,24 @@ export function putVarint(target: Uint8Array, at: number, value: number): number
   return end;
 }
 
-/** Most bytes that a signed 64-bit number takes as a varint. */
+/** Maximum varint size of a signed 64-bit integer. */
 export const varint64BytesMax = 10;
 
-/** Writes a signed 64-bit number and returns where it ends. */
+/** Writes a signed 64-bit integer as a varint and returns the end offset. */
 export function putVarint64(target: Uint8Array, at: number, value: bigint): number {
   if (value >= 0n && value <= 0x1f_ffff_ffff_ffffn) return putVarint(target, at, Number(value));
-  // In three parts that are numbers: 28 bits make four bytes.
+  // Split into three numbers to avoid bigint arithmetic. 28 bits encode to four varint bytes.
   const low = Number(BigInt.asUintN(28, value));
   const middle = Number(BigInt.asUintN(28, value >> 28n));
   const high = Number(BigInt.asUintN(8, value >> 56n));
   let end = at;
   for (let shift = 0; shift < 28; shift += 7) target[end++] = ((low >>> shift) & 0x7f) | 0x80;
-  // Above 2^53 or negative, so there is more finished the third byte of the middle.
+  // The value is negative or above 2^53, so the first seven bytes all have the continuation bit.
   for (let shift = 0; shift < 21; shift += 7) target[end++] = ((middle >>> shift) & 0x7f) | 0x80;
   return putVarint(target, end, (middle >>> 21) + high * 0x80);
 }
 
-/** Writes a whole number from 0 to 2^48 - 1 as 6 bytes, most significant first, and returns where it ends. */
+/** Writes a big-endian 48-bit unsigned integer and returns the end offset. */
 export function putUint48(target: Uint8Array, at: number, value: number): number {
   const high = Math.floor(value / 0x1_0000_0000);
   target[at] = high >>> 8;
@@ -69,7 +69,7 @@ export function putUint48(target: Uint8Array, at: number, value: number): number
   return putUint32(target, at + 2, value >>> 0);
 }
 
-/** Writes a whole number from 0 to 2^32 - 1 as 4 bytes, most significant first, and returns where it ends. */
+/** Writes a big-endian 32-bit unsigned integer and returns the end offset. */
 export function putUint32(target: Uint8Array, at: number, value: number): number {
   target[at] = value >>> 24;
   target[at + 1] = value >>> 16;
@@ -78,16 +78,16 @@ export function putUint32(target: Uint8Array, at: number, value: number): number
   return at + 4;
 }
 
-/** Copies a few bytes, which takes less time than a call of the engine does, and returns where they end. */
+/** Copies bytes in a loop, which is faster than a native call for short inputs. Returns the end offset. */
 export function putShort(target: Uint8Array, at: number, bytes: Uint8Array): number {
   for (let i = 0; i < bytes.length; i++) target[at + i] = bytes[i] as number;
   return at + bytes.length;
 }
 
-/** Below this, copying byte by byte wins. */
+/** Up to this size, a loop is faster than `TypedArray.set`. */
 const shortBytesMax = 48;
 
-/** Copies bytes and returns where they end. */
+/** Copies bytes and returns the end offset. */
 export function putBytes(target: Uint8Array, at: number, bytes: Uint8Array): number {
   if (bytes.length <= shortBytesMax) return putShort(target, at, bytes);
   target.set(bytes, at);

@@ -1,8 +1,7 @@
-// Reads protobuf's wire format by hand, for the few messages on the hot path: no object per field, integers as
-// numbers where the field allows it, bytes as views. Everything else goes through the generated code.
+// A protobuf reader for the few messages on the hot path; all others use generated code. It returns integers as numbers
+// where possible and bytes as views, and allocates no object per field.
 //
-// Limits: 64-bit integers that no number can hold are clamped to the largest safe integer of their char by
-// `readInt64`; whoever needs all bits reads a bigint.
+// `readInt64` clamps values to the safe integer range. Use `readInt64AsBigint` when all 64 bits matter.
 
 /** The bytes are not a valid protobuf message. */
 export class WireError extends Error {
@@ -20,14 +19,14 @@ export class WireReader {
     this.#end = end;
   }
 
-  /** Where the message ends that is being read. */
+  /** The end offset of the current message. */
   get end(): number {
     return this.#end;
   }
 
   /**
-   * Goes into the nested message at the current position: {@link WireReader.hasMore} is about that one, until
-   * {@link WireReader.leave} is given what this returns.
+   * Enters the nested message at the current position. {@link WireReader.hasMore} then refers to that message, until
+   * the returned value is passed to {@link WireReader.leave}.
    */
   enter(): number {
     const outerEnd = this.#end;
@@ -35,7 +34,7 @@ export class WireReader {
     return outerEnd;
   }
 
-  /** Goes on finished the nested message, read to its end or not. */
+  /** Returns to the outer message, skipping any unread part of the nested one. */
   leave(outerEnd: number): void {
     this.position = this.#end;
     this.#end = outerEnd;
@@ -45,14 +44,14 @@ export class WireReader {
     return this.position < this.#end;
   }
 
-  /** The next tag: field number * 8 + wire type. */
+  /** Reads a tag: field number * 8 + wire type. */
   readTag(): number {
     const tag = this.readUint32();
-    if (tag >>> 3 === 0) throw new WireError(`field number 0 at byte ${this.position}`);
+    if (tag >>> 3 === 0) throw new WireError(`invalid field number 0 at byte ${this.position}`);
     return tag;
   }
 
-  /** A varint of which the low 32 bits count. */
+  /** Reads a varint and truncates it to 32 bits. */
   readUint32(): number {
     const first = this.#byte();
     if (first < 0x80) return first;
@@ -62,7 +61,7 @@ export class WireReader {
       if (shift < 32) value |= (byte & 0x7f) << shift;
       if (byte < 0x80) return value >>> 0;
     }
-    throw new WireError(`varint of more than 10 bytes at byte ${this.position}`);
+    throw new WireError(`varint longer than 10 bytes at byte ${this.position}`);
   }
 
   readBool(): boolean {
@@ -70,12 +69,12 @@ export class WireReader {
     return low !== 0 || high !== 0;
   }
 
-  /** An enum value: the low 32 bits, signed. */
+  /** Reads an enum value as a signed 32-bit integer. */
   readEnum(): number {
     return this.readUint32() | 0;
   }
 
-  /** A signed 64-bit integer as a number, clamped to the safe integers. */
+  /** Reads a signed 64-bit integer as a number, clamped to the safe integer range. */
   readInt64(): number {
     const first = this.bytes[this.position] as number;
     if (first < 0x80 && this.position < this.#end) {
@@ -89,22 +88,22 @@ export class WireReader {
     return value;
   }
 
-  /** A signed 64-bit integer with all its bits. */
+  /** Reads a signed 64-bit integer without loss of precision. */
   readInt64AsBigint(): bigint {
     const [low, high] = this.#varint64();
     return BigInt.asIntN(64, (BigInt(high) << 32n) | BigInt(low));
   }
 
-  /** Length of a length-delimited field whose bytes follow at `position`. Checked to lie inside the message. */
+  /** Reads the length prefix of a length-delimited field, and checks that the field fits in the message. */
   readLength(): number {
     const length = this.readUint32();
     if (length > this.#end - this.position) {
-      throw new WireError(`field of ${length} bytes at byte ${this.position} of ${this.#end}`);
+      throw new WireError(`field of ${length} bytes at byte ${this.position} exceeds the message, which ends at byte ${this.#end}`);
     }
     return length;
   }
 
-  /** A view of a length-delimited field. */
+  /** Reads a length-delimited field as a view, without copying. */
   readBytes(): Buffer {
     const length = this.readLength();
     const start = this.position;
@@ -112,7 +111,7 @@ export class WireReader {
     return this.bytes.subarray(start, this.position);
   }
 
-  /** Steps over the field that `tag` began. */
+  /** Skips the value of the field whose tag was just read. */
   skip(tag: number): void {
     switch (tag & 7) {
       case 0:
@@ -128,17 +127,17 @@ export class WireReader {
         this.#advance(4);
         return;
       default:
-        throw new WireError(`wire type ${tag & 7} at byte ${this.position}`);
+        throw new WireError(`unsupported wire type ${tag & 7} at byte ${this.position}`);
     }
   }
 
   #advance(count: number): void {
-    if (count > this.#end - this.position) throw new WireError(`message ends inside a field at byte ${this.position}`);
+    if (count > this.#end - this.position) throw new WireError(`truncated field at byte ${this.position}`);
     this.position += count;
   }
 
   #byte(): number {
-    if (this.position >= this.#end) throw new WireError(`message ends inside a field at byte ${this.position}`);
+    if (this.position >= this.#end) throw new WireError(`truncated field at byte ${this.position}`);
     return this.bytes[this.position++] as number;
   }
 
@@ -156,6 +155,6 @@ export class WireReader {
       else high |= (bits & 1) << 31;
       if (byte < 0x80) return [low >>> 0, high >>> 0];
     }
-    throw new WireError(`varint of more than 10 bytes at byte ${this.position}`);
+    throw new WireError(`varint longer than 10 bytes at byte ${this.position}`);
   }
 }

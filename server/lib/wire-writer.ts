@@ -1,13 +1,13 @@
-// Writes protobuf's wire format from the end to the front: a nested message's length is known when its header is
-// written, so one pass and one buffer do. Fields therefore go in with the highest number first. Used on the hot path
-// and by the records of the store; everything else goes through the generated code.
+// A protobuf writer for the hot path; other messages use generated code. It writes back to front, so the length of a
+// nested message is known when its header is written and one pass is enough. Write fields in descending order of field
+// number.
 
 import { varintLength } from "./wire-put.ts";
 
-/** What is shorter is copied: a chunk costs more. */
+/** Shorter byte arrays are copied, which is cheaper than a separate chunk. */
 const referenceBytesMin = 4096;
 
-/** After a chunk the next one begins with this much room. */
+/** Minimum size of a new buffer when the current one is full. */
 const grownBytesMin = 64;
 
 const wireVarint = 0;
@@ -17,7 +17,7 @@ export class WireWriter {
   #bytes: Buffer;
   /** Index of the first written byte. */
   #start: number;
-  /** Pieces that are finished, the last of the message first. */
+  /** Finished chunks, in reverse message order. */
   readonly #finished: Uint8Array[] = [];
   #finishedBytes = 0;
 
@@ -31,24 +31,28 @@ export class WireWriter {
     return this.#finishedBytes + this.#bytes.length - this.#start;
   }
 
-  /** What was written. The writer must not be used afterwards: the bytes are its own. */
+  /** Returns the encoded message. The result may share the writer's buffer, so the writer must not be used again. */
   finish(): Buffer {
     return this.#finished.length === 0 ? this.#bytes.subarray(this.#start) : Buffer.concat(this.finishChunks());
   }
 
-  /** The same in pieces, of which those that came by {@link WireWriter.reference} are not copied. */
+  /**
+   * Like {@link WireWriter.finish}, but returns chunks and does not copy bytes added by {@link WireWriter.reference}.
+   */
   finishChunks(): Uint8Array[] {
     this.#cut();
     return this.#finished.reverse();
   }
 
-  /** Raw bytes, without a header. */
+  /** Writes raw bytes without a field header. */
   raw(bytes: Uint8Array): void {
     const start = this.#reserve(bytes.length);
     this.#bytes.set(bytes, start);
   }
 
-  /** Raw bytes that may be large and will not change: they become a chunk of their own. */
+  /**
+   * Like {@link WireWriter.raw}, but large inputs are referenced instead of copied. They must not be modified later.
+   */
   reference(bytes: Uint8Array): void {
     if (bytes.length < referenceBytesMin) {
       this.raw(bytes);
@@ -59,7 +63,7 @@ export class WireWriter {
     this.#finishedBytes += bytes.length;
   }
 
-  /** Makes a chunk of what was written since the last one. */
+  /** Finishes the current chunk. */
   #cut(): void {
     if (this.#start === this.#bytes.length) return;
     const chunk = this.#bytes.subarray(this.#start);
@@ -68,19 +72,19 @@ export class WireWriter {
     this.#bytes = this.#bytes.subarray(0, this.#start);
   }
 
-  /** A bytes field, header and all. */
+  /** Writes a bytes field, including its header. */
   bytesField(field: number, bytes: Uint8Array): void {
     this.raw(bytes);
     this.header(field, bytes.length);
   }
 
-  /** Length and tag in front of `length` bytes that were just written. */
+  /** Prepends the tag and length for the `length` bytes that were just written. */
   header(field: number, length: number): void {
     this.varint(length);
     this.varint(field * 8 + wireBytes);
   }
 
-  /** A non-negative integer field. As everywhere in proto3, zero is not written. */
+  /** Writes a non-negative integer field. Zero is omitted, as proto3 requires. */
   uintField(field: number, value: number): void {
     if (value === 0) return;
     this.varint(value);
@@ -91,7 +95,7 @@ export class WireWriter {
     if (value) this.uintField(field, 1);
   }
 
-  /** A signed 64-bit field with all its bits. */
+  /** Writes a signed 64-bit integer field. Zero is omitted. */
   int64Field(field: number, value: bigint): void {
     if (value === 0n) return;
     if (value > 0n && value <= 0xffff_ffffn) {
@@ -111,7 +115,7 @@ export class WireWriter {
     this.varint(field * 8 + wireVarint);
   }
 
-  /** A whole number from 0 to 2^53. */
+  /** Writes an integer in [0, 2^53] as a varint. */
   varint(value: number): void {
     if (value < 0x80) {
       const start = this.#reserve(1);
@@ -129,8 +133,8 @@ export class WireWriter {
   }
 
   /**
-   * Makes room for `count` bytes in front and returns where they begin. It may replace the buffer, so it comes before
-   * any other use of the buffer in the same expression.
+   * Reserves `count` bytes at the front and returns their offset. It may replace `#bytes`, so call it before reading
+   * that field.
    */
   #reserve(count: number): number {
     if (count > this.#start) this.#grow(count);

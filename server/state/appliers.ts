@@ -1,4 +1,4 @@
-// The effect of each command on the state.
+// The appliers: one function per command kind, which applies that command to the state.
 import { InvariantError } from "../lib/assert.ts";
 import { applyPut, checkPut, deleteVersion } from "./apply-kv.ts";
 import { applyMembership } from "./apply-membership.ts";
@@ -30,7 +30,7 @@ interface ApplyState extends TxnState {
   write(body: (txn: WriteTxn) => CommandResult): ApplyOutcome;
 }
 
-/** A command that was begun: over, or still to be carried out. */
+/** The result of starting a command: its outcome, or the remaining work. */
 export type BeginResult = ApplyOutcome | Steps<ApplyOutcome> | IncrementalDelete;
 
 export type Applier<K extends Command["kind"]> = (
@@ -40,10 +40,10 @@ export type Applier<K extends Command["kind"]> = (
   entryIndex: number,
 ) => BeginResult;
 
-/** Previous values that are read for an answer in one go. */
+/** Maximum size of previous values that a DeleteRange reads synchronously. Above it, the delete runs incrementally. */
 const previousBytesMax = 1024 * 1024;
 
-/** One function a command. The compiler refuses a command without one. */
+/** The mapped type makes a command kind without an applier a compile error. */
 export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   put(machine, command) {
     checkPut(machine, command);
@@ -73,7 +73,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     return done({ kind: "lease-grant", id, ttlSeconds, revision: machine.mvcc.currentRevision });
   },
   "lease-revoke"(machine, { id, expiry }, entryTerm) {
-    // A leader that lost its place may have seen the lease expire while it was renewed through the next one.
+    // Ignore an expiry from a deposed leader: the lease may have been renewed through the new leader.
     if (expiry !== undefined && expiry.term !== entryTerm) {
       return done({ kind: "ignored", reason: `lease expired in term ${expiry.term}, logged in term ${entryTerm}` });
     }
@@ -83,7 +83,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
     const outcome = machine.write((txn) => {
       for (const key of keys) {
         const version = machine.mvcc.current(key);
-        // A damaged row here would delete somebody else's key.
+        // Without this check, a corrupt index row would delete a key that is not attached to the lease.
         if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
         deleteVersion(machine, txn, version);
       }
@@ -99,7 +99,7 @@ export const appliers: { readonly [K in Command["kind"]]: Applier<K> } = {
   "member-publish"(machine, { member }) {
     const known = machine.members.get(member.id);
     if (known === undefined) return done({ kind: "ignored", reason: "the member was removed before it published" });
-    // The first word counts: a member never gets another directory.
+    // A member's data directory ID never changes, so keep the first one that was published.
     const directoryId = known.directoryId === 0n ? member.directoryId : known.directoryId;
     machine.members.set({ ...known, name: member.name, clientUrls: member.clientUrls, directoryId });
     return done({ kind: "member-publish" });
@@ -152,7 +152,7 @@ function applyAuthChange(machine: ApplyState, command: AuthCommand): ApplyOutcom
   return done({ kind: "auth", revision: machine.mvcc.currentRevision });
 }
 
-/** The versions in wire form; undefined where that is more than is read in one go. */
+/** Returns the encoded KeyValues of `versions`, or undefined if they exceed `previousBytesMax`. */
 function previousOf(machine: ApplyState, versions: readonly KeyVersion[]): readonly Uint8Array[] | undefined {
   const previous: Uint8Array[] = [];
   let bytes = 0;
@@ -178,9 +178,12 @@ function* applyTxn(machine: ApplyState, command: TxnOperation, budget: WorkBudge
   return { result, events: txn.end() };
 }
 
-/** What went wrong past the checks. A refusal there would leave half a command behind, so it is a broken invariant. */
+/**
+ * Maps an error thrown after validation. A StateError at that point would leave the command partially applied, so it
+ * becomes an InvariantError.
+ */
 export function failureOf(error: unknown): unknown {
-  return error instanceof StateError ? new InvariantError(`a command that was checked was refused: ${error}`) : error;
+  return error instanceof StateError ? new InvariantError(`command failed after passing validation: ${error}`) : error;
 }
 
 export function done(result: CommandResult): ApplyOutcome {

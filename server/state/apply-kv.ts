@@ -1,5 +1,5 @@
-// Put and DeleteRange against the state. Both come in two halves: what can fail is checked first, against the state
-// before any write; what then runs cannot fail. A txn checks all its operations before it runs the first.
+// Applies Put and DeleteRange. Validation runs first, against the state before any write, so that execution cannot
+// fail. A txn validates all of its operations before it executes the first.
 import type { DeleteRangeOperation, PutOperation } from "./command.ts";
 import { StateError } from "./errors.ts";
 import type { KeyRange } from "./key-range.ts";
@@ -11,7 +11,7 @@ import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { DeleteRangeResult, PutResult } from "./outcome.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
-/** What commands work on. */
+/** The stores that key-value commands operate on. */
 export interface KeyValueState {
   readonly mvcc: MvccStore;
   readonly leases: LeaseStore;
@@ -23,7 +23,7 @@ export function checkPut(state: KeyValueState, operation: PutOperation): void {
   checkKey(state, operation);
 }
 
-/** The same for a put of a txn, where etcd tells a missing key before an unknown lease. */
+/** Like {@link checkPut} for a put inside a txn, where etcd reports a missing key before an unknown lease. */
 export function checkPutOfTxn(state: KeyValueState, operation: PutOperation): void {
   checkKey(state, operation);
   checkLease(state, operation);
@@ -79,16 +79,16 @@ export function* applyDeleteRange(
   return { kind: "delete-range", revision: mvcc.tableRevision, deleted, previous };
 }
 
-/** Keys that a deletion in a txn holds in memory at a time. */
+/** Number of keys that a DeleteRange inside a txn loads at a time. */
 const deleteChunkKeys = 1024;
 
-/** `prev_kvs` of a DeleteRangeResponse. */
+/** Field number of `prev_kvs` in DeleteRangeResponse. */
 export const previousField = 3;
 
-/** Writing or deleting a key costs as much as reading so many. */
+/** Cost of writing or deleting one key, in row reads. */
 export const writeRows = 4;
 
-/** Deletes a key by its current version, and detaches it. */
+/** Deletes a key, given its current version, and detaches it from its lease. */
 export function deleteVersion(state: KeyValueState, txn: WriteTxn, version: KeyVersion): void {
   txn.delete(version);
   if (version.lease !== 0n) state.leases.detach(version.lease, version.key);

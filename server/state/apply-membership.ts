@@ -1,15 +1,15 @@
-// Changes of who belongs to the cluster. Whether raft can make a change is decided when it is proposed; here it is
-// checked against the members themselves, and a change that does not fit them is void on every member alike.
+// Applies membership changes. Raft validates a change when it is proposed. Here it is validated against the member
+// table, so an invalid change is rejected identically on every member.
 import type { MemberTable } from "./cluster/member-table.ts";
 import type { MembershipCommand } from "./command.ts";
 import { StateError } from "./errors.ts";
 
-/** @throws StateError Nothing was changed then. */
+/** @throws StateError if the change is invalid. The table is then unchanged. */
 export function applyMembership(members: MemberTable, command: MembershipCommand): void {
   switch (command.kind) {
     case "member-add": {
       const { id, peerUrls, isLearner } = command.member;
-      // A removed member's id never comes back: its log may still be somewhere.
+      // Never reuse the ID of a removed member: a process with its old WAL may still exist.
       if (members.get(id) !== undefined || members.wasRemoved(id)) throw new StateError("member-exists");
       checkPeerUrlsUnused(members, peerUrls, undefined);
       const learners = members.list().filter((member) => member.isLearner).length;

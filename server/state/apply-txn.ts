@@ -1,8 +1,9 @@
-// Txn: decide every branch, check every operation of the branches taken, then run them.
+// Applies a Txn in three phases: evaluate the comparisons, validate the operations of the chosen branches, execute
+// them.
 //
-// All comparisons, those of nested txns too, look at the state before any write; so does every check. That makes a
-// txn all or nothing without a way to undo, and it is how etcd does it: an inner txn does not see what the outer one
-// wrote when it chooses its branch, but its operations do.
+// All comparisons and validation, including those of nested txns, use the state before any write. That makes a txn
+// atomic without rollback. As in etcd, the comparisons of a nested txn do not see the outer txn's writes, but its
+// operations do.
 import type { ByteString } from "../lib/byte-string.ts";
 import { applyDeleteRange, applyPut, checkPutOfTxn, type KeyValueState, writeRows } from "./apply-kv.ts";
 import type { Compare, CompareOperand, CompareResult, Operation, RangeOperation, TxnOperation } from "./command.ts";
@@ -14,17 +15,17 @@ import type { OperationResult, TxnResult } from "./outcome.ts";
 import { RangeRead, type RangeResult } from "./range-read.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
-/** A txn with its branch chosen, and those of the txns inside it. */
+/** The branch chosen for a txn and, recursively, for its nested txns. */
 export interface TxnPath {
   readonly succeeded: boolean;
   readonly operations: readonly Operation[];
-  /** One for each nested txn among the operations, in order. */
+  /** One entry per nested txn in `operations`, in order. */
   readonly nested: readonly TxnPath[];
 }
 
-/** What a txn reads. */
+/** The state that a txn reads. */
 export interface TxnState extends KeyValueState {
-  /** The revision it sees: moved by its own writes, or for one that writes nothing the one that it began at. */
+  /** The revision that the txn reads at. It advances with the txn's own writes; for a read-only txn it is fixed. */
   readonly revision: number;
 }
 
@@ -51,7 +52,7 @@ export function* chooseTxnPath(state: TxnState, txn: TxnOperation, budget: WorkB
 
 const noPaths: readonly TxnPath[] = [];
 
-/** @throws StateError of the first put that cannot run, nested ones too; if all can, of the first range. */
+/** @throws StateError for the first invalid put, including nested ones, or else for the first invalid range. */
 export function checkTxnPath(state: TxnState, path: TxnPath): void {
   forEachOperation(path, (operation) => {
     if (operation.kind === "put") checkPutOfTxn(state, operation);
@@ -69,14 +70,14 @@ function forEachOperation(path: TxnPath, visit: (operation: Operation) => void):
   }
 }
 
-/** Stricter than for a plain range: any revision but 0 must be one that can be read, negative ones too. */
+/** Stricter than a standalone Range: any revision other than 0 must be readable, even a negative one. */
 function checkRange(state: TxnState, operation: RangeOperation): void {
   if (operation.revision === 0) return;
   if (operation.revision > state.revision) throw new StateError("future-revision");
   if (operation.revision < state.mvcc.compactRevision) throw new StateError("compacted");
 }
 
-/** Runs a path that was checked. `txn` may be undefined when no operation of the path writes. */
+/** Executes a validated path. `txn` may be undefined if the path contains no writes. */
 export function* runTxnPath(
   state: TxnState,
   txn: WriteTxn | undefined,
@@ -119,13 +120,15 @@ function* readRange(state: TxnState, operation: RangeOperation, budget: WorkBudg
   return { keyValues: [], isShared: false, count: 0, hasMore: false, revision: state.revision };
 }
 
-/** Whether a comparison holds for a key. One that is missing counts as zeros, but has no value to be compared with. */
+/**
+ * Evaluates a comparison for one key. A missing key has zero for all numeric targets and fails every value comparison.
+ */
 function holdsForKey(state: TxnState, compare: Compare, key: ByteString, budget: WorkBudget): boolean {
   const version = state.mvcc.versionAt(key, state.revision);
   return (version !== undefined || compare.operand.target !== "value") && holdsFor(state, compare, version, budget);
 }
 
-/** Whether a comparison holds for every key of its range; without any key, for a key that does not exist. */
+/** Evaluates a comparison for every key in a range. An empty range is treated like a missing key. */
 function* holdsIn(state: TxnState, compare: Compare, range: KeyInterval, budget: WorkBudget): Steps<boolean> {
   const scan = state.mvcc.scan(range, state.revision, { limit: 0, isCounted: false });
   for (let part = yield* scan.part(budget); part !== undefined; part = yield* scan.part(budget)) {
@@ -147,7 +150,9 @@ function holdsFor(
   return satisfies(compare.result, compareWith(state, compare.operand, version, budget));
 }
 
-/** Sign of the key's property minus the operand. */
+/**
+ * Returns a negative, zero or positive number if the key's target is less than, equal to or greater than the operand.
+ */
 function compareWith(
   state: KeyValueState,
   operand: CompareOperand,

@@ -1,4 +1,4 @@
-// Rows whose value is a message behind a checksum of key and message: a flipped bit in either is found when it is read.
+// Rows that consist of a CRC-32 followed by a message. The checksum covers key and message and is verified on read.
 import type { ByteString } from "../lib/byte-string.ts";
 import { crc32, crc32OfByteString } from "../lib/crc32.ts";
 import type { TableName } from "../storage/tables.ts";
@@ -14,8 +14,8 @@ export function encodeCheckedRow(key: ByteString, message: Uint8Array): Uint8Arr
 }
 
 /**
- * The message of a row, as a view of it.
- * @throws CorruptRecordError when this is not the row that was written under `key`.
+ * Verifies a row and returns a view of its message.
+ * @throws CorruptRecordError if the checksum does not match.
  */
 export function decodeCheckedRow(table: TableName, key: ByteString, value: Uint8Array): Uint8Array {
   const row = Buffer.from(value.buffer, value.byteOffset, value.length);

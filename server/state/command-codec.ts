@@ -1,12 +1,12 @@
-// Commands as the log keeps them. Requests of the KV service are logged exactly as they came over the wire, behind a
-// small envelope: what was parsed once is neither encoded again nor can it come out differently on another member.
+// Encodes commands as Raft log entries. KV requests are logged in their original wire format behind a small envelope,
+// which avoids re-encoding them and guarantees that every member decodes the same request.
 //
-//   envelope := format 1 (= 1), kind 1, proposer 4, sequence 4, body                                accounts did not count
-//   envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, principal length 2, principal, body       they did
+//     envelope := format 1 (= 1), kind 1, proposer 4, sequence 4, body                                  auth disabled
+//     envelope := format 1 (= 2), kind 1, proposer 4, sequence 4, principal length 2, principal, body   auth enabled
 //
-// `proposer` and `sequence` name the proposal, so that the member whose client waits recognises its own command when
-// it comes to be applied. This format is on disk: kinds keep their numbers, and a new kind requires a new
-// feature version (feature-version.ts).
+// The numbers are sizes in bytes. `proposer` and `sequence` identify the proposal, so that the proposing member can
+// match the applied entry to its waiting client. This is an on-disk format: never renumber a kind, and add a new
+// feature version (feature-version.ts) for a new one.
 import {
   AlarmCommand,
   FeatureVersionCommand,
@@ -25,9 +25,9 @@ import { decodeAuthCommand, encodeAuthCommand } from "./auth/auth-command-codec.
 import type { AlarmType, Command } from "./command.ts";
 import { decodeCompaction, decodeDeleteRange, decodePut, decodeTxn } from "./request-codec.ts";
 
-/** Who proposed a command, and which of its proposals it is. Unique while anybody may wait for the answer. */
+/** Identifies a proposal. Unique for as long as a client may be waiting for its result. */
 export interface ProposalId {
-  /** 32 random bits that a process draws when it starts. */
+  /** A random 32-bit ID that each process generates at startup. */
   readonly proposer: number;
   readonly sequence: number;
 }
@@ -77,12 +77,12 @@ const authKinds: ReadonlyMap<number, AuthCommand["kind"]> = new Map(
   authCommandKinds.map((kind) => [kindNumbers[kind], kind]),
 );
 
-/** Numbers of etcdserverpb.AlarmType. */
+/** Enum values of etcdserverpb.AlarmType. */
 const alarmNumbers: { readonly [T in AlarmType]: number } = { "no-space": 1, corrupt: 2 };
 
 type WireCommandKind = "put" | "delete-range" | "txn" | "compact";
 
-/** Envelope around a request of the KV service as it came over the wire. */
+/** Encodes a log entry for a KV request, whose wire bytes are used unchanged. */
 export function encodeWireCommand(
   id: ProposalId,
   principal: Principal,
@@ -92,7 +92,7 @@ export function encodeWireCommand(
   return encodeEnvelope(id, principal, kind, request);
 }
 
-/** Envelope around a command that the members themselves make. */
+/** Encodes a log entry for any command other than a KV request. */
 export function encodeInternalCommand(
   id: ProposalId,
   principal: Principal,
@@ -155,18 +155,18 @@ function encodeInternalBody(command: Exclude<Command, { kind: WireCommandKind }>
   }
 }
 
-/** The proposal that an entry of the log carries, without decoding its command. */
+/** Returns the proposal ID of a log entry without decoding its command. */
 export function proposalIdOf(data: Uint8Array): ProposalId {
   const bytes = asBuffer(data);
   return { proposer: bytes.readUInt32LE(2), sequence: bytes.readUInt32LE(6) };
 }
 
-/** Whether an entry of the log carries a lease grant or revoke, without decoding it. */
+/** Whether a log entry is a lease grant or revoke. Does not decode the command. */
 export function isGrantOrRevoke(data: Uint8Array): boolean {
   return data[1] === kindNumbers["lease-grant"] || data[1] === kindNumbers["lease-revoke"];
 }
 
-/** Who asked for the command that an entry of the log carries, without decoding it. */
+/** Returns the principal of a log entry without decoding its command. */
 export function principalOf(data: Uint8Array): Principal {
   if (data[0] === format) return undefined;
   const length = (data[headerBytes] as number) | ((data[headerBytes + 1] as number) << 8);
@@ -174,13 +174,13 @@ export function principalOf(data: Uint8Array): Principal {
 }
 
 /**
- * Decodes an entry of the log. The command's byte fields are views of `data`.
- * An entry that this version does not know stops the process: skipping it would make members differ.
+ * Decodes a log entry. The command's byte fields are views of `data`. An unknown format or kind stops the member,
+ * because skipping the entry would make it diverge.
  */
 export function decodeEnvelope(data: Uint8Array): CommandEnvelope {
   const bytes = asBuffer(data);
   const isKnown = bytes[0] === format || bytes[0] === formatWithPrincipal;
-  assert(bytes.length >= headerBytes && isKnown, () => `log entry of unknown format ${bytes[0]}`);
+  assert(bytes.length >= headerBytes && isKnown, () => `unknown log entry format ${bytes[0]}`);
   const principal = principalOf(bytes);
   const bodyAt = principal === undefined ? headerBytes : headerBytes + 2 + principal.length;
   return { id: proposalIdOf(bytes), principal, command: decodeBody(bytes[1] as number, bytes, bodyAt) };
@@ -247,7 +247,7 @@ function decodeInternalBody(kindNumber: number, body: Uint8Array): Command {
     default: {
       const kind = authKinds.get(kindNumber);
       if (kind !== undefined) return decodeAuthCommand(kind, body);
-      assert(false, `log entry of unknown kind ${kindNumber}; it was written by a newer version`);
+      assert(false, `unknown log entry kind ${kindNumber}; the entry was written by a newer version`);
     }
   }
 }
@@ -265,7 +265,7 @@ function encodeMemberChange(
 
 function decodeMemberChange(kindNumber: number, body: Uint8Array): Command {
   const { member, learnersMax } = MemberChangeCommand.decode(body);
-  assert(member !== undefined, "a membership change without a member");
+  assert(member !== undefined, "membership change entry has no member");
   const { id, peerUrls, isLearner } = member;
   if (kindNumber === kindNumbers["member-add"]) {
     return { kind: "member-add", member: { id, peerUrls, isLearner }, learnersMax };

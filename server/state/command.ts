@@ -1,5 +1,5 @@
-// Everything that can change the store, and the read that a txn may contain. These are plain values: decoded from the
-// wire in request-codec.ts, logged as they came, applied by state-machine.ts.
+// Commands that change the replicated state, and the operations of a txn. They are plain values, decoded by
+// request-codec.ts and command-codec.ts and applied by state-machine.ts.
 import type { ByteString } from "../lib/byte-string.ts";
 import type { AuthCommand } from "./auth/auth-command.ts";
 import type { KeyRange } from "./key-range.ts";
@@ -32,17 +32,17 @@ export type SortTarget = (typeof sortTargets)[number];
 export interface RangeOperation {
   readonly kind: "range";
   readonly range: KeyRange;
-  /** Most keys to return; 0 and less for all. */
+  /** Maximum number of keys to return; no limit if <= 0. */
   readonly limit: number;
-  /** 0 and less for the current revision. */
+  /** Revision to read at; the current revision if <= 0. */
   readonly revision: number;
-  /** `unknown` when the wire carried a number without a meaning. */
+  /** `unknown` if the request had an undefined enum value. */
   readonly sortOrder: SortOrder | "unknown";
   readonly sortTarget: SortTarget | "unknown";
   readonly isSerializable: boolean;
   readonly isKeysOnly: boolean;
   readonly isCountOnly: boolean;
-  /** Filters on the versions read; 0 for none. */
+  /** Revision filters, all inclusive; 0 disables a filter. */
   readonly minModRevision: number;
   readonly maxModRevision: number;
   readonly minCreateRevision: number;
@@ -52,7 +52,7 @@ export interface RangeOperation {
 export const compareResults = ["equal", "greater", "less", "not-equal"] as const;
 export type CompareResult = (typeof compareResults)[number];
 
-/** What a comparison looks at, and what with. An operand that the wire left out is zero or empty. */
+/** The target of a comparison and the value to compare it with. An omitted value is zero or empty. */
 export type CompareOperand =
   | { readonly target: "version" | "create" | "mod"; readonly number: number }
   | { readonly target: "value"; readonly value: Uint8Array }
@@ -72,7 +72,7 @@ export interface TxnOperation {
   readonly failure: readonly Operation[];
 }
 
-/** An operation of a txn. `empty` is one whose union was not set on the wire. */
+/** An operation in a txn. `empty` represents a RequestOp whose oneof is not set. */
 export type Operation =
   | RangeOperation
   | PutOperation
@@ -89,13 +89,13 @@ export interface MemberAttributes {
   readonly id: bigint;
   readonly name: string;
   readonly clientUrls: readonly string[];
-  /** The data directory that it keeps. */
+  /** The ID of the member's data directory. */
   readonly directoryId: bigint;
 }
 
 /**
- * - `no-space`: the quota is used up; what would add to the store is refused.
- * - `corrupt`: members were found to differ; every write is refused.
+ * - `no-space`: the storage quota is exceeded; requests that grow the store are rejected.
+ * - `corrupt`: members have inconsistent data; all key and lease writes are rejected.
  */
 export type AlarmType = "no-space" | "corrupt";
 
@@ -104,21 +104,21 @@ export interface Alarm {
   readonly type: AlarmType;
 }
 
-/** A member as it is added: it has no name until it has started. */
+/** A member that is being added. It has no name until it starts. */
 export interface NewMember {
   readonly id: bigint;
   readonly peerUrls: readonly string[];
   readonly isLearner: boolean;
 }
 
-/** A change of who belongs to the cluster. */
+/** A change of cluster membership. */
 export type MembershipCommand =
   | { readonly kind: "member-add"; readonly member: NewMember; readonly learnersMax: number }
   | { readonly kind: "member-remove"; readonly id: bigint }
   | { readonly kind: "member-update"; readonly id: bigint; readonly peerUrls: readonly string[] }
   | { readonly kind: "member-promote"; readonly id: bigint };
 
-/** A change of the replicated state. Each is applied whole or not at all. */
+/** A change to the replicated state, applied atomically. */
 export type Command =
   | PutOperation
   | DeleteRangeOperation
@@ -128,17 +128,17 @@ export type Command =
   | { readonly kind: "lease-revoke"; readonly id: bigint; readonly expiry: LeaseExpiry | undefined }
   | { readonly kind: "lease-checkpoint"; readonly checkpoints: readonly LeaseCheckpoint[] }
   | { readonly kind: "member-publish"; readonly member: MemberAttributes }
-  /** Names the history that the state belongs to; one that has a name keeps it, unless `isForced`. */
+  /** Sets the history ID. An existing ID is replaced only if `isForced` is set. */
   | { readonly kind: "history-begin"; readonly historyId: bigint; readonly isForced: boolean }
   /** Raises the cluster feature version; has no effect if it is already at least `version`. */
   | { readonly kind: "feature-version"; readonly version: number }
   | MembershipCommand
   | AuthCommand
   | { readonly kind: "alarm"; readonly alarm: Alarm; readonly isRaised: boolean }
-  /** The version that the cluster is to go back to, `3.5.0`; empty when it is not. */
+  /** Sets the downgrade target version, such as `3.5.0`. An empty target cancels the downgrade. */
   | { readonly kind: "downgrade"; readonly target: string };
 
-/** Why a lease is revoked when nobody asked: the leader of this term saw it expire. */
+/** Marks a revoke as caused by lease expiry. `term` is the term of the leader that observed the expiry. */
 export interface LeaseExpiry {
   readonly term: number;
 }

@@ -1,5 +1,5 @@
-// What can go wrong with a command, as values with a name. They are outcomes: every member that applies the command
-// gets the same one. services/grpc/errors.ts gives each its wire code and text, and is the only place that does.
+// Errors of the state machine. A StateError is a deterministic outcome: every member that applies the command gets the
+// same one. Only services/grpc/errors.ts maps them to gRPC status codes and messages.
 import type { ByteString } from "../lib/byte-string.ts";
 
 export const stateErrorCodes = [
@@ -33,7 +33,7 @@ export const stateErrorCodes = [
 
 export type StateErrorCode = (typeof stateErrorCodes)[number];
 
-/** An expected failure of a command or a read. Nothing was changed. */
+/** An expected failure of a command or read. The state is unchanged. */
 export class StateError extends Error {
   override readonly name = "StateError";
   readonly code: StateErrorCode;
@@ -44,12 +44,15 @@ export class StateError extends Error {
   }
 }
 
-/** A snapshot has taken the place of the tables in the middle of a read. It is to be begun again. */
+/** A snapshot replaced the tables during an incremental read. The caller must restart the read. */
 export class StateReplacedError extends Error {
   override readonly name = "StateReplacedError";
 }
 
-/** A stored record is not what was written. A read that meets it fails; a command that meets it stops the process. */
+/**
+ * A stored record is corrupt or missing. This fails a read, and stops the member if it happens while applying a
+ * command.
+ */
 export class CorruptRecordError extends Error {
   override readonly name = "CorruptRecordError";
 

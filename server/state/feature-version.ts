@@ -55,7 +55,8 @@ export const requiredFeatureVersions: { readonly [K in Command["kind"]]: number 
   "role-revoke-permission": 1,
   login: 1,
   downgrade: 1,
-  // The exception: it is the way out of version 1, and is proposed only when every member reports version 2 or later.
+  // Exception: this entry is needed to leave version 1. It is proposed only when every member supports version 2 or
+  // later.
   "feature-version": 1,
 };
 

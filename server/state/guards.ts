@@ -1,5 +1,4 @@
-// What is refused whatever the command says, because of the state the cluster is in. One order, the same on every
-// member.
+// Rejects commands while an alarm is active. Every member runs these checks in the same order, before any other.
 import type { AlarmTable } from "./cluster/alarm-table.ts";
 import type { Command, Operation, TxnOperation } from "./command.ts";
 import { StateError } from "./errors.ts";
@@ -23,7 +22,7 @@ function changesKeysOrLeases(command: Command): boolean {
   return changing.has(command.kind);
 }
 
-/** Whether a command may make the store larger. A txn may if either branch has a put. */
+/** Whether a command may grow the store. True for a txn if either branch contains a put. */
 export function addsToStore(command: Command): boolean {
   if (command.kind === "txn") return txnAdds(command);
   return command.kind === "put" || command.kind === "lease-grant";

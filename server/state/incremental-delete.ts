@@ -1,7 +1,7 @@
-// A deletion of more keys than one turn of the event loop has time for: of a range, or of what hangs on a lease. It
-// happens at once for whoever reads, and is carried out in steps while other commands go on, as long as they leave its
-// keys alone. So nobody waits behind it, and every member comes to the same state whatever its budget is: which events it
-// has, and in what order, does not depend on what was applied in between.
+// Incremental deletion of a large range, or of the keys of a large lease. Readers see the delete as atomic and
+// immediate, while the rows are removed in steps. Other commands are applied in between, as long as they do not touch
+// the affected keys. The delete's events and their order do not depend on that interleaving, so all members reach the
+// same state.
 import type { ByteString } from "../lib/byte-string.ts";
 import { deleteVersion, type KeyValueState, previousField, writeRows } from "./apply-kv.ts";
 import type { Command, DeleteRangeOperation, Operation, TxnOperation } from "./command.ts";
@@ -13,7 +13,7 @@ import type { WriteTxn } from "./mvcc/write-txn.ts";
 import type { ApplyOutcome, CommandResult } from "./outcome.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
-/** Keys that are read in one go, to be deleted one after the other. */
+/** Number of keys loaded per batch. */
 const chunkKeys = 128;
 
 export class IncrementalDelete {
@@ -37,7 +37,7 @@ export class IncrementalDelete {
     this.#run = run;
   }
 
-  /** Deletes a range that has keys. */
+  /** Starts deleting a non-empty range. */
   static ofRange(state: KeyValueState, { range, wantsPrevious }: DeleteRangeOperation): IncrementalDelete {
     const { mvcc } = state;
     const includes = (key: ByteString): boolean => rangeIncludes(range, key);
@@ -61,7 +61,7 @@ export class IncrementalDelete {
     });
   }
 
-  /** Ends a lease that has keys. It is gone at once, they follow. */
+  /** Starts revoking a lease that has keys. The lease is removed immediately, and its keys incrementally. */
   static ofLease(state: KeyValueState, id: bigint): IncrementalDelete {
     const { mvcc, leases } = state;
     const isAttached = (version: KeyVersion): boolean => version.lease === id;
@@ -74,7 +74,7 @@ export class IncrementalDelete {
     return new IncrementalDelete(state, id, txn, touches, function* (budget) {
       for (const key of yield* leases.keysOf(id, budget)) {
         const version = mvcc.stored(key);
-        // A damaged row here would delete somebody else's key.
+        // Without this check, a corrupt index row would delete a key that is not attached to the lease.
         if (version?.lease !== id) throw new CorruptRecordError("leaseKeys", key);
         deleteVersion(state, txn, version);
         if (budget.spend(writeRows)) yield;
@@ -89,9 +89,10 @@ export class IncrementalDelete {
   }
 
   /**
-   * Whether a command must wait until the deletion is over: it changes one of its keys, or might. Everything behind it waits
-   * as well, so a few rows are looked at to find out.
-   * @param incrementalDeleteThreshold Keys above which a command would be a deletion like this one, of which there is one at a time.
+   * Whether `command` must wait for this delete because it may modify one of the affected keys. Blocking also delays
+   * all later commands, so this reads a few rows to avoid false positives.
+   * @param incrementalDeleteThreshold A command that deletes more keys than this would be incremental too, and only one
+   *   incremental delete runs at a time.
    */
   blocks(command: Command, incrementalDeleteThreshold: number): boolean {
     const { mvcc, leases } = this.#state;
@@ -101,7 +102,7 @@ export class IncrementalDelete {
       case "delete-range": {
         const { range, wantsPrevious } = command;
         if (range.kind === "key") return this.#touches(range.key);
-        // Previous values can make a deletion wide that has few keys.
+        // With `prev_kv`, even a delete of a few keys can become incremental if their values are large.
         if (wantsPrevious) return true;
         const versions = mvcc.storedIn(range, incrementalDeleteThreshold + 1);
         return versions.length > incrementalDeleteThreshold || versions.some(({ key }) => this.#touches(key));
@@ -109,15 +110,15 @@ export class IncrementalDelete {
       case "txn":
         return !isSingleKeyTxn(command, this.#touches);
       case "lease-revoke": {
-        // Such as the one whose keys go, revoked once more by a client that tries again.
+        // This includes a client's retry of the revoke that is in progress.
         if (!leases.has(command.id)) return false;
         const keys = leases.fewKeysOf(command.id, incrementalDeleteThreshold);
         return keys === undefined || keys.some(this.#touches);
       }
-      // The keys of the lease that was would be taken for those of the new one.
+      // The new lease would inherit the keys that are still attached to the revoked one.
       case "lease-grant":
         return command.id === this.#lease;
-      // Watchers have not been told of the deletion, and may still need what would be compacted.
+      // Watchers have not received the delete events yet, and may need history that the compaction would remove.
       case "compact":
         return true;
       default:
@@ -126,7 +127,7 @@ export class IncrementalDelete {
   }
 }
 
-/** Whether a txn is made of single keys, of which it changes none that the deletion touches. */
+/** Whether a txn is small, uses only single keys, and modifies none of the keys being deleted. */
 function isSingleKeyTxn(txn: TxnOperation, touches: (key: ByteString) => boolean): boolean {
   const isSingleKeyOperation = (operation: Operation): boolean => {
     if (operation.kind === "txn") return isSingleKeyTxn(operation, touches);

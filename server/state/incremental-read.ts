@@ -1,5 +1,5 @@
-// A read that is cut into steps, with commands applied in between. Whoever lets it wait holds its revision, so that
-// compaction leaves what it needs.
+// A read that runs in steps, with commands applied in between. The caller pins its revision before yielding, so that
+// compaction does not remove the rows it needs.
 import { StateReplacedError } from "./errors.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import { type Steps, WorkBudget } from "./work-budget.ts";
@@ -10,11 +10,11 @@ export class IncrementalRead<Result> {
   readonly #oldestRevision: number;
   readonly #budget = new WorkBudget();
   readonly #steps: Steps<Result>;
-  /** The same read once more, of the state as it is then. */
+  /** Creates a new read for the same request, against the current state. */
   readonly restart: () => IncrementalRead<Result>;
   #release: (() => void) | undefined;
 
-  /** @param oldestRevision What is read is nowhere older than this. */
+  /** @param oldestRevision The oldest revision that `work` reads; this is the revision that gets pinned. */
   constructor(
     store: MvccStore,
     oldestRevision: number,
@@ -28,19 +28,19 @@ export class IncrementalRead<Result> {
     this.#steps = work(this.#budget);
   }
 
-  /** Memory that the response holds so far. */
+  /** Memory used by the response so far. */
   get responseBytes(): number {
     return this.#budget.responseBytes;
   }
 
-  /** To be called before anything else is done between two steps, or before the first. Ends with the last step. */
+  /** Pins the read's revision until it completes or is closed. Call this before yielding to the event loop. */
   pin(): void {
     this.#release ??= this.#store.pin(this.#oldestRevision);
   }
 
   /**
-   * Does about `rowsMax` rows of work. Returns the answer once it is complete. One that is given up must be closed.
-   * @throws StateReplacedError and what the work itself throws.
+   * Does about `rowsMax` rows of work, and returns the result once it is complete. An abandoned read must be closed.
+   * @throws StateReplacedError, or any error of `work`.
    */
   step(rowsMax: number): Result | undefined {
     if (this.#store.generation !== this.#generation) throw new StateReplacedError();
@@ -51,10 +51,10 @@ export class IncrementalRead<Result> {
     return value;
   }
 
-  /** Lets go of what compaction could not remove while this was read. Twice is fine. */
+  /** Unpins the revision. Idempotent. */
   close(): void {
     this.#release?.();
-    // What it keeps for the time between two steps ends, too. One that is over does not notice.
+    // Run the generator's `finally` blocks. This is a no-op if it has finished.
     this.#steps.return(undefined as never);
   }
 }

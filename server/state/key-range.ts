@@ -1,21 +1,21 @@
-// A range of keys, normalised once where a request enters. Checks, permissions and reads all use this one object: a
-// range that means one thing to a check and another to a read is how permissions are bypassed.
+// A key range, normalized once when a request is decoded. Validation, authorization and reads all use the same object,
+// because interpreting a range differently in two places could bypass permissions.
 import type { ByteString } from "../lib/byte-string.ts";
 
 export type KeyRange =
   | { readonly kind: "key"; readonly key: ByteString }
-  /** Keys in [from, to); no `to` means to the end. Empty when `to` is not above `from`. */
+  /** Keys in [from, to). An undefined `to` is unbounded. Empty if `to` <= `from`. */
   | { readonly kind: "interval"; readonly from: ByteString; readonly to: ByteString | undefined };
 
 export type KeyInterval = Extract<KeyRange, { kind: "interval" }>;
 
-/** The wire's way: no end is a single key, an end of one zero byte is open. */
+/** Interprets etcd's `key` and `range_end`: an empty end means a single key, and "\0" means all keys >= `key`. */
 export function keyRangeOf(key: ByteString, rangeEnd: ByteString): KeyRange {
   if (rangeEnd === "") return { kind: "key", key };
   return { kind: "interval", from: key, to: rangeEnd === "\0" ? undefined : rangeEnd };
 }
 
-/** The `range_end` that {@link keyRangeOf} makes this range of. */
+/** Returns the `range_end` for a range; the inverse of {@link keyRangeOf}. */
 export function rangeEndOf(range: KeyRange): ByteString {
   return range.kind === "key" ? "" : (range.to ?? "\0");
 }

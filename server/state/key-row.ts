@@ -1,5 +1,4 @@
-// Rows that say all they have to say with their key. Their value is a checksum of it, so that a flipped bit does not make
-// one such fact into another.
+// Rows whose information is entirely in the key. The value is a CRC-32 of the key, which detects bit flips in it.
 import type { ByteString } from "../lib/byte-string.ts";
 import { crc32OfByteString } from "../lib/crc32.ts";
 import type { TableName } from "../storage/tables.ts";
@@ -11,7 +10,7 @@ export function encodeKeyRow(key: ByteString): Uint8Array {
   return row;
 }
 
-/** @throws CorruptRecordError when this is not the row that was written under `key`. */
+/** @throws CorruptRecordError if the checksum does not match `key`. */
 export function checkKeyRow(table: TableName, key: ByteString, bytes: Uint8Array): void {
   const row = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   if (row.length !== 4 || row.readUInt32BE() !== crc32OfByteString(key)) throw new CorruptRecordError(table, key);

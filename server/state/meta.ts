@@ -1,7 +1,8 @@
-// How far the state is, in one row, and the membership in another. They are written with the rows they speak of, in one
-// flush: an index that ran ahead of its data would make a restart skip commands on one member only.
+// Rows of the `meta` table: applied position, Raft configuration, history ID, auth state and versions. They are flushed
+// atomically with the data they describe. An applied index ahead of the data would make one member skip commands after
+// a restart. The position row, with sizes in bytes:
 //
-//   applied index 6, applied term 6, current revision 6, compact revision + 1 6, swept revision 6, swept sub 4, crc 4
+//     applied index 6, applied term 6, current revision 6, compact revision + 1 6, swept revision 6, swept sub 4, crc 4
 import { crc32 } from "../lib/crc32.ts";
 import type { Backend, TableReader } from "../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "./checked-row.ts";
@@ -10,9 +11,9 @@ import { initialFeatureVersion } from "./feature-version.ts";
 import { initialMvccPosition, type MvccPosition } from "./mvcc/position.ts";
 
 export interface AppliedPosition {
-  /** Index of the last log entry that was applied. 0 for none. */
+  /** Index of the last applied log entry, or 0. */
   readonly appliedIndex: number;
-  /** Term of that entry. */
+  /** Term of the last applied log entry. */
   readonly appliedTerm: number;
   readonly mvcc: MvccPosition;
 }
@@ -20,10 +21,9 @@ export interface AppliedPosition {
 const positionKey = "position";
 const rowBytes = 38;
 const crcAt = 34;
-/** Rows of before sweeping stopped inside a revision have no sub. */
+/** Size of the row written by older builds, which has no swept sub-revision. */
 const shortRowBytes = 34;
 
-/** What the rows of `meta` are read from. */
 export type MetaReader = Pick<TableReader, "get">;
 
 export function readPosition(backend: MetaReader): AppliedPosition {
@@ -60,7 +60,7 @@ export function writePosition(backend: Backend, position: AppliedPosition): void
 
 const configurationKey = "configuration";
 
-/** Raft's membership, opaque here. */
+/** Returns the encoded Raft configuration, which is opaque to this module. */
 export function readConfiguration(backend: Backend): Uint8Array | undefined {
   const bytes = backend.get("meta", configurationKey);
   if (bytes === undefined) return undefined;
@@ -78,7 +78,7 @@ export function writeConfiguration(backend: Backend, configuration: Uint8Array):
 
 const historyKey = "history";
 
-/** The history that this state belongs to, drawn when it began; 0n before that. */
+/** Returns the history ID, a random value that identifies the cluster's lineage, or 0n if it is not set yet. */
 export function readHistoryId(backend: Backend): bigint {
   const bytes = backend.get("meta", historyKey);
   if (bytes === undefined) return 0n;
@@ -96,7 +96,7 @@ export function writeHistoryId(backend: Backend, historyId: bigint): void {
 
 export interface AuthPosition {
   readonly isEnabled: boolean;
-  /** Grows with every change of users, roles and what they may do; 1 before the first. */
+  /** The auth revision. Starts at 1 and is incremented by every change to users, roles or permissions. */
   readonly revision: number;
 }
 
@@ -104,7 +104,7 @@ export const initialAuthPosition: AuthPosition = { isEnabled: false, revision: 1
 
 const authKey = "auth";
 
-/** Whether accounts count, and how often they were changed. */
+/** Returns whether auth is enabled, and the auth revision. */
 export function readAuthPosition(backend: MetaReader): AuthPosition {
   const bytes = backend.get("meta", authKey);
   if (bytes === undefined) return initialAuthPosition;
@@ -123,7 +123,7 @@ export function writeAuthPosition(backend: Backend, { isEnabled, revision }: Aut
 
 const downgradeKey = "downgrade";
 
-/** The version that the cluster is to go back to; empty when it is not. */
+/** Returns the downgrade target version, or an empty string if no downgrade is in progress. */
 export function readDowngradeTarget(backend: Backend): string {
   const bytes = backend.get("meta", downgradeKey);
   return bytes === undefined ? "" : String(decodeCheckedRow("meta", downgradeKey, bytes));

@@ -1,4 +1,5 @@
-// What applying a command came to. Every member computes the same outcome; the one whose client waits answers with it.
+// The results of applying commands. They are deterministic; the member that proposed a command responds with its
+// result.
 import type { LoginCommand } from "./auth/auth-command.ts";
 import type { StateError } from "./errors.ts";
 import type { AppliedBatch } from "./mvcc/events.ts";
@@ -9,7 +10,7 @@ export interface PutResult {
   readonly kind: "put";
   /** Revision of the store after the put. */
   readonly revision: number;
-  /** mvccpb.KeyValue before the put, in wire form; only if asked for and there was one. */
+  /** The encoded mvccpb.KeyValue before the put, if it was requested and the key existed. */
   readonly previous: Uint8Array | undefined;
 }
 
@@ -17,7 +18,7 @@ export interface DeleteRangeResult {
   readonly kind: "delete-range";
   readonly revision: number;
   readonly deleted: number;
-  /** The deleted versions in key order, if asked for. Blocks are made of the fields of a DeleteRangeResponse. */
+  /** The deleted versions in key order, if requested. Blocks contain encoded fields of a DeleteRangeResponse. */
   readonly previous: KeyValueList;
 }
 
@@ -40,25 +41,27 @@ export type CommandResult =
   | { readonly kind: "lease-checkpoint" }
   | { readonly kind: "member-publish" }
   | { readonly kind: "history-begin" }
-  /** Accounts are as asked. */
+  /** An auth change was applied. */
   | { readonly kind: "auth"; readonly revision: number }
-  /** A token was given to a user. It counts from here on, and names the place in the log. */
+  /** A token was issued and is valid from this entry on. The token refers to the entry by its `index`. */
   | { readonly kind: "login"; readonly login: LoginCommand; readonly index: number; readonly revision: number }
-  /** Who belongs to the cluster was changed as asked. */
+  /** A membership change was applied. */
   | { readonly kind: "membership" }
-  /** The alarm is raised now, or was cleared; `isKnown` is false when there was none to clear. */
+  /** An alarm was activated or disarmed. `isKnown` is false if the alarm to disarm was not active. */
   | { readonly kind: "alarm"; readonly isKnown: boolean }
   | { readonly kind: "downgrade" }
   | { readonly kind: "feature-version" }
-  /** The command was out of date when it came to be applied, and did nothing. */
+  /** The entry had no command or an obsolete one, and had no effect. */
   | { readonly kind: "ignored"; readonly reason: string }
-  /** The command was refused, and did nothing. */
+  /** The command failed validation and had no effect. */
   | { readonly kind: "rejected"; readonly error: StateError };
 
 export interface ApplyOutcome {
   readonly result: CommandResult;
-  /** What watchers must hear before the caller gets the answer. */
+  /** The events to deliver to watchers before the client gets its response. */
   readonly events: AppliedBatch | undefined;
-  /** The command was applied, but `result` lacks key-values and must not be sent. Local: members may differ in this. */
+  /**
+   * The command was applied, but `result` lacks key-values and must not be sent. This flag may differ between members.
+   */
   readonly isResponseDropped?: true;
 }

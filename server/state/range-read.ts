@@ -1,5 +1,5 @@
-// Answers a range: walks the keys, filters, sorts, cuts and loads values, in the order that etcd does it, since the
-// order shows in the answer. Can be cut into steps, so that a range over a million keys holds nobody up.
+// Executes a Range request. It scans, filters, sorts and limits in the same order as etcd, because the order affects
+// the result. It can run in steps, so that a large range does not block the event loop.
 
 import type { ByteString } from "../lib/byte-string.ts";
 import type { RangeOperation } from "./command.ts";
@@ -14,28 +14,30 @@ import { TopN } from "./top-n.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 export interface RangeResult {
-  /** Blocks are made of the fields of a RangeResponse. */
+  /** Blocks contain encoded fields of a RangeResponse. */
   readonly keyValues: KeyValueList;
-  /** The very same array may be answered again: what is made of it can be kept with it. */
+  /**
+   * Whether `keyValues` comes from the range cache and may be returned again, so that its encoding is worth caching.
+   */
   readonly isShared: boolean;
-  /** Keys in the range, whatever limit and filters say. */
+  /** The number of keys in the range, ignoring the limit and filters. */
   readonly count: number;
-  /** Whether the limit cut the answer. */
+  /** Whether the limit truncated the result. */
   readonly hasMore: boolean;
-  /** Revision of the store when the range was read. */
+  /** The store's revision when the read started. */
   readonly revision: number;
 }
 
 const noValue = new Uint8Array(0);
-/** `kvs` of a RangeResponse. */
+/** Field number of `kvs` in RangeResponse. */
 const keyValuesField = 2;
 
 export interface RangeReadOptions {
-  /** Whether to count what lies beyond the limit; otherwise the count has no meaning. True by default. */
+  /** Whether to count the keys beyond the limit. If false, `count` is meaningless. Default: true. */
   readonly isCounted?: boolean;
-  /** The newest revision that the reader may see; by default the store's current one. */
+  /** The latest revision that the reader may see. Default: the store's current revision. */
   readonly newestRevision?: number;
-  /** The caller holds the revision asked for, so it can be read whatever was compacted since. False by default. */
+  /** Whether the caller has pinned the requested revision, which skips the compaction check. Default: false. */
   readonly isPinned?: boolean;
 }
 
@@ -47,7 +49,7 @@ export class RangeRead {
   readonly #generation: number;
   readonly #isCounted: boolean;
   #hasMore = false;
-  /** For what needs a walk. */
+  /** The incremental read, created only if there is no fast path. */
   #walk: IncrementalRead<RangeResult> | undefined;
 
   /** @throws StateError `future-revision`, `compacted` */
@@ -62,8 +64,8 @@ export class RangeRead {
   }
 
   /**
-   * Does about `rowsMax` rows of work. Returns the answer once it is complete. Between two steps commands may be applied:
-   * the read stays at its revision. See {@link IncrementalRead}.
+   * Does about `rowsMax` rows of work, and returns the result once it is complete. Commands applied between steps do
+   * not affect the result. See {@link IncrementalRead}.
    * @throws StateReplacedError
    */
   step(rowsMax: number): RangeResult | undefined {
@@ -74,14 +76,14 @@ export class RangeRead {
   }
 
   /**
-   * The same read of the state that took the place of this one: at the revision asked for, or at the newest.
+   * Creates a new read for the same request, after a snapshot has replaced the state.
    * @throws StateError `compacted`
    */
   restart(): RangeRead {
     return new RangeRead(this.#store, this.#operation, { isCounted: this.#isCounted });
   }
 
-  /** Whether it takes one step, whatever is there. */
+  /** Whether the read always completes in one step. */
   get isShort(): boolean {
     return this.#operation.range.kind === "key";
   }
@@ -92,7 +94,7 @@ export class RangeRead {
   }
 
   get #walked(): IncrementalRead<RangeResult> {
-    // Whoever meets the end of the state begins with this read again, not with its walk.
+    // After a snapshot, restart the whole read, so that its revision is resolved again.
     this.#walk ??= new IncrementalRead(
       this.#store,
       this.#revision,
@@ -112,7 +114,7 @@ export class RangeRead {
     this.#walk?.close();
   }
 
-  /** The answer, for whoever is cut into steps itself and sees to it that the revision stays readable. */
+  /** Runs the read as part of the caller's own incremental work. The caller must keep the revision readable. */
   *execute(budget: WorkBudget): Steps<RangeResult> {
     const known = this.#tryFastPath();
     if (known !== undefined) {
@@ -122,7 +124,7 @@ export class RangeRead {
       return known;
     }
     const { range, isCountOnly } = this.#operation;
-    if (range.kind === "key") throw new Error("a single key is read at once");
+    if (range.kind === "key") throw new Error("single-key read did not take the fast path");
     const scan = this.#store.scan(range, this.#revision, {
       limit: scanLimit(this.#operation),
       isCounted: this.#isCounted,
@@ -147,7 +149,7 @@ export class RangeRead {
     return this.#result(keyValues, scan.count);
   }
 
-  /** Adds versions to the answer, as many as are wanted. */
+  /** Appends versions to the result, up to the limit. */
   *#copy(versions: readonly KeyVersion[], keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     const { limit, isKeysOnly } = this.#operation;
     let isStepOver = false;
@@ -158,14 +160,14 @@ export class RangeRead {
       }
       if (isStepOver) yield;
       const bytesBefore = keyValues.sizeBytes;
-      // etcd 3.5 and 3.6 keep the lease in a keys-only answer, and so do we.
+      // Like etcd 3.5 and 3.6, include the lease in a keys-only response.
       if (isKeysOnly) keyValues.encode({ ...version, value: noValue });
       else keyValues.add(this.#store.locateKeyValue(version));
       isStepOver = budget.spend(1, keyValues.sizeBytes - bytesBefore);
     }
   }
 
-  /** The answer where it takes no walk: for a single key, and for a range that is kept. */
+  /** Returns the result for a single key or a cached range, and undefined if a scan is needed. */
   #tryFastPath(): RangeResult | undefined {
     const { range, isCountOnly } = this.#operation;
     if (range.kind === "interval") {
@@ -179,7 +181,7 @@ export class RangeRead {
     return this.#result(isIncluded ? [this.#keyValueOf(version)] : [], 1);
   }
 
-  /** Whether the tables show the revision as it is, and it is the one that the answer's header names. */
+  /** Whether the read's revision equals both the header revision and the revision that the tables reflect. */
   get #isNewest(): boolean {
     return this.#revision === this.#headerRevision && this.#revision === this.#store.tableRevision;
   }
@@ -197,7 +199,7 @@ export class RangeRead {
     return this.#result(keyValues.slice(0, limit), count);
   }
 
-  /** Lets the store keep the answer, if it is still true. */
+  /** Offers the result to the range cache, if it is still current. */
   *#keep(keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     const { range } = this.#operation;
     const { rangeCache } = this.#store;
@@ -224,25 +226,25 @@ export class RangeRead {
   }
 }
 
-/** Whether the walk has the answer's order already. A target without an order sorts ascending. */
+/** Whether the scan order is the requested order. A sort target without a sort order means ascending. */
 function isInKeyOrder({ sortOrder, sortTarget }: RangeOperation): boolean {
   return sortTarget === "unknown" || (sortTarget === "key" && sortOrder !== "descend");
 }
 
-/** Key-values as they are, in key order, of which the answer is all or the beginning. */
+/** Whether the request is for unfiltered KeyValues in key order, so that the range cache can serve it. */
 function isPlain(operation: RangeOperation): boolean {
   const isInOrder = isInKeyOrder(operation) && (operation.sortTarget === "key" || operation.sortOrder === "none");
   return isInOrder && !operation.isKeysOnly && !hasFilters(operation);
 }
 
-/** A plain read that loads all there is. */
+/** Whether the request returns every key in the range. */
 function readsEntireRange(operation: RangeOperation): boolean {
   return operation.limit <= 0 && !operation.isCountOnly;
 }
 
-/** Versions to walk to: one more than wanted tells whether there are more; sorting and filtering need them all. */
+/** Returns how many versions to collect: limit + 1 to detect `more`, or 0 (all) if sorting or filtering needs them. */
 function scanLimit(operation: RangeOperation): number {
-  // A count alone needs no version, but a walk that collects none would have no limit.
+  // A count needs no versions, but a limit of 0 would mean all of them.
   if (operation.isCountOnly) return 1;
   const isCutByOrder = operation.sortOrder !== "none" && !isKeyAscending(operation);
   if (operation.limit <= 0 || isCutByOrder || hasFilters(operation)) return 0;

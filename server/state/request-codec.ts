@@ -1,6 +1,6 @@
-// Requests of the KV service from their wire form to commands, by hand: they are the hot path. Field numbers are
-// etcd's (proto/etcd/etcdserverpb/rpc.proto). As protobuf has it, unknown fields are passed over and the last of a
-// repeated single field wins.
+// Hand-written decoders for KV requests, which are on the hot path. Field numbers are those of
+// proto/etcd/etcdserverpb/rpc.proto. As protobuf specifies, unknown fields are skipped and the last occurrence of a
+// singular field wins.
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
 import { WireError, type WireReader } from "../lib/wire-reader.ts";
 import {
@@ -18,7 +18,7 @@ import {
 } from "./command.ts";
 import { keyRangeOf } from "./key-range.ts";
 
-// A nested txn takes at least a few bytes a level, so a request could nest half a million deep and exhaust the stack.
+// Each nesting level takes only a few bytes, so without a limit one request could overflow the stack.
 const txnDepthMax = 128;
 
 const noBytes = new Uint8Array(0);
@@ -106,7 +106,7 @@ export function decodeRange(reader: WireReader): RangeOperation {
 }
 
 export function decodeTxn(reader: WireReader, depth = 0): TxnOperation {
-  if (depth > txnDepthMax) throw new WireError(`a txn nested more than ${txnDepthMax} levels deep`);
+  if (depth > txnDepthMax) throw new WireError(`txn is nested more than ${txnDepthMax} levels deep`);
   let compares = none as readonly Compare[];
   let success = none as readonly Operation[];
   let failure = none as readonly Operation[];
@@ -127,7 +127,7 @@ export function decodeTxn(reader: WireReader, depth = 0): TxnOperation {
 
 const none: readonly never[] = [];
 
-/** Most lists have one member: a list of one is made for it, not one with room for more. */
+/** Most lists have one element. An array literal avoids the spare capacity that `push` allocates. */
 function appended<T>(list: readonly T[], member: T): readonly T[] {
   if (list.length === 0) return [member];
   (list as T[]).push(member);
@@ -161,7 +161,7 @@ function decodeCompare(reader: WireReader): Compare {
   let target = 0;
   let key: ByteString = "";
   let rangeEnd: ByteString = "";
-  // The wire has a union of five; an operand given for another target than the one named counts as zero or empty.
+  // `target_union` is a oneof. If its value does not match `target`, the operand is zero or empty.
   let version = 0;
   let create = 0;
   let mod = 0;

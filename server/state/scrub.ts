@@ -1,6 +1,5 @@
-// Looks at every row of the store, whoever owns it: whether it is what was written, and whether rows that speak of each
-// other agree. LMDB notices neither a flipped bit nor a page that came back as it was some time ago; the first shows in a
-// row's own checksum, the second only between rows.
+// The scrub verifies every row of the store. Checksums detect bit flips. Cross-checks between tables detect stale
+// pages, whose rows have valid checksums. LMDB detects neither.
 import { type ByteString, uint48FromByteString } from "../lib/byte-string.ts";
 import type { Row } from "../storage/backend.ts";
 import { type TableName, tableNames } from "../storage/tables.ts";
@@ -23,11 +22,11 @@ import { decodeEventRow, decodeVersionRow, type KeyVersion, keyOfKeyValue } from
 import { eventKeyOf, type Revision, revisionOfEventKey } from "./mvcc/revision.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
-/** Checks a row; without one, what is there to say when the table is at its end. */
+/** Verifies one row. Called with undefined at the end of the table. */
 type RowCheck = (row: Row | undefined) => void;
 
 /**
- * Checks all rows once, in steps; others may write in between.
+ * Verifies all rows incrementally. Writes may happen between steps.
  * @throws CorruptRecordError
  */
 export function* scrub(store: MvccStore, budget: WorkBudget): Steps<void> {
@@ -42,7 +41,9 @@ export function* scrub(store: MvccStore, budget: WorkBudget): Steps<void> {
   }
 }
 
-/** Checks rows until the step is used up, and returns where to go on; undefined at the end of the table. */
+/**
+ * Verifies rows until the budget is exhausted. Returns the key to resume from, or undefined at the end of the table.
+ */
 function checkSome(
   store: MvccStore,
   table: TableName,
@@ -58,7 +59,7 @@ function checkSome(
   return undefined;
 }
 
-/** One check a table. The compiler refuses a table without one. */
+/** The mapped type makes a table without a check a compile error. */
 function checksOf(store: MvccStore): { readonly [T in TableName]: RowCheck } {
   const { backend, keySpace } = store;
   const longKey = (tableKey: ByteString, rest: ByteString): ByteString =>
@@ -103,7 +104,7 @@ function checksOf(store: MvccStore): { readonly [T in TableName]: RowCheck } {
   };
 }
 
-/** Events lie without gaps above the compact revision, and the tables of versions know what each of them made. */
+/** Verifies that events above the compact revision have no gaps and agree with `current` and `history`. */
 function eventCheck(store: MvccStore): RowCheck {
   let last = { main: 1, sub: 0 };
   return (row) => {
@@ -133,7 +134,7 @@ function nextAfter(main: number, { compactRevision }: MvccStore): number {
   return Math.max(main, compactRevision, 1) + 1;
 }
 
-/** Whether the same revision changed the key once more: txns inside a txn may. */
+/** Whether a later event of the same revision modifies the key, which nested txns can do. */
 function isChangedAgain({ backend }: MvccStore, { main, sub }: Revision, key: ByteString): boolean {
   for (const row of backend.scan("events", eventKeyOf(main, sub + 1), eventKeyOf(main + 1, 0))) {
     if (keyOfKeyValue(decodeEventRow(row.key, row.value).keyValue) === key) return true;

@@ -1,14 +1,14 @@
-// Sorts more than one turn of the event loop has time for: runs are sorted natively, then merged pair by pair. What is
-// sorted are numbers of rows, in memory that the garbage collector does not look into.
+// An incremental merge sort, for inputs too large to sort without blocking the event loop. Short runs are sorted
+// natively and then merged pairwise. It sorts indexes in typed arrays, which the garbage collector does not scan.
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
 const runLength = 512;
-/** Comparing and moving an item costs a fraction of reading a row. */
+/** Sorting this many items costs about as much as reading one row. */
 const itemsPerRow = 4;
 
 /**
- * The numbers from 0 to before `count` in the order of what they stand for.
- * @param compare Must tell any two numbers apart: whoever wants equals in the order of their numbers says so.
+ * Returns the indexes in [0, count), sorted by `compare`.
+ * @param compare Must be a total order. For a stable sort, break ties by index.
  */
 export function* orderInSteps(
   count: number,
@@ -32,7 +32,7 @@ export function* orderInSteps(
   return order;
 }
 
-/** Merges [from, middle) and [middle, to) of `source` into the same place of `target`. */
+/** Merges [from, middle) and [middle, to) of `source` into [from, to) of `target`. */
 function* merge(
   source: Uint32Array,
   target: Uint32Array,
@@ -45,7 +45,7 @@ function* merge(
   let left = from;
   let right = middle;
   let at = from;
-  // What is in order already, as equal values are, is copied in one go.
+  // If the runs are already in order, as with equal values, copy them without merging.
   const isInOrder = middle === to || compare(source[middle - 1] as number, source[middle] as number) <= 0;
   while (!isInOrder && left < middle && right < to) {
     const isLeft = compare(source[left] as number, source[right] as number) <= 0;
@@ -56,7 +56,7 @@ function* merge(
   target.set(source.subarray(right, to), at + middle - left);
 }
 
-/** The items in order; equal ones stay as they are. */
+/** Returns a stably sorted copy of `items`. */
 export function* sortInSteps<Item>(
   items: readonly Item[],
   compare: (a: Item, b: Item) => number,

@@ -1,6 +1,6 @@
-// The key-values of a range in another order than their keys'. Rows lie as bytes in blocks and as numbers in one array,
-// and are sorted by their numbers: a hundred thousand objects that live until the answer is sent would keep the garbage
-// collector busy for longer than a turn may take. Of a range that is cut, no more is kept than might be in the answer.
+// Sorts a range by something other than ascending key. Rows are stored in an arena and typed arrays and sorted by
+// index, because 100,000 long-lived objects would cause long GC pauses. With a limit, rows that cannot be in the result
+// are pruned along the way.
 import { readUint48 } from "../lib/wire-get.ts";
 import { Arena } from "../storage/arena.ts";
 import type { RowSpan } from "../storage/backend.ts";
@@ -13,35 +13,35 @@ import { orderInSteps } from "./sort-in-steps.ts";
 import { sortNumberOf } from "./top-n.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
-/** Rows beyond twice the limit that are collected before those that have no chance are left out. */
+/** Pruning runs when the row count reaches twice the limit plus this. */
 const spareRows = 2000;
 const noValue = new Uint8Array(0);
 
-/** Where a row is, as numbers, one behind the other in the order given here. */
+/** Offsets of a row's columns in `Rows.#numbers`. */
 const column = {
   place: 0,
   length: 1,
   valueAt: 2,
   valueLength: 3,
-  /** Position of the change in its transaction, for a KeyValue that is read once it is known to be in the answer. */
+  /** The sub-revision, needed to load the value once the row is known to be in the result. */
   sub: 4,
 } as const;
 const columns = 5;
-/** Columns and ranks, in arrays that grow by doubling, and the sort order. */
+/** Estimated memory per row for the columns and ranks (in arrays that grow by doubling) and the sort order. */
 const rowOverheadBytes = 96;
-/** Bytes of a value that make one of its two ranks. */
+/** The number of value bytes packed into each of a row's two ranks. */
 const rankBytes = 6;
 
 class Rows {
   readonly blocks = new Arena();
   /**
-   * What rows are sorted by, two numbers each: of a value its first bytes and those behind them. They decide nearly every
-   * comparison, and lie close together, since sorting goes back and forth among them.
+   * Two numeric sort keys per row; when sorting by value, its first 12 bytes. They decide almost every comparison, and
+   * have their own array for cache locality.
    */
   ranks: Float64Array = new Float64Array(64 * 2);
   #numbers: Float64Array = new Float64Array(64 * columns);
   count = 0;
-  /** Approximate memory of the rows. */
+  /** Approximate memory usage in bytes. */
   sizeBytes = 0;
 
   add(rank: number, nextRank: number, keyValue: RowSpan, value: RowSpan | undefined, sub: number): void {
@@ -68,7 +68,7 @@ class Rows {
     return this.#numbers[row * columns + column[field]] as number;
   }
 
-  /** Where a row's KeyValue is. */
+  /** Locates the encoded KeyValue of a row. */
   locate(row: number): RowSpan {
     const place = this.get(row, "place");
     return { bytes: this.blocks.blockAt(place), at: this.blocks.offsetAt(place), length: this.get(row, "length") };
@@ -91,10 +91,13 @@ export class SortedRange {
   readonly #operation: RangeOperation;
   readonly #sign: number;
   readonly #isByValue: boolean;
-  /** Whether rows hold all that the answer needs. Where a range is cut, other values than those sorted by can wait. */
+  /**
+   * Whether rows contain everything that the result needs. With a limit, values are loaded late unless they are the
+   * sort key.
+   */
   readonly #isComplete: boolean;
   #rows = new Rows();
-  /** Of the rows that were kept when some were left out, the one that comes last. What is behind it has no chance. */
+  /** The row that sorted last after the latest pruning. Rows that sort after it cannot be in the result. */
   #last: number | undefined;
   #isTruncated = false;
 
@@ -106,12 +109,12 @@ export class SortedRange {
     this.#isComplete = operation.isKeysOnly || operation.limit <= 0 || this.#isByValue;
   }
 
-  /** Whether the answer has fewer key-values than were added. */
+  /** Whether the limit truncated the result. */
   get isTruncated(): boolean {
     return this.#isTruncated;
   }
 
-  /** Adds versions, which come in the order of their keys. */
+  /** Adds versions. They must arrive in key order. */
   *add(versions: readonly KeyVersion[], budget: WorkBudget): Steps<void> {
     const { limit } = this.#operation;
     for (const version of versions) {
@@ -123,7 +126,7 @@ export class SortedRange {
     }
   }
 
-  /** Returns the bytes that were looked at. */
+  /** Returns the number of bytes read. */
   #add(version: KeyVersion): number {
     if (this.#isByValue) {
       const keyValue = this.#store.locateKeyValue(version);
@@ -143,7 +146,7 @@ export class SortedRange {
   }
 
   #rankOfVersion(version: KeyVersion): number {
-    // Keys come in their order, so that their number says where they belong.
+    // Versions arrive in key order, so a counter serves as the rank when sorting by key.
     return sortNumberOf(version, this.#operation.sortTarget) ?? this.#keysSeen++;
   }
 
@@ -155,7 +158,7 @@ export class SortedRange {
     const last = this.#last * 2;
     let difference = rank - (ranks[last] as number) || nextRank - (ranks[last + 1] as number);
     if (difference === 0 && value !== undefined) difference = compareBytes(value, this.#rows.locateValue(this.#last));
-    // Its key is greater, so among equals it comes behind.
+    // On a tie the new row sorts later, because its key is greater.
     const canQualify = difference * this.#sign < 0;
     this.#isTruncated ||= !canQualify;
     return canQualify;
@@ -176,7 +179,7 @@ export class SortedRange {
     return orderInSteps(rows.count, compare, budget);
   }
 
-  /** Keeps as many rows as the answer can have, in the order in which they came. */
+  /** Keeps only the best `limit` rows, in their original order. */
   *#prune(budget: WorkBudget): Steps<void> {
     const { limit } = this.#operation;
     const order = yield* this.#order(budget);
@@ -198,7 +201,7 @@ export class SortedRange {
     this.#isTruncated = true;
   }
 
-  /** Puts what comes first into the answer. */
+  /** Sorts the rows and appends them to the result, up to the limit. */
   *copyTo(keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     const { limit, isKeysOnly } = this.#operation;
     const order = yield* this.#order(budget);

@@ -1,6 +1,5 @@
-// The replicated state machine: applies one log entry after the other. The same entries in the same order give the
-// same state and the same outcomes on every member; nothing here asks who leads, who waits, how the member is
-// configured or what time it is.
+// The replicated state machine. It applies log entries in order and is deterministic: the same entries produce the same
+// state and outcomes on every member. It does not depend on leadership, member configuration or time.
 import { assert } from "../lib/assert.ts";
 import type { Backend } from "../storage/backend.ts";
 import { type Applier, appliers, type BeginResult, done, failureOf } from "./appliers.ts";
@@ -40,23 +39,23 @@ import { RangeRead, type RangeReadOptions } from "./range-read.ts";
 import { type Steps, WorkBudget } from "./work-budget.ts";
 
 /**
- * How a command stands that is not over:
- * - `stepping`: {@link StateMachine.step} goes on with it until it gives the outcome. Nothing else is applied meanwhile;
- *   reads see the state before it.
- * - `deleting`: it counts already, for readers and for the position; {@link StateMachine.stepDeletion} does the rest, and
- *   other commands may come in between.
- * - `blocked`: it has to wait until such a deletion is over. Nothing was done.
+ * The status of a command that has not finished:
+ * - `stepping`: call {@link StateMachine.step} until it returns the outcome. No other command may be applied meanwhile,
+ *   and readers see the previous state.
+ * - `deleting`: the command has taken effect for readers and the applied index. {@link StateMachine.stepDeletion}
+ *   removes the rows, and other commands may be applied in between.
+ * - `blocked`: the command was not started and must wait for the incremental delete to finish.
  */
 export type ApplyProgress = "stepping" | "deleting" | "blocked";
 
 export interface StateMachineOptions {
-  /** A deletion of more keys than this is carried out in steps. */
+  /** A delete of more keys than this runs incrementally. */
   readonly incrementalDeleteThreshold: number;
-  /** What one step does at most, in rows read; a tenth of a millisecond for every hundred or so. */
+  /** Maximum work per step, in row reads. 100 rows take about 0.1 ms. */
   readonly stepRows: number;
-  /** Steps in one turn of the event loop, however little time they seem to take. */
+  /** Maximum steps per event loop iteration, regardless of elapsed time. */
   readonly turnSteps: number;
-  /** Events of one revision that are handed out, or read, in one go. */
+  /** Maximum number of events of one revision that are kept in memory or returned at once. */
   readonly eventsKeptMax: number;
 }
 
@@ -68,8 +67,8 @@ const defaults: StateMachineOptions = {
 };
 
 /**
- * A refusal comes before the first write. Anything else means that the state cannot be trusted any more.
- * @throws Whatever was no refusal.
+ * Converts a StateError, which is always thrown before the first write, into an outcome.
+ * @throws Any other error, after which the state cannot be trusted.
  */
 function rejectionOf(error: unknown): ApplyOutcome {
   if (error instanceof StateError) return done({ kind: "rejected", error });
@@ -79,7 +78,10 @@ function rejectionOf(error: unknown): ApplyOutcome {
 interface UnfinishedDeletion {
   readonly deletion: IncrementalDelete;
   readonly steps: Steps<ApplyOutcome>;
-  /** Whether the next command was found to wait for it. It is asked for again every turn, and finding out takes time. */
+  /**
+   * Whether the next command is blocked. Cached because the apply loop retries it every iteration and the check reads
+   * rows.
+   */
   isAwaited: boolean;
 }
 
@@ -90,11 +92,11 @@ export class StateMachine {
   readonly alarms: AlarmTable;
   readonly auth: AuthStore;
   readonly options: StateMachineOptions;
-  /** Cuts the command that is being applied into steps. */
+  /** The work budget of the command that is being applied. */
   readonly budget = new WorkBudget();
   readonly #backend: Backend;
   readonly deletionBudget = new WorkBudget();
-  /** Ranges that clients have asked for, for those who count. */
+  /** The number of Range reads started, for metrics. */
   rangesRead = 0;
   #appliedIndex: number;
   #appliedTerm: number;
@@ -103,8 +105,9 @@ export class StateMachine {
   #deletion: UnfinishedDeletion | undefined;
 
   /**
-   * Takes up the state where the last flush left it.
-   * @throws CorruptRecordError FeatureVersionError
+   * Loads the state of the last flush.
+   * @throws CorruptRecordError
+   * @throws FeatureVersionError
    */
   constructor(backend: Backend, options: StateMachineOptions = defaults, rangeCacheBytes?: number) {
     this.#featureVersion = checkApplicable(readFeatureVersion(backend));
@@ -120,9 +123,9 @@ export class StateMachine {
     this.auth = new AuthStore(backend);
   }
 
-  /** Takes up a state that a snapshot has put in the place of this one. */
+  /** Reloads the state after a snapshot has replaced the tables. */
   reload(): void {
-    assert(this.isAtCommandBoundary, "a snapshot came in the middle of a command");
+    assert(this.isAtCommandBoundary, "snapshot installed while a command is partially applied");
     this.#featureVersion = checkApplicable(readFeatureVersion(this.#backend));
     const position = readPosition(this.#backend);
     this.#appliedIndex = position.appliedIndex;
@@ -134,7 +137,7 @@ export class StateMachine {
     this.auth.reload();
   }
 
-  /** Two states of one cluster that have different ones have gone different ways; 0n when it has no name yet. */
+  /** Identifies the cluster's lineage: members with different history IDs have diverged. 0n until it is set. */
   get historyId(): bigint {
     return readHistoryId(this.#backend);
   }
@@ -155,7 +158,7 @@ export class StateMachine {
     writeFeatureVersion(this.#backend, version);
   }
 
-  /** See the command `downgrade`. */
+  /** The downgrade target version, or an empty string if no downgrade is in progress. */
   get downgradeTarget(): string {
     return readDowngradeTarget(this.#backend);
   }
@@ -164,12 +167,12 @@ export class StateMachine {
     writeDowngradeTarget(this.#backend, target);
   }
 
-  /** Raft's membership as of the applied index, in its own form; undefined until the first change or bootstrap. */
+  /** The encoded Raft configuration at the applied index; undefined before bootstrap. */
   get configuration(): Uint8Array | undefined {
     return readConfiguration(this.#backend);
   }
 
-  /** To be called with every entry that changes the membership, right after it was applied. */
+  /** Stores the Raft configuration. Call this immediately after applying each configuration change. */
   setConfiguration(configuration: Uint8Array): void {
     writeConfiguration(this.#backend, configuration);
   }
@@ -182,22 +185,22 @@ export class StateMachine {
     return this.#appliedTerm;
   }
 
-  /** The revision that the command sees which is being applied, its own changes included. */
+  /** The revision that the command being applied reads at, including its own writes. */
   get revision(): number {
     return this.mvcc.tableRevision;
   }
 
-  /** Whether no command is half done. Only then may the rows be flushed, swept or replaced. */
+  /** Whether no command is partially applied. The tables may be flushed, swept or replaced only then. */
   get isAtCommandBoundary(): boolean {
     return this.#running === undefined && this.#deletion === undefined;
   }
 
-  /** Whether the tables show what a command has done so far that is applied in steps, which nobody may read yet. */
+  /** Whether the tables contain writes of a partially applied command, which readers must not see. */
   get isStepping(): boolean {
     return this.#running !== undefined;
   }
 
-  /** Applies the entry after the last one, whatever it takes. See {@link StateMachine.begin}. */
+  /** Applies the next entry synchronously, however long that takes. See {@link StateMachine.begin}. */
   apply(index: number, term: number, command: Command | undefined, principal?: Principal): ApplyOutcome {
     let outcome = this.begin(index, term, command, principal);
     if (outcome === "blocked") {
@@ -211,11 +214,11 @@ export class StateMachine {
   }
 
   /**
-   * Begins to apply the entry after the last one, which nearly always ends it, too. A command that is refused changes
-   * nothing but the position.
-   * @param command Undefined for an entry that carries none: a leader's first, or a change of membership.
-   * @param principal Who asked for it.
-   * @param stepRows As for {@link StateMachine.step}.
+   * Starts applying the next entry. Almost all entries finish within this call. A rejected command only advances the
+   * applied index and term.
+   * @param command Undefined for an entry without a command, such as a new leader's empty entry.
+   * @param principal The identity to authorize the command as.
+   * @param stepRows See {@link StateMachine.step}.
    * @param maxResponseBytes Key-values beyond this are omitted from the outcome; 0 if no client waits for it. The state
    *   and the events do not depend on it.
    */
@@ -227,9 +230,9 @@ export class StateMachine {
     stepRows = this.options.stepRows,
     maxResponseBytes = Number.POSITIVE_INFINITY,
   ): ApplyOutcome | ApplyProgress {
-    assert(this.#running === undefined, () => `entry ${index} while another one is half applied`);
-    assert(index === this.#appliedIndex + 1, () => `entry ${index} after ${this.#appliedIndex}`);
-    assert(term >= this.#appliedTerm, () => `entry ${index} of term ${term} after term ${this.#appliedTerm}`);
+    assert(this.#running === undefined, () => `cannot apply entry ${index}: the previous entry is partially applied`);
+    assert(index === this.#appliedIndex + 1, () => `cannot apply entry ${index}: the applied index is ${this.#appliedIndex}`);
+    assert(term >= this.#appliedTerm, () => `cannot apply entry ${index} of term ${term}: the applied term is ${this.#appliedTerm}`);
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||
@@ -265,11 +268,11 @@ export class StateMachine {
   }
 
   /**
-   * Goes on with the command that is half applied; its outcome once it is over.
-   * @param stepRows Work to be done, in rows read. What comes out does not depend on it.
+   * Continues the partially applied command, and returns its outcome once it has finished.
+   * @param stepRows The work budget, in row reads. It does not affect the outcome.
    */
   step(stepRows = this.options.stepRows): ApplyOutcome | undefined {
-    assert(this.#running !== undefined, "no command is half applied");
+    assert(this.#running !== undefined, "step called without a partially applied command");
     const { index, term, steps } = this.#running;
     const outcome = this.#stepOf(steps, this.budget, stepRows);
     if (outcome === undefined) return undefined;
@@ -279,9 +282,9 @@ export class StateMachine {
     return outcome;
   }
 
-  /** {@link StateMachine.step} for the deletion under way. */
+  /** Like {@link StateMachine.step}, for the incremental delete in progress. */
   stepDeletion(stepRows = this.options.stepRows): ApplyOutcome | undefined {
-    assert(this.#deletion !== undefined, "no deletion is under way");
+    assert(this.#deletion !== undefined, "stepDeletion called without an incremental delete in progress");
     const outcome = this.#stepOf(this.#deletion.steps, this.deletionBudget, stepRows);
     if (outcome !== undefined) this.#deletion = undefined;
     return outcome;
@@ -299,18 +302,20 @@ export class StateMachine {
   }
 
   /**
-   * Puts a new cluster's first members in, as if a snapshot of `index` and `term` had been installed that holds them.
-   * The same on all of them, since they are started with the same list. Does nothing on a state that has members.
+   * Stores the initial members of a new cluster, as if installing a snapshot at `index` and `term`. All members get the
+   * same state, because they start with the same list. Does nothing if the state already has members.
    */
   bootstrap(members: readonly Member[], index: number, term: number): void {
     if (this.members.list().length > 0) return;
-    assert(this.#appliedIndex === 0, "a log without members was applied");
+    assert(this.#appliedIndex === 0, "cannot bootstrap: entries were applied, but the state has no members");
     for (const member of members) this.members.set(member);
     this.#appliedIndex = index;
     this.#appliedTerm = term;
   }
 
-  /** Runs the writes of one command in one transaction. Writes cannot fail; what can was checked before. */
+  /**
+   * Runs the writes of one command in a transaction. The command must have been validated, since there is no rollback.
+   */
   write(body: (txn: WriteTxn) => CommandResult): ApplyOutcome {
     const txn = this.mvcc.beginWrite();
     let result: CommandResult;
@@ -323,11 +328,11 @@ export class StateMachine {
     return { result, events };
   }
 
-  /** A txn that writes nothing, which needs no log entry, to be read in steps. */
+  /** Starts an incremental read of a read-only txn, which needs no log entry. */
   readTxn(txn: TxnOperation): IncrementalRead<TxnResult> {
     const { mvcc, leases } = this;
     const state = { mvcc, leases, revision: mvcc.currentRevision };
-    // Its ranges may ask for any revision that is not compacted now.
+    // The txn's ranges may read any uncompacted revision, so the compact revision is the one to pin.
     const work = function* (budget: WorkBudget): Steps<TxnResult> {
       const path = yield* chooseTxnPath(state, txn, budget);
       checkTxnPath(state, path);
@@ -337,8 +342,8 @@ export class StateMachine {
   }
 
   /**
-   * The keys that hang on a lease, in byte order, as fields of a LeaseTimeToLiveResponse: all as of one revision, whatever
-   * is applied while a long list is read.
+   * Starts an incremental read of the keys attached to a lease. They are returned in byte order as fields of a
+   * LeaseTimeToLiveResponse, and reflect a single revision.
    */
   readLeaseKeys(id: bigint): IncrementalRead<KeyValueBlocks> {
     const work = (budget: WorkBudget): Steps<KeyValueBlocks> => readLeaseKeys(this, id, budget);
@@ -346,15 +351,15 @@ export class StateMachine {
   }
 
   /**
-   * A range, to be read in steps.
-   * @throws StateError
+   * Starts an incremental read of a range.
+   * @throws StateError `future-revision`, `compacted`
    */
   readRange(operation: RangeOperation, options?: RangeReadOptions): RangeRead {
     this.rangesRead++;
     return new RangeRead(this.mvcc, operation, options);
   }
 
-  /** Puts the position among the rows to be flushed. To be called at the moment that a flush seals its rows. */
+  /** Writes the applied position to the backend. Call this when a flush seals the write buffer. */
   recordPosition(): void {
     writePosition(this.#backend, {
       appliedIndex: this.#appliedIndex,

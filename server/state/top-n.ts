@@ -1,19 +1,19 @@
-// The first few key-values of a range in another order than their keys'. That is what locks ask for: who came right before me?
-// However many there are, only those that are in the answer are written down; see SortedRange for larger answers.
+// Top-N selection for sorted ranges with a small limit, such as a lock's query for the preceding waiter. It keeps only
+// the N best versions. SortedRange handles larger results.
 import type { RangeOperation } from "./command.ts";
 import type { KeyValueBlocks } from "./mvcc/key-value-blocks.ts";
 import type { MvccStore } from "./mvcc/mvcc-store.ts";
 import type { KeyVersion } from "./mvcc/record.ts";
 import type { Steps, WorkBudget } from "./work-budget.ts";
 
-/** What a version is sorted by; `undefined` for its key, whose order the versions come in. */
+/** Returns the numeric sort key of a version, or undefined if the sort target is not numeric. */
 export function sortNumberOf(version: KeyVersion, target: RangeOperation["sortTarget"]): number | undefined {
   if (target === "version") return version.version;
   if (target === "create") return version.createRevision;
   return target === "mod" ? version.modRevision : undefined;
 }
 
-/** Each newcomer is compared with those that are kept, one by one. */
+/** The largest limit for which insertion sort is used. */
 const limitMax = 64;
 const noValue = new Uint8Array(0);
 
@@ -21,7 +21,7 @@ export class TopN {
   readonly #store: MvccStore;
   readonly #operation: RangeOperation;
   readonly #sign: number;
-  /** In the answer's order. */
+  /** The best versions so far, in result order. */
   readonly #first: KeyVersion[] = [];
   #isTruncated = false;
 
@@ -31,17 +31,17 @@ export class TopN {
     this.#sign = operation.sortOrder === "descend" ? -1 : 1;
   }
 
-  /** Whether an answer is small enough, and its order can be told without reading values. */
+  /** Whether the limit is small enough and the sort does not need values. */
   static suits({ limit, sortTarget }: RangeOperation): boolean {
     return limit > 0 && limit <= limitMax && sortTarget !== "value";
   }
 
-  /** Whether the answer has fewer key-values than were added. */
+  /** Whether the limit truncated the result. */
   get isTruncated(): boolean {
     return this.#isTruncated;
   }
 
-  /** Adds versions, which come in the order of their keys. */
+  /** Adds versions. They must arrive in key order. */
   *add(versions: readonly KeyVersion[], budget: WorkBudget): Steps<void> {
     for (const version of versions) {
       this.#add(version);
@@ -60,7 +60,7 @@ export class TopN {
     }
   }
 
-  /** Whether one that was added later belongs before an earlier one. Equals stay in the order of their keys. */
+  /** Whether `later` sorts before `earlier`, which has the smaller key. Ties keep key order. */
   #isBefore(later: KeyVersion, earlier: KeyVersion): boolean {
     const { sortTarget } = this.#operation;
     const [a, b] = [sortNumberOf(later, sortTarget), sortNumberOf(earlier, sortTarget)];
@@ -68,7 +68,7 @@ export class TopN {
     return difference * this.#sign < 0;
   }
 
-  /** Puts what comes first into the answer. */
+  /** Appends the selected versions to the result. */
   *copyTo(keyValues: KeyValueBlocks, budget: WorkBudget): Steps<void> {
     for (const [index, version] of this.#first.entries()) {
       const bytesBefore = keyValues.sizeBytes;

@@ -1,10 +1,10 @@
-// How large work is cut into steps. Whoever walks, sorts or changes much tells the budget what it did, and gives its turn
-// back where the step is used up. What is small never notices: it ends within its first step.
+// Cooperative scheduling of large operations. Code that scans, sorts or writes many rows charges its work to a
+// WorkBudget and yields when the budget is exhausted. Small operations finish within their first step.
 
-/** Work that gives its turn back from time to time, and comes to a result. */
+/** An incremental operation: a generator that yields between steps and returns its result. */
 export type Steps<Result> = Generator<undefined, Result, undefined>;
 
-/** Values weigh as rows of this size: copying large ones takes time, too. */
+/** Copying this many bytes is charged as one row. */
 const rowBytes = 1024;
 
 export class WorkBudget {
@@ -20,7 +20,7 @@ export class WorkBudget {
     this.#isResponseDropped = false;
   }
 
-  /** Memory that the response holds so far. */
+  /** Memory used by the response so far. */
   get responseBytes(): number {
     return this.#responseBytes;
   }
@@ -42,17 +42,17 @@ export class WorkBudget {
     return !this.#isResponseDropped;
   }
 
-  /** Begins a step of about `rowsMax` rows. */
+  /** Starts a step with a budget of `rowsMax` rows. */
   begin(rowsMax: number): void {
     this.#rowsLeft = rowsMax;
   }
 
-  /** Rows that the step has room for, at least one. A whole number: rows are counted by it. */
+  /** The remaining budget in rows, rounded up to an integer of at least 1. */
   get rowsLeft(): number {
     return Math.max(1, Math.ceil(this.#rowsLeft));
   }
 
-  /** Notes work, and says whether the step is used up: then is the time to `yield`. */
+  /** Charges work to the budget. Returns true if it is exhausted, in which case the caller should `yield`. */
   spend(rows: number, bytes = 0): boolean {
     this.#rowsLeft -= rows + bytes / rowBytes;
     return this.#rowsLeft <= 0;
@@ -60,8 +60,8 @@ export class WorkBudget {
 }
 
 /**
- * How much to do in one step, so that it takes about as long as it should: code that ran seldom and rows that must be
- * fetched are many times slower than usual. Begins small.
+ * Adapts the rows per step to a target duration, starting at the minimum. A fixed size would not work, because
+ * unoptimized code and page faults make rows many times slower than usual.
  */
 export class StepSize {
   readonly #min: number;
@@ -69,7 +69,7 @@ export class StepSize {
   readonly #stepMs: number;
   #rows: number;
 
-  /** @param stepMs What a step may take before the next ones get smaller. */
+  /** @param stepMs The target duration. A slower step halves the size, and a much faster one doubles it. */
   constructor(min: number, max: number, stepMs: number) {
     this.#min = Math.min(min, max);
     this.#max = max;
@@ -77,12 +77,12 @@ export class StepSize {
     this.#rows = this.#min;
   }
 
-  /** Rows of the next step. */
+  /** The budget of the next step, in rows. */
   get rows(): number {
     return this.#rows;
   }
 
-  /** Notes what a step of that size took. */
+  /** Adjusts the size, given the duration of the last step. */
   note(tookMs: number): void {
     if (tookMs > this.#stepMs) this.#rows = Math.max(this.#min, this.#rows >> 1);
     else if (tookMs < this.#stepMs / 2) this.#rows = Math.min(this.#max, this.#rows * 2);

@@ -1,18 +1,19 @@
-// Memory for rows on their way to the store. They are many and small, live for seconds and go together: as bytes in a
-// few blocks they cost the garbage collector nothing, where an object each would be moved twice before it dies.
+// An arena allocator for buffered rows. Rows are small, numerous, live for seconds and are freed together. As bytes in
+// a few blocks they cause no GC work, whereas one object per row would be copied twice by the young-generation
+// collector.
 
-/** Rows lie together in blocks of this size; a place is a block's number and an offset within it. */
+/** The standard block size. A "place" is an address in the arena: block index << offsetBits | offset. */
 const blockBytes = 64 * 1024;
 const offsetBits = 16;
 const firstBlockBytes = 4 * 1024;
 
 export class Arena {
   readonly #blocks: Buffer[] = [];
-  /** Bytes taken of each block. */
+  /** Allocated bytes per block. */
   readonly #taken: number[] = [];
   /**
-   * Takes `length` bytes, right behind the ones before where there is room, and returns their place. They are not
-   * cleared, never move, and are never given to anybody else: views of them may be kept, but keep the whole block.
+   * Allocates `length` uninitialized bytes and returns their place. They are never moved or reused, so a view of them
+   * stays valid, although it keeps the whole block alive.
    */
   allocate(length: number): number {
     const last = this.#blocks.length - 1;
@@ -27,17 +28,17 @@ export class Arena {
     return (last + 1) << offsetBits;
   }
 
-  /** The block that a place is in. */
+  /** Returns the block that contains `place`. */
   blockAt(place: number): Buffer {
     return this.#blocks[place >>> offsetBits] as Buffer;
   }
 
-  /** Where in its block a place is. */
+  /** Returns the offset of `place` within its block. */
   offsetAt(place: number): number {
     return place & (blockBytes - 1);
   }
 
-  /** What was taken, in order, block by block. */
+  /** Yields the allocated part of each block, in allocation order. */
   *contents(): Iterable<Uint8Array> {
     for (let i = 0; i < this.#blocks.length; i++) yield (this.#blocks[i] as Buffer).subarray(0, this.#taken[i]);
   }

@@ -1,6 +1,6 @@
-// What the state machine sees of storage, and what storage asks of an engine. Both are ordered tables of byte
-// strings to bytes. `Backend` is synchronous and shows every write at once; `TableStore` is the engine underneath,
-// written to in large atomic batches. buffered-backend.ts makes the one out of the other.
+// The storage interfaces. Both provide ordered tables that map byte strings to bytes. The state machine uses `Backend`,
+// which is synchronous and makes writes visible immediately. `TableStore` is the underlying engine, which writes large
+// atomic batches. buffered-backend.ts implements the former on top of the latter.
 import type { ByteString } from "../lib/byte-string.ts";
 import type { TableName } from "./tables.ts";
 
@@ -11,139 +11,147 @@ export interface Row {
 
 export interface RowCount {
   readonly rows: number;
-  /** Where to go on counting; undefined when the range was counted to its end. */
+  /** The key to resume counting from; undefined at the end of the range. */
   readonly next: ByteString | undefined;
 }
 
-/** Read access. Values are stable: they may be kept, and must not be changed. */
+/** Read access to the tables. Callers may keep the returned values, but must not modify them. */
 export interface TableReader {
   get(table: TableName, key: ByteString): Uint8Array | undefined;
-  /** Rows with keys in [from, to) in byte order; no `to` means to the end. Finish the walk before the next write. */
+  /**
+   * Iterates over [from, to) in byte order; an undefined `to` is unbounded. The iteration must end before the next
+   * write.
+   */
   scan(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row>;
-  /** The first row of that walk. */
+  /** Returns the first row in [from, to). */
   first(table: TableName, from: ByteString, to: ByteString | undefined): Row | undefined;
   /**
-   * Counts rows with keys in [from, to), at most `rowsMax` of them at a time: counting a million rows takes longer
-   * than anyone may hold the event loop.
+   * Counts the rows in [from, to), up to about `rowsMax` per call, so that a large count does not block the event loop.
    */
   count(table: TableName, from: ByteString, to: ByteString | undefined, rowsMax: number): RowCount;
 }
 
-/** Where a row's value is to be written, before anything else is asked of the backend. */
+/** Space reserved for a row's value. It must be filled before the next call to the backend. */
 export interface RowSpace {
   readonly bytes: Buffer;
   readonly at: number;
 }
 
-/** Where a row's value is: `length` bytes from `at` on. Good until anything else is asked of the backend. */
+/** The location of a value: `length` bytes at offset `at`. Valid only until the next call to the backend. */
 export interface RowSpan extends RowSpace {
   readonly length: number;
 }
 
-/** Undefined when the rows stand between two commands; else resolves when they may do so, and is asked again. */
+/**
+ * Returns undefined if no command is partially applied. Otherwise returns a promise to await before calling it again.
+ */
 export type WaitForCommandBoundary = () => Promise<void> | undefined;
 
 /**
- * The store as the state machine uses it. Every method is synchronous, and reads see all earlier writes. Nothing is
- * durable until {@link Backend.flush} resolves: what was acknowledged is safe because it is in the log, and the log
- * is replayed from the last flush. A flush takes everything written before it as one atomic unit, so a caller that
- * flushes between commands, never inside one, finds whole commands after a crash.
+ * The storage interface of the state machine. Reads and writes are synchronous, and reads see all earlier writes.
+ * Nothing is durable until {@link Backend.flush} resolves; acknowledged writes are safe because the WAL is replayed
+ * from the last flush. A flush is atomic, so if the caller flushes only between commands, a crash never leaves a
+ * partial command.
  */
 export interface Backend extends TableReader {
-  /** {@link TableReader.get} for a value that is looked at in its place. */
+  /** Zero-copy variant of {@link TableReader.get}. */
   locate(table: TableName, key: ByteString): RowSpan | undefined;
-  /** Adds a row. The caller knows that `key` has none. */
+  /** Inserts a row. `key` must not exist. */
   insert(table: TableName, key: ByteString, value: Uint8Array): void;
-  /** Replaces a row. The caller knows that `key` has one. */
+  /** Replaces a row. `key` must exist. */
   replace(table: TableName, key: ByteString, value: Uint8Array): void;
-  /** {@link Backend.insert} for a value that is made in its place, not copied there. */
+  /** Like {@link Backend.insert}, but returns space for the caller to encode the value in place. */
   insertSpace(table: TableName, key: ByteString, valueBytes: number): RowSpace;
-  /** {@link Backend.replace} for a value that is made in its place, not copied there. */
+  /** Like {@link Backend.replace}, but returns space for the caller to encode the value in place. */
   replaceSpace(table: TableName, key: ByteString, valueBytes: number): RowSpace;
-  /** Adds or replaces a row, for tables whose rows are never counted. */
+  /** Inserts or replaces a row. Does not maintain row counts, so use it only for tables that are never counted. */
   set(table: TableName, key: ByteString, value: Uint8Array): void;
-  /** Removes a row. The caller knows that `key` has one. */
+  /** Removes a row. `key` must exist. */
   remove(table: TableName, key: ByteString): void;
 
   /**
-   * Memory that is taken by what was written since the last flush began, overwritten rows included. The driver flushes
-   * when this grows large.
+   * Memory used by writes since the last flush began, including overwritten rows. The caller flushes when it grows
+   * large.
    */
   readonly bufferedBytes: number;
-  /** The same plus what a running or failed flush still holds: all memory that waits for the disk. */
+  /** Memory used by all unflushed writes: `bufferedBytes` plus the rows of a running or failed flush. */
   readonly memoryBytes: number;
   /**
-   * Makes everything written so far durable, together. Writes may go on meanwhile; they belong to the next flush.
-   * One flush runs at a time: a call during a flush waits for it and then flushes what has come since.
-   * @param onSeal Called at the moment that decides what belongs to this flush; what it writes still does.
-   * @param waitForBoundary Puts that moment off, where commands are carried out in steps.
-   * @throws StorageError The buffered rows stay readable, and the next call tries them again.
+   * Makes all previous writes durable atomically. Writes may continue meanwhile and belong to the next flush. Flushes
+   * run one at a time, in call order.
+   * @param onSeal Called just before the write buffer is sealed. Its writes are included in this flush.
+   * @param waitForBoundary Delays sealing until no command is partially applied.
+   * @throws StorageError The buffered rows stay readable, and the next flush retries them.
    */
   flush(onSeal: () => void, waitForBoundary?: WaitForCommandBoundary): Promise<void>;
   /**
-   * Flushes, and opens a view of exactly what that flush made durable, which later writes do not change.
-   * If the disk has no space for the flush, the view includes the buffered rows instead. See {@link Backend.flush}.
-   * @param tables What is in it, one table after the other; all by default.
+   * Flushes, then opens a point-in-time view of exactly the flushed state. If the disk has no space for the flush, the
+   * view includes the buffered rows instead. See {@link Backend.flush}.
+   * @param tables The tables to include, in output order. Default: all.
    * @throws StorageError
    */
   dump(onSeal: () => void, waitForBoundary?: WaitForCommandBoundary, tables?: readonly TableName[]): Promise<TableDump>;
   /**
-   * Replaces everything, buffered rows included, by the rows of a dump, atomically and durably. Until then reads show the
-   * old rows; nothing may be written, or it goes with them. When the promise rejects, everything is as it was.
-   * @param onLoaded Called at the moment when reads begin to show the new rows, before any later flush can begin.
+   * Atomically and durably replaces all rows, including buffered ones, with those of a dump. Reads see the old rows
+   * until then, and writes made meanwhile are discarded. If the promise rejects, nothing has changed.
+   * @param onLoaded Called when the new rows become visible, before any later flush begins.
    * @throws StorageError
    */
   load(chunks: AsyncIterable<Uint8Array>, onLoaded: () => void): Promise<void>;
   /**
-   * Gives the disk back what removed rows took. Reads and writes go on; what is written waits in memory meanwhile.
+   * Returns the space of deleted rows to the file system. Reads and writes continue; writes stay buffered until it
+   * ends.
    * @throws StorageError `no-space` or `rolled-back` (also when aborted) if the store is unchanged and still usable.
    *   Any other error is fatal.
    */
   defragment(signal?: AbortSignal): Promise<void>;
-  /** Rows of a table that is written by insert and remove alone. */
+  /** Returns the number of rows in a table. Not valid for tables that are written with `set`. */
   rowCount(table: TableName): number;
-  /** Size on disk, and the part of it that holds rows. Buffered rows do not count. */
+  /** Returns the size on disk and the part of it that is in use, excluding buffered rows. */
   sizeBytes(): { readonly total: number; readonly inUse: number };
-  /** Ends without flushing. Twice is fine. */
+  /** Closes the backend without flushing. Idempotent. */
   close(): Promise<void>;
 }
 
-/** Rows of a store at one moment, in chunks of some hundred KiB that only a store's `load` understands. */
+/** A point-in-time view of a store, read in chunks of a few hundred KiB in batch format (batch-codec.ts). */
 export interface TableDump {
-  /** The chunks, from the first one at every call; one walk at a time. Each is good until the next is asked for. */
+  /**
+   * Iterates over the chunks from the start. Only one iteration may be active, and each chunk is valid only until the
+   * next is requested.
+   */
   chunks(): AsyncIterable<Uint8Array>;
-  /** Gives the view up. Twice is fine. */
+  /** Releases the view. Idempotent. */
   close(): Promise<void>;
 }
 
-/** One change of a batch; no value means that the row goes. */
+/** One change in a batch. An undefined value deletes the row. */
 export interface TableChange {
   readonly table: TableName;
   readonly key: ByteString;
   readonly value: Uint8Array | undefined;
 }
 
-/** An engine that keeps rows on disk and writes whole batches atomically. */
+/** A storage engine that writes batches atomically and durably. */
 export interface TableStore extends TableReader {
-  /** {@link TableReader.get} for a value that is looked at in its place. */
+  /** Zero-copy variant of {@link TableReader.get}. */
   locate(table: TableName, key: ByteString): RowSpan | undefined;
   /**
-   * Applies all changes, or none, and resolves when they are durable. Called again only after it settled.
-   * @param batch The changes in batch form (batch-codec.ts), whole ones in each chunk.
-   * @param onVisible Called once, when reads begin to show the batch: before it they show nothing of it, from then on
-   *   all of it. What lies over the store goes at that very moment, or a count would see a row twice.
+   * Applies a batch atomically and resolves when it is durable. Calls must not overlap.
+   * @param batch The changes in batch format (batch-codec.ts). A change must not span chunks.
+   * @param onVisible Called synchronously when the whole batch becomes visible to reads. The caller must drop its
+   *   buffered copy at that moment, or counts would include rows twice.
    * @throws StorageError
    */
   write(batch: Iterable<Uint8Array>, onVisible: () => void): Promise<void>;
-  /** Opens a view of everything written to these tables so far, which later batches do not change. */
+  /** Opens a point-in-time view of the given tables. */
   openDump(tables?: readonly TableName[]): Promise<TableDump>;
   /**
-   * Replaces all rows by those of a dump, atomically and durably.
-   * @param onVisible As for {@link TableStore.write}.
+   * Atomically and durably replaces all rows with those of a dump.
+   * @param onVisible See {@link TableStore.write}.
    * @throws StorageError
    */
   load(chunks: AsyncIterable<Uint8Array>, onVisible: () => void): Promise<void>;
-  /** Writes the store anew, without the room that removed rows have left. No batch is written meanwhile. */
+  /** Rewrites the store without its free pages. No batch may be written meanwhile. */
   defragment(signal?: AbortSignal): Promise<void>;
   rowCount(table: TableName): number;
   sizeBytes(): { readonly total: number; readonly inUse: number };
@@ -151,15 +159,15 @@ export interface TableStore extends TableReader {
 }
 
 /**
- * - `no-space`: the disk or the map is full; nothing of the batch was written, a later try may succeed.
+ * - `no-space`: the disk or the memory map is full. Nothing was written, and a retry may succeed.
  * - `rolled-back`: rewriting the store failed before its commit point; the store is unchanged.
- * - `locked`: another process has the dir open.
- * - `corrupt`: bytes on disk are not what was written. The process must not serve from this store.
- * - `io`: any other failure; what is on disk is unknown, so the process must stop.
+ * - `locked`: another process has the directory open.
+ * - `corrupt`: the data on disk is corrupt. The process must not serve from this store.
+ * - `io`: any other failure. The state on disk is unknown, so the process must stop.
  */
 export type StorageErrorCode = "no-space" | "rolled-back" | "locked" | "corrupt" | "io";
 
-/** An operating error of the store. */
+/** An operational error of the store. */
 export class StorageError extends Error {
   override readonly name = "StorageError";
   readonly code: StorageErrorCode;

@@ -1,20 +1,20 @@
-// A batch of changes as one block of memory that can be handed to the writer thread without copying, or sent to another
-// member as a chunk of a snapshot. Numbers of tables are positions in tables.ts, so new tables go to its end.
+// The batch format: changes packed into one buffer, which can be transferred to the writer thread or sent to a peer as
+// part of a snapshot. A table's number is its index in tables.ts, so new tables must be appended there.
 //
-//   change := table (1 byte), kind (1 byte: bit 0 for a put; without it the row goes; other bits say nothing here),
-//             key length (2 bytes), value length (4 bytes), key, value
+//     change := table (1 byte), kind (1 byte: bit 0 is set for a put and clear for a delete; other bits are ignored),
+//               key length (2 bytes), value length (4 bytes), key, value
 import { assert } from "../lib/assert.ts";
 import { type ByteString, byteStringFrom, writeByteString } from "../lib/byte-string.ts";
 import { putBytes } from "../lib/wire-put.ts";
 import type { TableChange } from "./backend.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
-/** What a change takes beside the bytes of its key and value. */
+/** The size of a change's header, which precedes its key and value. */
 export const changeHeadBytes = 8;
 const putKind = 1;
 const tableNumbers = new Map(tableNames.map((name, number) => [name, number]));
 
-/** Writes a change up to its value and returns where that goes. */
+/** Writes the header and key of a change, and returns the offset of its value. */
 export function putChangeHead(
   bytes: Buffer,
   at: number,
@@ -34,23 +34,23 @@ export function putChangeHead(
   return writeByteString(bytes, key, at + changeHeadBytes);
 }
 
-/** Length of the key of the change at `at`. */
+/** Returns the key length of the change at offset `at`. */
 export function keyLengthAt(bytes: Uint8Array, at: number): number {
   return (bytes[at + 2] as number) | ((bytes[at + 3] as number) << 8);
 }
 
-/** Length of the value of the change at `at`. */
+/** Returns the value length of the change at offset `at`. */
 export function valueLengthAt(bytes: Uint8Array, at: number): number {
   const high = ((bytes[at + 6] as number) << 16) | ((bytes[at + 7] as number) << 24);
   return ((bytes[at + 4] as number) | ((bytes[at + 5] as number) << 8) | high) >>> 0;
 }
 
-/** Collects changes; grows as needed. */
+/** Encodes changes into a buffer that grows as needed. */
 export class BatchEncoder {
   #bytes: Buffer;
   #length = 0;
 
-  /** @param buffer Where the batch goes unless it outgrows it; whoever gets {@link BatchEncoder.finish} owns it then. */
+  /** @param buffer The initial buffer. {@link BatchEncoder.finish} returns it, unless the batch has outgrown it. */
   constructor(buffer: ArrayBuffer = new ArrayBuffer(4096)) {
     this.#bytes = Buffer.from(buffer);
   }
@@ -59,7 +59,7 @@ export class BatchEncoder {
     return this.#length === 0;
   }
 
-  /** Bytes so far. */
+  /** The encoded size in bytes. */
   get length(): number {
     return this.#length;
   }
@@ -75,14 +75,14 @@ export class BatchEncoder {
     this.#length += needed;
   }
 
-  /** Adds whole changes that are in batch form already. */
+  /** Appends complete changes that are already in batch format. */
   append(changes: Uint8Array): void {
     this.#reserve(changes.length);
     this.#bytes.set(changes, this.#length);
     this.#length += changes.length;
   }
 
-  /** The batch, in a buffer of its own that may be transferred. The encoder is of no further use. */
+  /** Returns the batch in a transferable buffer. The encoder must not be used afterwards. */
   finish(): { readonly buffer: ArrayBuffer; readonly length: number } {
     return { buffer: this.#bytes.buffer as ArrayBuffer, length: this.#length };
   }
@@ -96,7 +96,7 @@ export class BatchEncoder {
   }
 }
 
-/** Changes in batch form, one at a time. */
+/** Encodes each change as a separate chunk. */
 export function* encodeChanges(changes: Iterable<TableChange>): Iterable<Uint8Array> {
   for (const change of changes) {
     const encoder = new BatchEncoder(
@@ -126,7 +126,7 @@ export function decodeBatch(
   }
 }
 
-/** The changes of a batch in memory of their own. */
+/** Decodes a batch, copying keys and values. */
 export function decodeChanges(batch: Uint8Array): TableChange[] {
   const changes: TableChange[] = [];
   decodeBatch(Buffer.from(batch.buffer, batch.byteOffset, batch.length), (tableNumber, key, value) => {

@@ -1,9 +1,9 @@
-// Backend on top of a TableStore: writes collect in memory and go down in large batches, while reads look through
-// memory to the store below. An engine's commit costs milliseconds, whatever its size; here it happens beside the
-// event loop, a few times a second, and a key that changed ten times meanwhile is written once.
+// Implements Backend as a write buffer on top of a TableStore. Every commit of the engine takes milliseconds, so writes
+// accumulate in memory and are flushed in large batches off the event loop. A key that changes many times between
+// flushes is written once.
 //
-// Up to two layers lie over the store: `active` takes writes, `sealed` is on its way down and does not change meanwhile. A
-// layer goes only when the store shows its rows, so a read never sees a gap.
+// Reads merge the store with in-memory layers: `active` receives writes, and `sealed` is immutable while it is being
+// flushed. A layer is dropped only once its rows are visible in the store.
 import { assert, InvariantError } from "../lib/assert.ts";
 import type { ByteString } from "../lib/byte-string.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -25,12 +25,12 @@ import { type MemoryMeter, Memtable, type MemtableCursor } from "./memtable.ts";
 import { overlayDump } from "./overlay-dump.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
-/** More rows than this, in the store or in memory, are not gone through to learn that a trail of removals left none. */
+/** Maximum rows to examine, in the store or in memory, when checking whether a run of deletes left a range empty. */
 const emptyCheckRowsMax = 1024;
 
 const mergeRowsPerTurn = 1000;
 
-/** Written often and looked up seldom; everything else has an index. */
+/** Tables without a hash index, because they are written often and rarely looked up by key. */
 const unindexed: ReadonlySet<TableName> = new Set(["events", "history", "longHistory"]);
 
 class Layer implements MemoryMeter {
@@ -44,7 +44,7 @@ class Layer implements MemoryMeter {
     return this.#all.every(({ size }) => size === 0);
   }
 
-  /** Takes over the changes of the layer above it, a row per step. A row that one adds and the other removes disappears. */
+  /** Applies the changes of a newer layer, one row per step. An insert followed by a delete cancels out. */
   *absorb(above: Layer): Iterable<void> {
     for (const name of tableNames) {
       const [rows, newer] = [this.tables[name], above.tables[name]];
@@ -64,7 +64,7 @@ class Layer implements MemoryMeter {
     }
   }
 
-  /** All rows in key order, which is also the order that a B-tree takes them fastest. */
+  /** Yields all changes in key order, which is the fastest insertion order for a B-tree. */
   *batch(): Iterable<Uint8Array> {
     for (const table of this.#all) yield* table.batch();
   }
@@ -73,7 +73,10 @@ class Layer implements MemoryMeter {
 export class BufferedBackend implements Backend {
   readonly #store: TableStore;
   #active = new Layer();
-  /** Between the other two, while it is merged with a sealed layer that found no space. */
+  /**
+   * A layer between `active` and `sealed`. It exists only while it is merged into a sealed layer whose flush ran out of
+   * space.
+   */
   #merging: Layer | undefined;
   #sealed: Layer | undefined;
   readonly #yieldToEventLoop: () => Promise<void>;
@@ -131,7 +134,7 @@ export class BufferedBackend implements Backend {
     rows.rowsAdded++;
     this.#deletedRanges[table].add(key);
     if (row === -1) return rows.add(key, valueBytes, true);
-    if (rows.hasValue(row)) throw new InvariantError(`insert over a row of ${table}`);
+    if (rows.hasValue(row)) throw new InvariantError(`cannot insert into table ${table}: the row already exists`);
     return rows.change(row, key, valueBytes);
   }
 
@@ -143,7 +146,7 @@ export class BufferedBackend implements Backend {
     const rows = this.#active.tables[table];
     const row = rows.find(key);
     if (row === -1) return rows.add(key, valueBytes, false);
-    if (!rows.hasValue(row)) throw new InvariantError(`replace of a missing row of ${table}`);
+    if (!rows.hasValue(row)) throw new InvariantError(`cannot replace in table ${table}: the row does not exist`);
     return rows.change(row, key, valueBytes);
   }
 
@@ -160,8 +163,8 @@ export class BufferedBackend implements Backend {
     rows.rowsAdded--;
     if (row === -1) rows.add(key, undefined, false);
     else {
-      assert(rows.hasValue(row), () => `remove of a missing row of ${table}`);
-      // A row that lived only in this layer leaves no trace below.
+      assert(rows.hasValue(row), () => `cannot remove from table ${table}: the row does not exist`);
+      // A row that exists only in this layer needs no tombstone.
       if (rows.isNew(row)) rows.delete(key);
       else rows.change(row, key, undefined);
     }
@@ -169,7 +172,9 @@ export class BufferedBackend implements Backend {
     if (runFrom !== undefined) this.#noteIfEmpty(table, runFrom, `${key}\0`);
   }
 
-  /** Looks at a bounded number of rows: what lies between removals may itself be a wide range of removed rows. */
+  /**
+   * Records [from, to) as deleted if it is empty. The check is bounded, because the range may contain many tombstones.
+   */
   #noteIfEmpty(table: TableName, from: ByteString, to: ByteString): void {
     const below = this.#store.count(table, from, to, emptyCheckRowsMax);
     let { rows } = below;
@@ -194,7 +199,7 @@ export class BufferedBackend implements Backend {
     return mergeScan(layers, this.#store, table, from, to, this.#deletedRanges[table]);
   }
 
-  /** Leaves out the ranges that are known to be empty. */
+  /** Scans [from, to), skipping the ranges that are known to be empty. */
   *#scanAround(table: TableName, from: ByteString, to: ByteString | undefined): IterableIterator<Row> {
     const ranges = this.#deletedRanges[table];
     for (let start = ranges.begin(from, to); start !== undefined; ) {
@@ -210,7 +215,7 @@ export class BufferedBackend implements Backend {
   }
 
   count(table: TableName, from: ByteString, to: ByteString | undefined, rowsMax: number): RowCount {
-    assert(Number.isInteger(rowsMax), () => `a count of at most ${rowsMax} rows`);
+    assert(Number.isInteger(rowsMax), () => `invalid row limit: expected an integer, got ${rowsMax}`);
     const below = this.#store.count(table, from, to, rowsMax);
     const countedTo = below.next ?? to;
     let rows = below.rows;
@@ -221,7 +226,7 @@ export class BufferedBackend implements Backend {
     return { rows, next: below.next };
   }
 
-  /** The layers that say anything about [from, to), newest first. */
+  /** Returns the memtables that have changes in [from, to), newest first. */
   #layersWith(table: TableName, from: ByteString, to: ByteString | undefined): Memtable[] {
     const found: Memtable[] = [];
     for (const layer of [this.#active, this.#merging, this.#sealed]) {
@@ -258,7 +263,7 @@ export class BufferedBackend implements Backend {
   ): Promise<TableDump> {
     for (let command = waitForBoundary?.(); command !== undefined; command = waitForBoundary?.()) await command;
     onSeal();
-    // The bytes of a buffered row never change, so views of them are a stable copy of the layer.
+    // The bytes of a buffered row are immutable, so views of them form a stable snapshot of the layer.
     const layers = [this.#sealed, this.#active].map((layer) =>
       tables.flatMap((table) => [...(layer?.tables[table].batch() ?? [])]),
     );
@@ -276,11 +281,11 @@ export class BufferedBackend implements Backend {
     return this.#enqueue(() => this.#store.load(chunks, onVisible));
   }
 
-  /** Runs work on the store after all that was asked for before, one at a time. */
+  /** Serializes operations on the store in call order. */
   #enqueue<T>(work: () => Promise<T>): Promise<T> {
     const earlier = this.#working;
     const working = (async () => {
-      // A failure was told to whoever asked; what it left undone is tried again by the next flush.
+      // The earlier operation's caller receives its error, and the next flush retries any unwritten rows.
       await earlier?.catch(() => undefined);
       return work();
     })();
@@ -290,7 +295,7 @@ export class BufferedBackend implements Backend {
 
   async #flushNow(onSeal: () => void, waitForBoundary?: WaitForCommandBoundary): Promise<void> {
     await this.#writeSealed().catch((error: unknown) => {
-      // A batch that does not fit would never fit on its own. Merged with a compaction that removes its rows, it may.
+      // If the sealed batch does not fit, it may still fit after merging with a compaction that removes its rows.
       if (!isNoSpace(error) || !this.#active.tables.events.hasRemovals) throw error;
     });
     for (let wait = waitForBoundary?.(); wait !== undefined; wait = waitForBoundary?.()) await wait;
@@ -303,7 +308,7 @@ export class BufferedBackend implements Backend {
     await this.#writeSealed();
   }
 
-  /** Replaces the sealed layer by its merge with a newer one. Reads go through both until that is complete. */
+  /** Merges a newer layer into the sealed one. Reads consult both until the merge is complete. */
   async #merge(older: Layer, newer: Layer): Promise<void> {
     this.#merging = newer;
     const merged = new Layer();
@@ -316,8 +321,8 @@ export class BufferedBackend implements Backend {
   }
 
   async #writeSealed(): Promise<void> {
-    // Nobody may take rows for durable that were never written.
-    if (this.#isClosed) throw new StorageError("io", "the store was closed before it was flushed");
+    // Fail instead of resolving, which would report unwritten rows as durable.
+    if (this.#isClosed) throw new StorageError("io", "failed to flush the store: it is closed");
     if (this.#sealed === undefined) return;
     await this.#store.write(this.#sealed.batch(), () => {
       this.#sealed = undefined;
@@ -325,7 +330,7 @@ export class BufferedBackend implements Backend {
     });
   }
 
-  /** Bytes held in memory altogether, for the driver's limit on what may wait for a slow or full disk. */
+  /** The flusher uses this to apply backpressure when the disk is slow or full. */
   get memoryBytes(): number {
     return this.#active.bytes + (this.#merging?.bytes ?? 0) + (this.#sealed?.bytes ?? 0);
   }
@@ -347,7 +352,7 @@ export class BufferedBackend implements Backend {
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    // Whoever asked for that work hears of its failure; closing only waits for it to be over.
+    // Only wait for the pending operation; its caller receives any error.
     await this.#working?.catch(() => undefined);
     await this.#store.close();
   }
@@ -355,7 +360,7 @@ export class BufferedBackend implements Backend {
 
 const isNoSpace = (error: unknown): boolean => error instanceof StorageError && error.code === "no-space";
 
-/** By how many rows a layer's row changes the number of those that the layers below have: 1, 0 or -1. */
+/** Returns the effect of a memtable row on the table's row count: 1, 0 or -1. */
 function rowsAddedBy(rows: Memtable, row: number): number {
   if (!rows.hasValue(row)) return -1;
   return rows.isNew(row) ? 1 : 0;
@@ -365,7 +370,7 @@ function fill({ bytes, at }: RowSpace, value: Uint8Array): void {
   putBytes(bytes, at, value);
 }
 
-/** Merges layers (newest first) over the store: for one key the newest word counts. */
+/** Merges memtables (newest first) with the store. For each key, the newest change wins. */
 function* mergeScan(
   layers: readonly Memtable[],
   store: TableReader,
@@ -381,12 +386,12 @@ function* mergeScan(
       ranges.note(last === undefined ? from : `${last}\0`, next ?? to);
     });
   } finally {
-    // A walk over the store that is not ended keeps its view of the store alive, and every page in it.
+    // An unclosed cursor keeps its read transaction open, which prevents LMDB from reusing pages.
     below.return?.();
   }
 }
 
-/** @param onGap Is told of many removed rows in a row, with the keys of the rows before and behind them. */
+/** @param onGap Called after a long run of tombstones, with the keys of the live rows before and after it. */
 function* mergeRows(
   walks: readonly MemtableCursor[],
   below: IterableIterator<Row>,

@@ -1,13 +1,13 @@
-// Where a table has no rows left, although removed ones still lie in memory and in the store below, to be stepped over one
-// by one. After a deletion of many keys every look at their range would do so; it goes on behind the range instead.
+// Tracks key ranges that contain only tombstones. After a large delete, every scan of its range would otherwise skip
+// the tombstones one by one until the next flush.
 import type { ByteString } from "../lib/byte-string.ts";
 
-/** Fewer removed rows than this are stepped over sooner than remembered. */
+/** The minimum run of tombstones that is worth recording. */
 export const deletedRangeRowsMin = 16;
 const rangesMax = 16;
-/** Rows removed in ascending order after which it is worth looking whether they leave an empty range. */
+/** After this many deletes in ascending key order, check whether they left an empty range. */
 const runRows = 128;
-/** Above every key, which has characters up to 0xff. */
+/** Sorts after every byte string. */
 const endOfTable = "\uffff";
 
 interface DeletedRange {
@@ -16,7 +16,7 @@ interface DeletedRange {
 }
 
 export class DeletedRanges {
-  /** Apart from each other; the one that grew last is at the end. */
+  /** Disjoint ranges, with the most recently extended one last. */
   #ranges: DeletedRange[] = [];
   #runFrom: ByteString = "";
   #runTo: ByteString = "";
@@ -26,14 +26,14 @@ export class DeletedRanges {
     return this.#ranges.length === 0;
   }
 
-  /** Where the first row at or behind `from` can be; undefined where there is none before `to`. */
+  /** Returns the first key >= `from` that is not in a deleted range, or undefined if there is none before `to`. */
   begin(from: ByteString, to: ByteString | undefined): ByteString | undefined {
     const found = this.#ranges.find((range) => range.from <= from && from < range.to);
     const start = found?.to ?? from;
     return start === endOfTable || (to !== undefined && start >= to) ? undefined : start;
   }
 
-  /** Where the next range begins behind `from`; `to` if there is none before it. */
+  /** Returns the start of the next deleted range after `from`, or `to` if there is none before it. */
   end(from: ByteString, to: ByteString | undefined): ByteString | undefined {
     let end = to;
     for (const range of this.#ranges)
@@ -41,7 +41,7 @@ export class DeletedRanges {
     return end;
   }
 
-  /** Notes that there is no row in [from, to); no `to` means to the end. */
+  /** Records that [from, to) has no live rows. An undefined `to` is unbounded. */
   note(from: ByteString, to: ByteString | undefined): void {
     let joined: DeletedRange = { from, to: to ?? endOfTable };
     const apart = this.#ranges.filter((range) => {
@@ -56,18 +56,18 @@ export class DeletedRanges {
     this.#ranges = apart.slice(-rangesMax);
   }
 
-  /** To be called for every row that is new. */
+  /** Must be called for every inserted row. */
   add(key: ByteString): void {
     if (this.#ranges.length === 0) return;
     const at = this.#ranges.findIndex(({ from, to }) => from <= key && key < to);
-    // Of the two parts the upper one stays: keys mostly come back in their order.
+    // The key splits the range. Keep the upper part, because keys are usually inserted in ascending order.
     if (at !== -1) this.#ranges[at] = { from: `${key}\0`, to: (this.#ranges[at] as DeletedRange).to };
   }
 
   /**
-   * To be called for every row that was removed.
-   * @returns Now and then, from where on up to this row there may be none left: who looks and notes it spares the next scan
-   *   a long range at once.
+   * Must be called for every deleted row.
+   * @returns Once per run of ascending deletes, the run's first key. The caller should check whether the range from
+   *   there to `key` is empty, and record it with {@link note}.
    */
   remove(key: ByteString): ByteString | undefined {
     if (this.#runRows === 0 || key <= this.#runTo) {

@@ -1,8 +1,8 @@
-// Opens the LMDB environment the one way it may be opened here; the reading side and the writer thread share it.
+// Opens the LMDB environment, with the same options on the main thread and on worker threads.
 //
-// Every commit is synced before it counts (no overlappingSync, noSync or noMetaSync): commits run on a thread of their
-// own, so a sync costs nobody's latency, and a failed one is simply a failed batch. Maps are read-only in memory (no
-// useWritemap): a full disk must be an error code, not a SIGBUS.
+// Every commit is fsynced before it becomes visible (no overlappingSync, noSync or noMetaSync). Commits run on a worker
+// thread, so the fsync adds no request latency, and a failed fsync just fails the batch. The memory map is read-only
+// (no useWritemap), so that a full disk causes an error instead of SIGBUS.
 import * as library from "lmdb";
 import {
   type Database,
@@ -16,13 +16,15 @@ import { byteStringFrom, writeByteString } from "../lib/byte-string.ts";
 import { StorageError, type StorageErrorCode } from "./backend.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
-/** A view of the store as of one commit, until it is done with. */
+/** A read transaction: a snapshot of the store that is valid until `done` is called. */
 export type LmdbView = Transaction;
 
-/** Its types leave out that a look-up, too, can be made in a given view. */
+/** The library's type declarations omit the `transaction` option of these methods. */
 export type LmdbTable = Omit<Database<Buffer, string>, "getBinary" | "getBinaryFast"> & {
   getBinary(key: string, options?: { readonly transaction: LmdbView }): Buffer | undefined;
-  /** In memory that the next look-up writes over. Only its `length` is that of the value. */
+  /**
+   * Returns a shared buffer that the next lookup overwrites. The value's size is its `length`, not its `byteLength`.
+   */
   getBinaryFast(key: string, options?: { readonly transaction: LmdbView }): Buffer | undefined;
 };
 
@@ -91,20 +93,21 @@ export function openLmdbEnvironment(dir: string, { readOnly = false } = {}): Lmd
 }
 
 function openTables(root: LmdbEnvironment["root"]): LmdbEnvironment["tables"] {
-  // The type of the options leaves keyEncoder out; the library reads it.
+  // The library reads `keyEncoder`, although its type declarations omit it.
   const options = { encoding: "binary", keyEncoder } as DatabaseOptions;
   const entries = tableNames
     .map((name) => [name, root.openDB({ ...options, name })])
     .filter(([, table]) => table !== undefined);
-  // The rows of the root are the tables. One with a corrupted name would look empty, and a copy would drop its rows.
+  // The root database has one row per table. A table with a corrupt name would look empty, and a copy would drop its
+  // rows.
   if (rowCountOf(root) !== entries.length) throw new StorageError("corrupt", "the store contains an unknown table");
   return Object.fromEntries(entries);
 }
 
-/** Its types leave out the list of the databases that were opened, from which nothing goes when they are closed. */
+/** The library's untyped registry of open databases. It does not remove closed ones, which leaks memory. */
 const { allDbs: opened } = library as unknown as { readonly allDbs: Map<string, unknown> };
 
-/** Closes it and lets go of its memory. */
+/** Closes the environment and removes its databases from the library's registry. */
 export async function closeLmdbEnvironment({ root, tables }: LmdbEnvironment): Promise<void> {
   await root.close();
   const closed = new Set<unknown>([root, ...Object.values(tables)]);
@@ -120,10 +123,10 @@ interface TableStats {
   readonly entryCount: number;
 }
 
-/** Two meta pages and the list of tables. */
+/** Pages that belong to no table: two meta pages and the root database. */
 const ownPages = 3;
 
-/** Takes constant time. */
+/** Returns the number of rows in constant time. */
 export const rowCountOf = (table: LmdbTable): number => (table.getStats() as TableStats).entryCount;
 
 /** The size of the file and the part of it that is not free pages, in bytes. */
@@ -141,15 +144,15 @@ export function sizeOf({ root, tables }: LmdbEnvironment): { readonly total: num
 const noSpaceCodes = new Set<unknown>([28, "ENOSPC", -30792, 122, "EDQUOT", 27, "EFBIG"]);
 const corruptCodes = new Set<unknown>([-30797, -30796, -30793, -30794]);
 
-// LMDB says that a write came out short, which is what a disk that runs full does, with the number of a damaged disk.
+// LMDB reports a short write as EIO, even if the cause is a full disk.
 const shortWriteCodes = new Set<unknown>([5, "EIO"]);
-/** It writes at most 64 pages at once, so that what is left after a short write is less. */
+/** LMDB writes at most 64 pages at once, so less than this is free after a short write on a full disk. */
 const largestWriteBytes = 256 * 1024;
 
 /**
- * Translates what LMDB throws. Its `code` is an errno or one of LMDB's own negative numbers.
- * @param freeBytes What the disk has room for now, for a write that failed. A batch whose pages did not fit was not
- *   committed, and may be tried again; a sync that failed may not, and does not depend on room.
+ * Converts an LMDB error, whose `code` is an errno or one of LMDB's negative error codes.
+ * @param freeBytes Returns the current free disk space. It distinguishes a short write on a full disk, which may be
+ *   retried, from a failed fsync, which must not be.
  */
 export function toStorageError(
   cause: unknown,

@@ -1,23 +1,23 @@
-// A lock that the operating system takes back from a process that ends, however it ends. Node has none to offer; LMDB
-// has: it keeps a table of those who read, and a lock on it for as long as one of them lives. So an empty environment
-// stands for the lock, and reading it for having it. That works wherever the store itself does: in containers, whose
-// process ids mean nothing to one another, and on shared folders, as far as these carry locks between machines.
+// An inter-process lock that the operating system releases when its holder dies. Node has no file locking API, but LMDB
+// protects its reader table with one. The lock is therefore an empty environment, and holding it means having a read
+// transaction open. It works wherever the store does: across containers with separate PID namespaces, and on network
+// file systems that support locks.
 import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { open, type RootDatabase } from "lmdb";
 
-/** Room for the table: some sixty at once, of which one is let in. */
+/** The size of the reader table. It has about 60 slots, of which one is used. */
 const tableBytes = 4096;
 
 /**
- * Makes what the lock needs at `path`, which does not exist; whole or not at all, since LMDB takes the process down when
- * it meets half a file. Only one at a time may do so.
+ * Creates the lock's files at `path`, which must not exist. Creation is atomic, because LMDB crashes the process on a
+ * truncated file. The caller must prevent concurrent calls.
  */
 export async function createLmdbLock(path: string): Promise<void> {
   const temporary = `${path}-half`;
   rmSync(temporary, { recursive: true, force: true });
   mkdirSync(temporary, { mode: 0o700 });
-  // With bytes in it: writing to a hole in a mapped file, on a disk that is full, ends the process as well.
+  // Write real bytes: on a full disk, touching a hole in a memory-mapped file raises SIGBUS.
   writeFileSync(join(temporary, "lock.mdb"), Buffer.alloc(tableBytes), { mode: 0o600 });
   await openEmpty(temporary).close();
   const descriptor = openSync(join(temporary, "data.mdb"), "r+");
@@ -33,7 +33,7 @@ function openEmpty(path: string): RootDatabase {
   return open({ path, encoding: "binary", maxReaders: 1, mapSize: 16 * tableBytes, overlappingSync: false });
 }
 
-/** The lock, for as long as this process lives or until it is released. */
+/** A held lock. It is released by `release` or when the process exits. */
 export class LmdbLock {
   readonly #environment: RootDatabase;
   readonly #reading: { done(): void };
@@ -44,13 +44,14 @@ export class LmdbLock {
   }
 
   /**
-   * Takes the lock, or says who has it: a process id, as that process knows itself. Only one at a time may try, and no
-   * process twice. No other part of this process may open the files at `path`: closing them gives the lock away.
+   * Acquires the lock, or returns the holder's PID (in the holder's PID namespace). The caller must prevent concurrent
+   * attempts, and a process must not acquire it twice. Nothing else in this process may open the files at `path`,
+   * because closing them releases the lock.
    */
   static async take(path: string): Promise<LmdbLock | { readonly holder: string }> {
     if (!existsSync(join(path, "data.mdb"))) await createLmdbLock(path);
     const environment = openEmpty(path);
-    // A heading, then one line for each: process, thread, what it reads.
+    // The list has a header line, then one line per reader: PID, thread ID, transaction ID.
     const holder = /^\s*(\d+)\s+[0-9a-f]+\s/m.exec(environment.readerList())?.[1];
     if (holder === undefined) return new LmdbLock(environment);
     await environment.close();

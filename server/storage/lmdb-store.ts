@@ -1,5 +1,5 @@
-// TableStore on LMDB. Reads run here, on the event loop; batches are committed by a thread of their own, because an
-// LMDB commit writes every touched page and takes milliseconds. The thread starts with the first batch.
+// Implements TableStore with LMDB. Reads run on the event loop. Commits run on a worker thread, because they write
+// every dirty page and take milliseconds. The thread starts with the first batch.
 
 import { mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -24,17 +24,17 @@ import {
 import { type Chunk, LmdbWriter } from "./lmdb-writer.ts";
 import { type TableName, tableNames } from "./tables.ts";
 
-// Copying a batch is cut into turns of the event loop of about this size: some hundred microseconds each. A row takes as
-// long as this many bytes, however small it is.
+// While copying a batch, yield to the event loop after this many bytes (a few hundred microseconds). Each row is
+// charged `copyRowBytes` in addition to its size.
 const copyTurnBytes = 256 * 1024;
 const copyRowBytes = 128;
-/** A batch goes to the thread in chunks of this size, of which two exist at a time. A larger row is a larger chunk. */
+/** Batches are sent to the writer thread in chunks of this size, two at a time. A larger row gets a larger chunk. */
 const chunkBytes = 1024 * 1024;
-/** LMDB counts in 32 bits. */
+/** The library's cursor offset is a 32-bit integer. */
 const rowsPerCountMax = 0xffff_ffff;
 
 export interface LmdbStoreOptions {
-  /** Created when it does not exist. */
+  /** The store directory. Created if it does not exist. */
   readonly dir: string;
   readonly clock: Clock;
   readonly metrics: Metrics;
@@ -50,15 +50,15 @@ export class LmdbStore implements TableStore {
   readonly #commitSeconds: Histogram;
   #environment: LmdbEnvironment;
   #writer: LmdbWriter;
-  /** Dumps that are open, and stores that wait for them to be closed. */
+  /** Promises that settle when an open dump is closed, and when a superseded generation is removed. */
   readonly #dumps = new Set<Promise<void>>();
   readonly #retiring = new Set<Promise<void>>();
   /**
-   * What reads see. Left to itself the library moves to the newest commit with each turn of the event loop; here the
-   * move comes at a moment of our own, since a layer of buffered rows goes with it.
+   * The read transaction that all reads use. By default the library moves to the latest commit on every event loop
+   * iteration. It is managed explicitly here, so that it advances exactly when the sealed layer is dropped.
    */
   #view: { readonly transaction: LmdbView };
-  /** Where the library puts what it looked up, as it gives it and as an ordinary buffer. */
+  /** The library's shared read buffer, and a regular Buffer over the same memory. */
   #lookedUp: { readonly given: Buffer; readonly bytes: Buffer } | undefined;
   #lastDumpId = 0;
   #isClosed = false;
@@ -94,7 +94,7 @@ export class LmdbStore implements TableStore {
     const given = this.#environment.tables[table].getBinaryFast(key, this.#view);
     if (given === undefined) return undefined;
     if (this.#lookedUp?.given !== given) {
-      // It keeps the value's length in a property of the buffer, which the engine's own functions do not heed.
+      // The library overrides the buffer's `length` property, which native Buffer methods ignore. Use a regular view.
       this.#lookedUp = { given, bytes: Buffer.from(given.buffer, given.byteOffset, given.byteLength) };
     }
     return { bytes: this.#lookedUp.bytes, at: 0, length: given.length };
@@ -114,7 +114,7 @@ export class LmdbStore implements TableStore {
     const database = this.#environment.tables[table];
     const range = this.#rangeOf(from, to);
     const offset = Math.min(rowsMax, rowsPerCountMax);
-    // LMDB steps over rows natively: the row after `rowsMax` others tells that there are that many.
+    // The cursor skips `offset` rows natively. If another row follows, the count has reached the limit.
     for (const next of database.getKeys({ ...range, offset, limit: 1 })) return { rows: offset, next };
     return { rows: database.getCount(range), next: undefined };
   }
@@ -131,7 +131,7 @@ export class LmdbStore implements TableStore {
     onVisible();
   }
 
-  /** The batch as chunks for the thread, in buffers that came back from it where there are some. */
+  /** Splits a batch into chunks for the writer thread, reusing the buffers that it has returned. */
   async *#chunks(batch: Iterable<Uint8Array>, spares: ArrayBuffer[]): AsyncIterable<Chunk> {
     const createEncoder = (): BatchEncoder => new BatchEncoder(spares.pop() ?? new ArrayBuffer(chunkBytes));
     let encoder = createEncoder();
@@ -219,7 +219,7 @@ export class LmdbStore implements TableStore {
     this.#lookedUp = undefined;
     const dumps = [...this.#dumps];
     const retire = async (): Promise<void> => {
-      // Whoever reads the old one in bulk reads it to the end.
+      // Let open dumps of the old generation finish first.
       await Promise.all(dumps);
       await old.writer.close();
       old.view.transaction.done();
@@ -238,7 +238,7 @@ export class LmdbStore implements TableStore {
     if (dumps.length === 0) await retiring;
   }
 
-  /** Lets reads see what was committed since. The old view goes, and with it the pages that only it still needed. */
+  /** Moves reads to the latest commit. Ending the old read transaction lets LMDB reuse its pages. */
   #showNewest(): void {
     const { transaction } = this.#view;
     this.#view = this.#newestView();
@@ -262,12 +262,12 @@ export class LmdbStore implements TableStore {
     try {
       await closeLmdbEnvironment(this.#environment);
     } catch (cause) {
-      throw toStorageError(cause, `cannot close the store in ${this.#dir}`);
+      throw toStorageError(cause, `failed to close the store in ${this.#dir}`);
     }
   }
 }
 
-/** What is handed over to the thread is lost to its owner, so it must be a copy. */
+/** Copies each chunk, because transferring a buffer to the thread detaches it from its owner. */
 async function* copiesOf(chunks: AsyncIterable<Uint8Array>, spares: ArrayBuffer[]): AsyncIterable<Chunk> {
   for await (const chunk of chunks) {
     const { length } = chunk;

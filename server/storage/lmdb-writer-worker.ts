@@ -1,6 +1,6 @@
-// The thread that writes LMDB, and reads it in bulk: batches and loads arrive in chunks and are one synced transaction
-// each, dumps are read chunk by chunk from a snapshot. It decides nothing: order, retries and what a failure means belong
-// to its caller (lmdb-writer.ts).
+// The worker thread that writes to LMDB and reads dumps. Each batch or load arrives in chunks and is committed as one
+// fsynced transaction. Dumps are read in chunks from a read transaction. Ordering, retries and error handling are up to
+// the caller (lmdb-writer.ts).
 import { statfsSync, statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
@@ -17,29 +17,29 @@ export interface WriterWorkerData {
   readonly dir: string;
 }
 
-/** Requests are answered one by one, in order. */
+/** Each request gets one response, in request order. */
 export type WriterRequest =
-  /** Opens a transaction. `isReplacing`: all rows go first. */
+  /** Begins a write transaction. With `isReplacing`, it first deletes all rows. */
   | { readonly kind: "write-begin"; readonly isReplacing: boolean }
   | { readonly kind: "write-chunk"; readonly buffer: ArrayBuffer; readonly length: number }
-  /** Commits what came since the beginning, or gives it up. */
+  /** Commits the transaction if `isComplete`, and aborts it otherwise. */
   | { readonly kind: "write-end"; readonly isComplete: boolean }
   | { readonly kind: "dump-open"; readonly dumpId: number; readonly tables: readonly TableName[] }
-  /** The next chunk, in this buffer or, where it needs more room, in a larger one. */
+  /** Reads the next chunk into `buffer`, or into a larger one if it does not fit. */
   | { readonly kind: "dump-next"; readonly dumpId: number; readonly isFirst: boolean; readonly buffer: ArrayBuffer }
   | { readonly kind: "dump-close"; readonly dumpId: number };
 
 export type WriterResponse =
-  /** `spare`: the buffer of the request, to be used again. */
+  /** `spare` returns the request's buffer for reuse. */
   | { readonly kind: "done"; readonly seconds: number; readonly spare: ArrayBuffer | undefined }
-  /** A chunk of a dump; empty at its end. */
+  /** A chunk of a dump. An empty chunk marks the end. */
   | { readonly kind: "chunk"; readonly buffer: ArrayBuffer; readonly length: number }
   | { readonly kind: "failed"; readonly code: StorageErrorCode; readonly message: string };
 
 interface Dump {
   readonly transaction: { done(): void };
   readonly tables: readonly TableName[];
-  /** Position in `tables`, and where to go on in that table. */
+  /** The index of the current table in `tables`, and the key to resume from. */
   at: number;
   from: string;
 }
@@ -97,14 +97,14 @@ if (port !== null) {
   };
 
   const beginWrite = (isReplacing: boolean): void => {
-    assert(writing === undefined, "a batch was begun within another one");
+    assert(writing === undefined, "a write batch is already open");
     const end = createDeferred<void>();
-    // The transaction stays open until the promise settles: chunks arrive as messages of their own.
+    // Keep the transaction open until `end` settles, because its chunks arrive in later messages.
     const committed = root.transactionSync(() => {
       if (isReplacing) for (const table of byNumber) table.clearSync();
       return end.promise;
     }, synchronousCommit) as unknown as Promise<void>;
-    // Whoever ends the transaction hears of it.
+    // Avoid an unhandled rejection; `endWrite` awaits this promise.
     committed.catch(() => undefined);
     writing = { end, committed };
   };
@@ -121,8 +121,8 @@ if (port !== null) {
   };
 
   /**
-   * Gives back the space that a failed commit appended to the file, which is all that was left on the disk. No reader can
-   * reach a page beyond the last committed one. Returns a remark for the error message.
+   * Truncates the pages that a failed commit appended, which filled the disk. This is safe because readers cannot reach
+   * pages beyond the last commit. Returns a suffix for the error message.
    */
   const trimFile = (): string => {
     try {
@@ -141,8 +141,8 @@ if (port !== null) {
         beginWrite(request.isReplacing);
         return undefined;
       case "write-chunk":
-        // Outside a transaction every row would be a commit of its own.
-        assert(writing !== undefined, "a chunk of a batch that was not begun");
+        // Outside a transaction, every row would be committed separately.
+        assert(writing !== undefined, "received a chunk without an open write batch");
         applyChanges(request.buffer, request.length);
         return undefined;
       case "write-end":
@@ -181,7 +181,7 @@ if (port !== null) {
       const { buffer, length } = chunk.finish();
       port.postMessage({ kind: "chunk", buffer, length } satisfies WriterResponse, [buffer]);
     } catch (cause) {
-      const { code, message } = toStorageError(cause, `${request.kind} failed`, freeBytes);
+      const { code, message } = toStorageError(cause, `failed to access the store (${request.kind})`, freeBytes);
       const remark = code === "no-space" && request.kind === "write-end" ? trimFile() : "";
       port.postMessage({ kind: "failed", code, message: message + remark } satisfies WriterResponse);
     }

@@ -1,5 +1,5 @@
-// The near side of the thread that writes LMDB: sends requests and matches answers, which come in order. The thread
-// starts with the first request.
+// The main-thread client of lmdb-writer-worker.ts. Responses arrive in request order. The worker starts on the first
+// request.
 import type { Worker } from "node:worker_threads";
 import { assert } from "../lib/assert.ts";
 import { createDeferred, type Deferred } from "../lib/deferred.ts";
@@ -7,7 +7,7 @@ import { startThread } from "../lib/system-thread.ts";
 import { StorageError } from "./backend.ts";
 import type { WriterRequest, WriterResponse, WriterWorkerData } from "./lmdb-writer-worker.ts";
 
-/** Part of a batch, in a buffer of its own. */
+/** A part of a batch, in a transferable buffer. */
 export interface Chunk {
   readonly buffer: ArrayBuffer;
   readonly length: number;
@@ -28,15 +28,15 @@ export class LmdbWriter {
   }
 
   /**
-   * Writes chunks as one transaction, all or nothing, and resolves when it is durable with the seconds that the thread
-   * spent on it. While the thread is at one chunk, the next one is made. Called again only after it settled.
-   * @param isReplacing The chunks take the place of all rows.
-   * @param makeChunks Makes the chunks. It is given a list in which their buffers turn up again once the thread is done
-   *   with them: what is left to the collector of garbage piles up, since nothing tells it how large buffers are.
+   * Writes chunks as one atomic transaction. Resolves when it is durable, with the time that the worker spent on it in
+   * seconds. The next chunk is prepared while the worker writes the previous one. Calls must not overlap.
+   * @param isReplacing Whether the chunks replace all existing rows.
+   * @param makeChunks Produces the chunks. Buffers that the worker has finished with are added to `spares` for reuse,
+   *   because the garbage collector underestimates transferred buffers and lets them accumulate.
    * @throws StorageError
    */
   async write(isReplacing: boolean, makeChunks: (spares: ArrayBuffer[]) => AsyncIterable<Chunk>): Promise<number> {
-    assert(!this.#isBatchOpen, "a batch was begun within another one");
+    assert(!this.#isBatchOpen, "a write batch is already open");
     this.#isBatchOpen = true;
     const spares: ArrayBuffer[] = [];
     try {
@@ -53,12 +53,12 @@ export class LmdbWriter {
       for await (const { buffer, length } of chunks) {
         seconds += await inFlight;
         inFlight = this.#change({ kind: "write-chunk", buffer, length }, spares);
-        // Awaited once the next chunk is made. Until then nobody would hear of its failure.
+        // Avoid an unhandled rejection; the promise is awaited once the next chunk is ready.
         inFlight.catch(() => undefined);
       }
       seconds += await inFlight;
     } catch (error) {
-      // A thread that cannot even give up has ended, and the transaction with it.
+      // If the abort fails too, the worker has exited, which also ends the transaction.
       await this.#change({ kind: "write-end", isComplete: false }).catch(() => undefined);
       throw error;
     }
@@ -73,16 +73,16 @@ export class LmdbWriter {
   }
 
   /**
-   * Has the thread read. What a view sees does not depend on the batch that is being written.
+   * Sends a dump request. A write batch in progress does not affect an open dump.
    * @throws StorageError
    */
   read(request: ReadRequest): Promise<Success> {
     return this.#request(request);
   }
 
-  /** A buffer in the request is handed over with it. */
+  /** Sends a request. Its buffer, if any, is transferred to the worker. */
   async #request(request: WriterRequest): Promise<Success> {
-    if (this.#isClosed) throw new StorageError("io", "the store was closed");
+    if (this.#isClosed) throw new StorageError("io", "the store is closed");
     const response = createDeferred<Success>();
     this.#waiting.push(response);
     const worker = this.#startedWorker();
@@ -94,7 +94,7 @@ export class LmdbWriter {
     if (this.#worker !== undefined) return this.#worker;
     const worker = startThread(import.meta.url, "lmdb-writer-worker", {
       workerData: { dir: this.#dir } satisfies WriterWorkerData,
-      // It handles one chunk of a batch at a time and keeps nothing.
+      // The worker handles one chunk at a time and retains nothing, so a small young generation is enough.
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     worker.unref();
@@ -106,7 +106,7 @@ export class LmdbWriter {
     const onGone = (cause: unknown): void => {
       this.#worker = undefined;
       for (const waiting of this.#waiting.splice(0)) {
-        waiting.reject(new StorageError("io", "the thread that writes the store ended", { cause }));
+        waiting.reject(new StorageError("io", "the store's writer thread exited", { cause }));
       }
     };
     worker.on("error", onGone);
@@ -115,7 +115,7 @@ export class LmdbWriter {
     return worker;
   }
 
-  /** Waits for what is under way and ends the thread. Twice is fine. */
+  /** Waits for pending requests and terminates the worker. Idempotent. */
   async close(): Promise<void> {
     this.#isClosed = true;
     while (this.#waiting.length > 0) await this.#waiting[0]?.promise.catch(() => undefined);

@@ -1,6 +1,5 @@
-// TableStore in memory: for tests, the simulator, and members that are not meant to keep anything. A batch becomes
-// visible and durable at the same moment, some turns after it was handed in, or fails as a whole when the caller's
-// `faults` says so.
+// An in-memory TableStore for tests and the simulator. A batch commits asynchronously and becomes visible and "durable"
+// at the same moment, unless an injected fault fails it.
 import type { ByteString } from "../lib/byte-string.ts";
 import { queueMicrotask } from "../lib/microtask.ts";
 import { OrderedMap } from "../lib/ordered-map.ts";
@@ -19,15 +18,15 @@ import { type TableName, tableNames } from "./tables.ts";
 
 const dumpChunkRows = 500;
 
-/** What the store held at some moment. Values are shared with the store, which never changes them. */
+/** The contents of a store. Values are immutable and may be shared between images. */
 export type MemoryImage = { readonly [T in TableName]: OrderedMap<Uint8Array> };
 
 export interface MemoryStoreOptions {
-  /** What a crashed store left behind; empty by default. */
+  /** The initial contents, such as the image of a crashed store. Default: empty. */
   readonly image?: MemoryImage;
-  /** Runs `commit` later. By default on a microtask; the simulator decides the moment. */
+  /** Schedules a commit, which lets the simulator control its timing. Default: a microtask. */
   readonly schedule?: (commit: () => void) => void;
-  /** Asked before each commit; an answer makes it fail with that code. */
+  /** Called before each commit. Returning an error code makes the commit fail. */
   readonly faults?: () => StorageErrorCode | undefined;
 }
 
@@ -36,7 +35,7 @@ export function createMemoryImage(): MemoryImage {
 }
 
 export class MemoryStore implements TableStore {
-  /** What survives a crash: everything that was committed. */
+  /** The committed rows, which survive a simulated crash. */
   readonly image: MemoryImage;
   readonly #schedule: (commit: () => void) => void;
   readonly #faults: () => StorageErrorCode | undefined;
@@ -83,7 +82,7 @@ export class MemoryStore implements TableStore {
   async write(batch: Iterable<Uint8Array>, onVisible: () => void): Promise<void> {
     const changes = [...batch].flatMap(decodeChanges);
     await new Promise<void>((resolve) => this.#schedule(resolve));
-    if (this.#isClosed) throw new StorageError("io", "the store was closed before a batch was written");
+    if (this.#isClosed) throw new StorageError("io", "failed to write a batch: the store is closed");
     const fault = this.#faults();
     if (fault !== undefined) throw new StorageError(fault, `injected fault: ${fault}`);
     for (const { table, key, value } of changes) {
@@ -116,10 +115,10 @@ export class MemoryStore implements TableStore {
       for (const { table, key, value } of decodeChanges(chunk)) if (value !== undefined) loaded[table].set(key, value);
     }
     await new Promise<void>((resolve) => this.#schedule(resolve));
-    if (this.#isClosed) throw new StorageError("io", "the store was closed before a snapshot was loaded");
+    if (this.#isClosed) throw new StorageError("io", "failed to load a snapshot: the store is closed");
     const fault = this.#faults();
     if (fault !== undefined) throw new StorageError(fault, `injected fault: ${fault}`);
-    // All tables at once: there is no moment between the old rows and the new.
+    // Replace all tables synchronously, so that no read sees a mix of old and new rows.
     for (const name of tableNames) {
       for (const [key] of [...this.image[name].entries()]) this.image[name].delete(key);
       for (const [key, value] of loaded[name].entries()) this.image[name].set(key, value);

@@ -1,27 +1,26 @@
-// The rows of one table in a layer of the buffered backend: point access and ordered walks over what was written since
-// the layer began. A row is a record of a batch (batch-codec.ts), written once where it is written and copied from there
-// to the store; beside it there is a number in the table's order. Order lies in chunks, so an insertion moves at most one
-// chunk; a table that is looked up by key all the time has an index as well. Tables whose keys only grow take new rows
-// at the end, at no cost, and their blocks are a batch as they lie.
+// The buffered changes of one table in one layer, with point lookups and ordered iteration. Each row is encoded once,
+// in batch format (batch-codec.ts), in an arena, and is identified by a row number. The key order is a list of sorted
+// chunks of row numbers, so an insertion shifts at most one chunk. Tables with frequent lookups also have a hash index.
+// If keys are only appended, the arena's blocks already form a valid batch.
 import { type ByteString, byteStringFrom } from "../lib/byte-string.ts";
 import { Arena } from "./arena.ts";
 import type { RowSpace, RowSpan } from "./backend.ts";
 import { changeHeadBytes, keyLengthAt, putChangeHead, valueLengthAt } from "./batch-codec.ts";
 import { RowIndex } from "./row-index.ts";
 
-/** Counts the memory of tables that belong together. */
+/** Accumulates the memory usage of a layer's memtables. */
 export interface MemoryMeter {
   bytes: number;
 }
 
-// Insertion cost grows with the chunk, look-up of the chunk with their number; both are small at this size up to
-// some hundred thousand rows.
+// Larger chunks make insertion slower, and more chunks make the chunk lookup slower. At this size both are cheap for up
+// to several hundred thousand rows.
 const chunkRowsMax = 512;
-/** What a row takes beside its record: its place, its number in the order and in the index. */
+/** Estimated memory per row outside the arena: its entries in `#places`, the key order and the hash index. */
 const rowOverheadBytes = 32;
 const placesMin = 64;
 
-// Kinds of changes, with a bit that only layers look at.
+// Bits of a change's kind byte. `newKind` is used only by memtables; the store ignores it.
 const putKind = 1;
 const newKind = 2;
 
@@ -29,32 +28,32 @@ export class Memtable implements RowSpan {
   readonly #tableNumber: number;
   readonly #meter: MemoryMeter;
   readonly #blocks = new Arena();
-  /** Where the record of each row is, by the row's number, which it keeps. */
+  /** The arena address of each row's latest record, indexed by row number. */
   #places = new Int32Array(placesMin);
   #rowCount = 0;
   #size = 0;
   #hasRemovals = false;
-  /** Numbers of rows in the order of their keys. */
+  /** Row numbers in key order. */
   readonly #chunks: number[][] = [];
   readonly #index: RowIndex | undefined;
   #greatestKey: ByteString | undefined;
-  /** All records are of rows that are there, and lie in key order. */
+  /** Whether the arena holds only live records in key order, so that it can be used as a batch directly. */
   #isBatch = true;
-  /** The key that was looked up last, and what was found: a row is mostly read right before it is written. */
+  /** Caches the last lookup, because a row is usually read immediately before it is written. */
   #lastKey: ByteString | undefined;
   #lastRow = -1;
-  /** Where the last search by order ended: in this chunk, before this row. A row that is added goes there. */
+  /** The position in `#chunks` where the last ordered search ended, which is the insertion point for its key. */
   #foundChunk = 0;
   #foundAt = 0;
-  /** Rows that were inserted less those that were removed. */
+  /** The number of inserted rows minus the number of removed rows. */
   rowsAdded = 0;
   bytes: Buffer = Buffer.alloc(0);
   at = 0;
   length = 0;
 
   /**
-   * @param isIndexed Whether single rows are looked up often.
-   * @param meter Is told of the memory that rows take; what was overwritten goes on counting, since it stays.
+   * @param isIndexed Whether to maintain a hash index for point lookups.
+   * @param meter Accounts for row memory. Overwritten records still count, since the arena never frees them.
    */
   constructor(tableNumber: number, isIndexed: boolean, meter: MemoryMeter) {
     this.#tableNumber = tableNumber;
@@ -66,12 +65,12 @@ export class Memtable implements RowSpan {
     return this.#size;
   }
 
-  /** Whether any row says that its key was removed. */
+  /** Whether a tombstone was written to this memtable. */
   get hasRemovals(): boolean {
     return this.#hasRemovals;
   }
 
-  /** Number of the row that the layer has for a key, be it that the key was removed; -1 for none. */
+  /** Returns the row number for `key`, which may be a tombstone, or -1 if there is none. */
   find(key: ByteString): number {
     if (key === this.#lastKey) return this.#lastRow;
     this.#lastKey = key;
@@ -81,7 +80,7 @@ export class Memtable implements RowSpan {
 
   #search(key: ByteString): number {
     if (this.#greatestKey === undefined || key > this.#greatestKey) return -1;
-    // Reads of what was written long ago end here: a layer has the newest events only.
+    // Fast path for reads of old events, which sort before everything in the memtable.
     if (this.#compare((this.#chunks[0] as number[])[0] as number, key) > 0) {
       this.#foundChunk = 0;
       this.#foundAt = 0;
@@ -92,7 +91,7 @@ export class Memtable implements RowSpan {
     return row !== undefined && this.hasKey(row, key) ? row : -1;
   }
 
-  /** Finds where in the order `key` is, or would be. */
+  /** Sets `#foundChunk` and `#foundAt` to the position of `key`, or to its insertion point. */
   #locate(key: ByteString): void {
     if (this.#isBesideLast(key)) return;
     this.#foundChunk = this.#chunkFor(key);
@@ -100,8 +99,8 @@ export class Memtable implements RowSpan {
   }
 
   /**
-   * Whether `key` belongs where the last search ended, or behind the row there; notes the place if so. Whoever goes through
-   * keys in order, to delete them for instance, is spared a search for each.
+   * Checks whether `key` belongs at or directly after the last search position, and updates the position if so. This
+   * avoids a binary search per key for sequential access, such as a range delete.
    */
   #isBesideLast(key: ByteString): boolean {
     const chunk = this.#chunks[this.#foundChunk];
@@ -112,18 +111,18 @@ export class Memtable implements RowSpan {
     const isChunkEnd = at === chunk.length;
     const next = isChunkEnd ? this.#chunks[this.#foundChunk + 1]?.[0] : chunk[at];
     const order = next === undefined ? 1 : this.#compare(next, key);
-    // A chunk that begins with the key is the one to look in.
+    // If the next chunk starts with the key, the position must be in that chunk.
     if (order < 0 || (order === 0 && isChunkEnd)) return false;
     this.#foundAt = at;
     return true;
   }
 
-  /** Whether the layers below have no row for this one's key. */
+  /** Whether the row's key is absent from the older layers and the store. */
   isNew(row: number): boolean {
     return (this.#kindOf(row) & newKind) !== 0;
   }
 
-  /** Whether the row has a value; without one it says that its key was removed. */
+  /** False if the row is a tombstone. */
   hasValue(row: number): boolean {
     return (this.#kindOf(row) & putKind) !== 0;
   }
@@ -141,7 +140,7 @@ export class Memtable implements RowSpan {
     return byteStringFrom(bytes, keyAt, keyAt + keyLengthAt(bytes, offset));
   }
 
-  /** A view of the row's value, which never changes. */
+  /** Returns an immutable view of the row's value, or undefined for a tombstone. */
   valueOf(row: number): Uint8Array | undefined {
     if (!this.hasValue(row)) return undefined;
     const place = this.#places[row] as number;
@@ -151,7 +150,7 @@ export class Memtable implements RowSpan {
     return bytes.subarray(valueAt, valueAt + valueLengthAt(bytes, offset));
   }
 
-  /** Where the row's value is, if it has one. */
+  /** Locates the row's value. Returns undefined for a tombstone. */
   locate(row: number): RowSpan | undefined {
     if (!this.hasValue(row)) return undefined;
     const place = this.#places[row] as number;
@@ -166,7 +165,7 @@ export class Memtable implements RowSpan {
     return this.#compare(row, key) === 0;
   }
 
-  /** Below, at or above zero as the row's key is below, at or above `key`. */
+  /** Returns a negative, zero or positive number if the row's key is less than, equal to or greater than `key`. */
   #compare(row: number, key: ByteString): number {
     const place = this.#places[row] as number;
     const bytes = this.#blocks.blockAt(place);
@@ -182,8 +181,8 @@ export class Memtable implements RowSpan {
   }
 
   /**
-   * Adds a row, of whose key the table has none.
-   * @param valueBytes Length of the value, to be written where the answer says; undefined for a removed row.
+   * Adds a row for a key that is not in the memtable, and returns the space for its value.
+   * @param valueBytes The size of the value; undefined for a tombstone.
    */
   add(key: ByteString, valueBytes: number | undefined, isNew: boolean): RowSpace {
     const row = this.#rowCount++;
@@ -202,7 +201,7 @@ export class Memtable implements RowSpan {
     return this;
   }
 
-  /** Gives a row another value, or none. The old one stays for whoever has a view of it. */
+  /** Replaces a row with a new value or a tombstone. Existing views of the old value stay valid. */
   change(row: number, key: ByteString, valueBytes: number | undefined): RowSpace {
     this.#write(row, key, valueBytes, this.isNew(row));
     this.#isBatch = false;
@@ -229,14 +228,14 @@ export class Memtable implements RowSpan {
       return;
     }
     this.#isBatch = false;
-    // Without an index the look-up that found nothing has found the place.
+    // Without a hash index, the preceding failed lookup has already found the insertion point.
     if (this.#index !== undefined || key !== this.#lastKey) this.#locate(key);
     const chunk = this.#chunks[this.#foundChunk] as number[];
     chunk.splice(this.#foundAt, 0, row);
     if (chunk.length > chunkRowsMax) this.#chunks.splice(this.#foundChunk + 1, 0, chunk.splice(chunkRowsMax >>> 1));
   }
 
-  /** Takes out a row as if it had never been. */
+  /** Removes a row without leaving a tombstone. */
   delete(key: ByteString): void {
     this.#isBatch = false;
     this.#index?.delete(key);
@@ -252,12 +251,12 @@ export class Memtable implements RowSpan {
     this.#greatestKey = greatest === undefined ? undefined : this.keyOf(greatest);
   }
 
-  /** Whether there is a row in [from, to); `to` undefined means no upper end. */
+  /** Whether there is a row or tombstone in [from, to). An undefined `to` is unbounded. */
   hasAny(from: ByteString, to: ByteString | undefined): boolean {
     return this.walk(from, to).row !== -1;
   }
 
-  /** Walks the rows in [from, to) in key order. None may be added or taken out meanwhile, though they may change. */
+  /** Returns a cursor over [from, to). Rows may be changed while it is in use, but not added or deleted. */
   walk(from: ByteString, to: ByteString | undefined): MemtableCursor {
     if (this.#greatestKey === undefined || from > this.#greatestKey) return new MemtableCursor(this, [], 0, 0, to);
     const chunkIndex = from === "" ? 0 : this.#chunkFor(from);
@@ -265,12 +264,12 @@ export class Memtable implements RowSpan {
     return new MemtableCursor(this, this.#chunks, chunkIndex, at, to);
   }
 
-  /** Whether a row's key is below `key`. */
+  /** Whether the row's key is less than `key`. */
   isBelow(row: number, key: ByteString): boolean {
     return this.#compare(row, key) < 0;
   }
 
-  /** All rows as changes in batch form, in key order, some at a time. */
+  /** Yields all rows in batch format, in key order. */
   *batch(): Iterable<Uint8Array> {
     if (this.#isBatch) {
       yield* this.#blocks.contents();
@@ -287,7 +286,7 @@ export class Memtable implements RowSpan {
     }
   }
 
-  /** Where in a chunk the first row is whose key is not below `key`. */
+  /** Returns the index of the first row in `chunk` whose key is >= `key`. */
   #lowerBound(chunk: readonly number[], key: ByteString): number {
     let low = 0;
     let high = chunk.length;
@@ -299,7 +298,7 @@ export class Memtable implements RowSpan {
     return low;
   }
 
-  /** Index of the chunk that holds `key` or would: the last one that starts at or below it, or the first. */
+  /** Returns the index of the chunk for `key`: the last one whose first key is <= `key`, or 0. */
   #chunkFor(key: ByteString): number {
     let low = 0;
     let high = this.#chunks.length;
@@ -312,7 +311,7 @@ export class Memtable implements RowSpan {
   }
 }
 
-/** Where a walk stands: `row` is the number of its row, -1 at the end. */
+/** A cursor over a memtable. `row` is the current row number, or -1 at the end. */
 export class MemtableCursor {
   row = -1;
   readonly table: Memtable;
@@ -337,13 +336,12 @@ export class MemtableCursor {
     this.next();
   }
 
-  /** Key of the row; undefined at the end. */
+  /** The current key, or undefined at the end. */
   get key(): ByteString | undefined {
     if (this.row !== -1) this.#key ??= this.table.keyOf(this.row);
     return this.#key;
   }
 
-  /** Goes to the next row. */
   next(): void {
     this.#at++;
     let chunk = this.#chunks[this.#chunkIndex];

@@ -8,7 +8,8 @@ const chunkBytes = 512 * 1024;
 
 /**
  * @param tables The tables of `base`, in its order.
- * @param changes Changes in batch form, ordered by table like `base` and then by key. They must not be modified later.
+ * @param changes Changes in batch format, ordered by table like `base` and then by key. They must not be modified
+ *   later.
  */
 export function overlayDump(base: TableDump, tables: readonly TableName[], changes: readonly Uint8Array[]): TableDump {
   const compare = (a: TableChange, b: TableChange): number =>

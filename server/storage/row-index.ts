@@ -1,30 +1,29 @@
-// Finds the rows of a layer by their key: a hash table of row numbers. Keys stay where the rows are, so the table is
-// arrays of numbers, whatever it holds. It grows by parts, each of which is split when it is full (extendible hashing):
-// a table that is made anew as a whole holds up everybody for a tenth of a second at a million rows.
+// A hash index from keys to memtable row numbers. Keys stay in the arena, so the index consists only of typed arrays.
+// It uses extendible hashing and splits one partition (`Part`) at a time, because rehashing a million rows at once
+// would block the event loop for about 100 ms.
 import type { ByteString } from "../lib/byte-string.ts";
 
-/** What knows the keys. */
+/** Gives the index access to the keys of rows. */
 export interface RowKeys {
-  /** Whether the row of this number has this key. */
   hasKey(row: number, key: ByteString): boolean;
 }
 
 const slotsMin = 64;
 const slotsMax = 32 * 1024;
-/** A hash says by its lower bits where in a part a row is, and by those from here on in which part. */
+/** The low bits of a hash select the slot within a partition; the bits from this one up select the partition. */
 const partBitsFrom = 17;
 const partBitsMax = 32 - partBitsFrom;
 const emptySlot = 0;
 const deletedSlot = -1;
 
 class Part {
-  /** How many bits of their hashes the rows in it have in common. */
+  /** The local depth: the number of partition bits that all hashes in this partition share. */
   readonly bits: number;
-  /** A row's number plus one in each slot; a slot is looked for from the hash on. */
+  /** Row number + 1 per slot. Collisions are resolved by linear probing. */
   slots: Int32Array;
-  /** Hashes of the keys in the slots: most slots are passed by without a look at the key. */
+  /** The hash of each slot's key, which avoids most key comparisons while probing. */
   hashes: Int32Array;
-  /** Slots that are not empty, be it that their row was deleted. */
+  /** The number of non-empty slots, including deleted ones. */
   #used = 0;
 
   constructor(bits: number, slotCount: number) {
@@ -33,7 +32,7 @@ class Part {
     this.hashes = new Int32Array(slotCount);
   }
 
-  /** At most half of the slots are in use, so that the way to an empty one is short. */
+  /** The load factor is limited to 0.5, which keeps probe sequences short. */
   get isFull(): boolean {
     return this.#used * 2 >= this.slots.length;
   }
@@ -50,7 +49,7 @@ class Part {
 
 export class RowIndex {
   readonly #keys: RowKeys;
-  /** By the hash's bits for parts, as many of them as it takes; a part with fewer bits stands in several places. */
+  /** The directory, indexed by partition bits. A partition with a smaller local depth appears several times. */
   #parts: Part[] = [new Part(0, slotsMin)];
 
   constructor(keys: RowKeys) {
@@ -61,7 +60,7 @@ export class RowIndex {
     return this.#parts[(hash >>> partBitsFrom) & (this.#parts.length - 1)] as Part;
   }
 
-  /** Number of the row with this key, or -1. */
+  /** Returns the row number for `key`, or -1. */
   find(key: ByteString): number {
     const hash = hashOf(key);
     const part = this.#partOf(hash);
@@ -78,28 +77,28 @@ export class RowIndex {
     }
   }
 
-  /** Adds a row, of whose key there is none. */
+  /** Adds a key, which must not be present. */
   add(key: ByteString, row: number): void {
     const hash = hashOf(key);
     while (this.#partOf(hash).isFull) this.#grow(hash);
     this.#partOf(hash).place(hash, row + 1);
   }
 
-  /** Takes out a key, which is there. */
+  /** Removes a key, which must be present. */
   delete(key: ByteString): void {
     const hash = hashOf(key);
     const part = this.#partOf(hash);
     part.slots[this.#slotOf(part, key, hash)] = deletedSlot;
   }
 
-  /** Replaces the part of this hash by one with room for twice its rows, or by two; what was deleted is left out. */
+  /** Resizes or splits the partition for `hash`, dropping its deleted slots. */
   #grow(hash: number): void {
     const old = this.#partOf(hash);
     let rows = 0;
     for (const entry of old.slots) if (entry > 0) rows++;
     let slotCount = slotsMin;
     while (slotCount < rows * 4) slotCount *= 2;
-    // Rows with the same bits everywhere stay together, however many they are.
+    // Once all partition bits are used, a partition cannot split and grows beyond `slotsMax` instead.
     const isSplit = slotCount > slotsMax && old.bits < partBitsMax;
     const lower = isSplit ? new Part(old.bits + 1, slotsMax) : new Part(old.bits, slotCount);
     const upper = isSplit ? new Part(old.bits + 1, slotsMax) : lower;
@@ -115,7 +114,7 @@ export class RowIndex {
   }
 }
 
-/** FNV-1a over the bytes, its upper bits mixed into the lower ones. */
+/** FNV-1a, with the high bits mixed into the low ones. */
 function hashOf(key: ByteString): number {
   let hash = 0x811c9dc5 | 0;
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);

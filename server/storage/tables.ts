@@ -1,20 +1,21 @@
-// Every table of the store, and what its keys look like. Layouts of values live with the code that owns the table.
+// The tables of the store and their key formats. Value formats are defined by the modules that own the tables.
 
 /**
- * - `meta`: one row a name; see state/meta.ts.
- * - `current`: user key (up to 900 bytes) -> where its newest version is. One row a live key.
- * - `events`: main revision (6 bytes), sub revision (4 bytes) -> the change made there, with the version's value.
- * - `history`: escaped user key, superseding revision (6 bytes) -> the version that was valid until then.
- * - `longCurrent`, `longHistory`: the same two for keys over 900 bytes; keys start with a prefix number (6 bytes).
- * - `prefixes`: parent prefix number (6 bytes), 900 bytes of key -> the number that stands for parent + these bytes.
- * - `prefixParents`: prefix number (6 bytes) -> its key in `prefixes`.
- * - `leases`: lease id (8 bytes) -> granted and remaining time.
- * - `leaseKeys`: lease id (8 bytes), prefix number (6 bytes), rest of the user key -> a checksum.
- * - `members`: member id (8 bytes) -> what the cluster knows of it.
- * - `removedMembers`: member id (8 bytes) -> a checksum; these ids never come back.
- * - `alarms`: member id (8 bytes), type (1 byte) -> a checksum.
- * - `authUsers`: user name -> a checksum, authpb.User.
- * - `authRoles`: role name -> a checksum, authpb.Role.
+ * - `meta`: name -> value; see state/meta.ts.
+ * - `current`: user key (up to 900 bytes) -> metadata of its latest version. One row per live key.
+ * - `events`: main revision (6 bytes), sub revision (4 bytes) -> the event, including the value.
+ * - `history`: escaped user key, superseding revision (6 bytes) -> metadata of the superseded version.
+ * - `longCurrent`, `longHistory`: like `current` and `history`, for keys over 900 bytes. Table keys start with a prefix
+ *   ID (6 bytes).
+ * - `prefixes`: parent prefix ID (6 bytes), key segment (900 bytes) -> prefix ID.
+ * - `prefixParents`: prefix ID (6 bytes) -> its key in `prefixes`.
+ * - `leases`: lease ID (8 bytes) -> granted and remaining TTL.
+ * - `leaseKeys`: lease ID (8 bytes), prefix ID (6 bytes), rest of the user key -> checksum.
+ * - `members`: member ID (8 bytes) -> checksum, MemberRecord.
+ * - `removedMembers`: member ID (8 bytes) -> checksum. These IDs are never reused.
+ * - `alarms`: member ID (8 bytes), type (1 byte) -> checksum.
+ * - `authUsers`: user name -> checksum, authpb.User.
+ * - `authRoles`: role name -> checksum, authpb.Role.
  */
 export const tableNames = [
   "meta",
@@ -36,5 +37,5 @@ export const tableNames = [
 
 export type TableName = (typeof tableNames)[number];
 
-/** Longest key of any table, in bytes: LMDB's limit at its default page size, as lmdb-js sets it. */
+/** Maximum size of a table key in bytes: the limit of lmdb-js at the default page size. */
 export const tableKeyBytesMax = 1978;

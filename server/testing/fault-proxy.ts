@@ -1,5 +1,5 @@
-// The address that a test's clients know. Connections pass through it to the member, which may be stopped and started
-// behind it, and can be held or broken off on the way.
+// A TCP proxy between test clients and the member. It keeps the client-facing port stable across restarts, and can
+// stall or reset connections.
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { systemClock } from "../lib/system-clock.ts";
 import { breakOff, type Link, linkSockets } from "../proxy/tcp/link.ts";
@@ -18,9 +18,9 @@ export class FaultProxy {
     server.on("connection", (client) => this.#accept(client));
   }
 
-  /** Listens on a free port of the loopback address. Until there is a member, connections are broken off. */
+  /** Listens on a free loopback port. Connections are reset until an upstream is set. */
   static async open(): Promise<FaultProxy> {
-    // Half of a connection may end before the other.
+    // Allow half-open connections, so that a FIN in one direction is forwarded without closing the other.
     const server = createServer({ allowHalfOpen: true, noDelay: true });
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
@@ -33,15 +33,15 @@ export class FaultProxy {
     return `http://${host}:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  /** Where new connections lead from now on; undefined for nowhere. */
+  /** Sets the upstream for new connections. With undefined, they are reset. */
   setUpstream(memberUrl: string | undefined): void {
     this.#memberPort = memberUrl === undefined ? undefined : Number(new URL(memberUrl).port);
   }
 
   /**
-   * What becomes of connections, present and new ones.
-   * @param rule.isHeld They stay, and nothing passes on them until they are not held any more.
-   * @param rule.isCut They are broken off. The port stays taken, or another process could get it meanwhile.
+   * Sets the fault that applies to existing and new connections.
+   * @param rule.isHeld Connections stay open, but no data is forwarded until the fault is cleared.
+   * @param rule.isReset Connections are reset. The proxy keeps listening, so that no other process can take the port.
    */
   setRule({ isHeld, isReset }: { readonly isHeld: boolean; readonly isReset: boolean }): void {
     this.#isHeld = isHeld;
@@ -65,7 +65,7 @@ export class FaultProxy {
     if (this.#isHeld) link.hold();
   }
 
-  /** Breaks off every connection that there is. */
+  /** Resets all open connections. */
   breakOff(): void {
     for (const link of this.#links) link.breakOff();
   }

@@ -1,9 +1,7 @@
-// The time of a member under test. It passes as it does for everybody, stands still while the member is paused, and goes
-// ahead when a test says so.
+// The clock of a test server. It follows real time, stops while the server is paused, and can be advanced by a test.
 //
-// It never runs far past a timer that is due. A process that stood still, as test machines do, has lost no time by this
-// clock: a member would else see the gap and let its leases live longer by as much, and who advances by a lease's time
-// would find it alive.
+// It never runs far past a due timer, which hides event loop stalls (common on CI machines). Otherwise the member would
+// detect the stall and extend its leases, and a lease would survive advancing the clock by its TTL.
 import type { Clock, Timer } from "../lib/clock.ts";
 import { Heap } from "../lib/heap.ts";
 import { systemClock } from "../lib/system-clock.ts";
@@ -12,25 +10,25 @@ interface PendingTimer {
   readonly callback: () => void;
 }
 
-/** How late a timer may be. Members take twice as much for a sign that they stood still. */
+/** Maximum lateness of a timer. A member treats twice this delay as a stall. */
 const lateMsMax = 100;
-/** The least that is advanced at a time: timers in between are late by up to that, and a long way takes fewer steps. */
+/** Minimum step of `advance`. Timers may fire this late, but long durations need fewer steps. */
 const stepMsMin = 50;
-/** No timer fires in the same turn, or one that sets itself anew would go on for ever. */
+/** Minimum timer delay. With zero, a timer that reschedules itself would fire in an endless loop. */
 const delayMsMin = 1;
 
 export class MemberClock implements Clock {
   readonly #system: Clock;
   readonly #timers = new Heap<PendingTimer>();
   #nowMs: number;
-  /** When that was, by the system's clock. */
+  /** The system clock's time when `#nowMs` was last updated. */
   #seenMs: number;
   #isStopped = false;
   #wake: Timer | undefined;
-  /** The timer that it is for. */
+  /** The due time that `#wake` was set for. */
   #wakeMs = Number.POSITIVE_INFINITY;
 
-  /** @param system What passes when nobody does anything. */
+  /** @param system The underlying clock. */
   constructor(system: Clock = systemClock) {
     this.#system = system;
     this.#seenMs = system.nowMs();
@@ -88,7 +86,7 @@ export class MemberClock implements Clock {
     }
   }
 
-  /** Lets time pass at once. Every timer on the way fires at its time, and what follows from it gets a turn. */
+  /** Advances the clock without waiting. Timers fire in order, with an event loop iteration after each step. */
   async advance(byMs: number): Promise<void> {
     for (let leftMs = byMs; leftMs > 0; ) {
       this.#fireDue();
@@ -101,21 +99,21 @@ export class MemberClock implements Clock {
     }
   }
 
-  /** Time stands still from here on. */
+  /** Freezes the clock. */
   stop(): void {
     this.nowMs();
     this.#isStopped = true;
     this.#clearWake();
   }
 
-  /** Time goes on from where it stood. Fine when it never stopped. */
+  /** Resumes from the time at which the clock was stopped. Does nothing if it is running. */
   start(): void {
     this.nowMs();
     this.#isStopped = false;
     this.#setWake();
   }
 
-  /** Nothing of it fires any more. */
+  /** Cancels all timers and stops the clock. */
   close(): void {
     this.#timers.clear();
     this.stop();

@@ -1,5 +1,5 @@
-// What a member for tests is started with: a cluster of its own, with the defaults of `quorate start` where a client could
-// notice.
+// The configuration of a test server: a single-member cluster with the defaults of `quorate start` wherever clients
+// could observe a difference.
 import { defaultApiVersion, defaultQuotaBytes, type MemberConfig } from "../config.ts";
 import { maintenanceIntervals } from "../replica/maintenance/maintenance-intervals.ts";
 import { defaultKeepalive } from "../transport/http2/keepalive.ts";
@@ -19,10 +19,10 @@ export type TestSettings = Partial<
   >
 >;
 
-/** @param clientUrl Where clients find it, which is not where it listens. */
+/** @param clientUrl The advertised client URL. This is the proxy's address; the member listens on another port. */
 export function memberConfigOf(clientUrl: string, settings: TestSettings): MemberConfig {
   const name = "test";
-  // Nobody calls there: it has no other members.
+  // Never dialed, since there are no other members.
   const peerUrls = ["http://127.0.0.1:0"];
   return {
     name,
@@ -37,7 +37,7 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     initialAdvertisePeerUrls: peerUrls,
     initialCluster: [{ name, peerUrls }],
     initialClusterState: "new",
-    // Servers side by side are clusters of their own, which clients can tell apart.
+    // Gives each test server its own cluster ID.
     initialClusterToken: clientUrl,
     forceNewCluster: false,
     strictReconfigCheck: true,
@@ -46,8 +46,8 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     snapshotCatchUpEntries: 5_000,
     keepalive: defaultKeepalive,
     maxConcurrentStreams: defaultLimits.maxStreams,
-    // It elects itself at once, and has nobody to send heartbeats to: without them, time that a test lets pass has few
-    // steps. The election timeout is one at which leases of a second are granted.
+    // A single member elects itself immediately and needs no heartbeats; a long interval lets `advance` take fewer
+    // steps. The election timeout is short enough for a minimum lease TTL of one second.
     heartbeatIntervalMs: 10_000,
     electionTimeoutMs: 600,
     maxTxnOps: 128,
@@ -65,7 +65,7 @@ export function memberConfigOf(clientUrl: string, settings: TestSettings): Membe
     maintenanceIntervals,
     initialCorruptCheck: false,
     authToken: { kind: "simple" },
-    // The least that bcrypt does: tests log in often, and nobody guesses their passwords.
+    // The minimum bcrypt cost, to keep authentication fast in tests.
     bcryptCost: 4,
     authTokenTtlMs: 300_000,
     clientTls: undefined,

@@ -1,22 +1,21 @@
-// A disk in memory that keeps its promises to the letter and no further: what was not synced may be lost in a crash,
-// sector by sector. A real implementation of `Disk`, for tests and the cluster simulator; no clock, no chance of its
-// own: the owner decides when an operation completes, which one fails, and lends it the random numbers of a crash.
+// An in-memory `Disk` for tests and the simulator. It gives only the guarantees of a real file system: a crash may lose
+// any unsynced sector. It has no clock or randomness of its own. The caller decides when operations complete and which
+// ones fail, and supplies the random source for crashes.
 //
-// What it promises, and what it does not:
-// - Asynchronous operations do nothing until they complete. `schedule` is handed each one and decides when; operations
-//   of one file may be completed in any order. The bytes of a write are read at that moment, as a thread pool reads them:
-//   whoever changes a buffer before its write has completed writes something else.
-// - `writeDurably`: once it has completed, its bytes survive every crash.
-// - `write`: seen by reads once it has completed; durable once a `sync` that began later has completed. Until then a crash
-//   keeps any of its sectors (512 bytes, aligned in the file) and loses the others. So it is with a write of either
-//   kind that was under way. A sector is never torn, and never holds anything but one of the versions it had.
-// - The size of a file is durable like its bytes: up to the furthest sector that survived.
-// - `open` with "create", `rename` and `remove` change names, which are durable once a `syncDir` of that folder that
-//   began later has completed. Until then a crash keeps any of them and loses the others, each as a whole: a rename
-//   has happened or has not. A new folder is a name in the folder above.
-// - A failed `sync` loses its file's unsynced writes, as Linux does: reads show them still, no later sync brings them down.
-//   A failed write leaves any of its sectors.
-// - `capacityBytes` counts what files hold, allocated by size. Beyond it writes fail with ENOSPC and change nothing.
+// Semantics:
+// - An asynchronous operation has no effect until `schedule` completes it, and operations on one file may complete in
+//   any order. A write reads its buffer on completion, as Node's thread pool does, so modifying the buffer earlier
+//   changes what is written.
+// - `writeDurably` survives every crash once it has completed.
+// - `write` is visible once it has completed, and durable once a `sync` that started later has completed. Until then a
+//   crash keeps a random subset of its sectors (512 bytes, aligned in the file). The same applies to in-flight writes
+//   of both kinds. Sector writes are atomic.
+// - After a crash, a file extends at least to its last surviving sector.
+// - `open` with "create", `makeDir`, `rename` and `remove` are durable once a `syncDir` of the parent directory that
+//   started later has completed. Until then a crash keeps a random subset of them, each atomically.
+// - A failed `sync` discards the file's dirty state, as on Linux: reads still see the data, but no later sync persists
+//   it. A failed write leaves a random subset of its sectors.
+// - `capacityBytes` limits the total size of all files. A write beyond it fails with ENOSPC and changes nothing.
 import { dirname } from "node:path";
 import type { Disk, DiskFile } from "../lib/disk.ts";
 import { queueMicrotask } from "../lib/microtask.ts";
@@ -26,10 +25,10 @@ const sectorBytes = 512;
 
 export type DiskOperationKind = "write" | "write-durably" | "sync" | "sync-dir" | "close";
 
-/** An operation that waits to be completed. */
+/** A pending asynchronous operation. */
 export interface DiskOperation {
   readonly kind: DiskOperationKind;
-  /** As it was when the operation was asked for. */
+  /** The path that the file was opened with, or the directory's path. */
   readonly path: string;
   readonly bytes: number;
 }
@@ -37,29 +36,29 @@ export interface DiskOperation {
 export type DiskFault = "EIO" | "ENOSPC";
 
 export interface MemoryDiskOptions {
-  /** Decides what a crash keeps. */
+  /** Decides which unsynced changes survive a crash. */
   readonly random: Random;
-  /** Gets every asynchronous operation; completes it when it sees fit, at most once. A microtask later by default. */
+  /** Receives each asynchronous operation and calls `complete` at most once. Default: completes it in a microtask. */
   readonly schedule?: (operation: DiskOperation, complete: () => void) => void;
-  /** Asked when an operation completes; an answer makes it fail. */
+  /** Called when an operation completes. Returning an error code makes the operation fail. */
   readonly faultOf?: (operation: DiskOperation) => DiskFault | undefined;
   readonly capacityBytes?: number;
 }
 
-/** A change of a file's bytes that a crash may undo, in whole sectors. */
+/** A write whose sectors may be lost in a crash. */
 interface UnsyncedWrite {
   readonly offset: number;
   readonly bytes: Buffer;
 }
 
-/** What a file holds, whatever it is called. */
+/** An inode: the contents of a file, independent of its name. */
 class Node {
   readonly isDirectory: boolean;
-  /** As reads see it. */
+  /** The contents that reads see. */
   bytes: Buffer;
-  /** As a crash leaves it at least. */
+  /** The contents that are guaranteed to survive a crash. */
   durable: Buffer;
-  /** Completed and not synced, in order. */
+  /** Completed but unsynced writes, oldest first. */
   unsynced: UnsyncedWrite[] = [];
 
   constructor(isDirectory: boolean, bytes: Buffer = Buffer.alloc(0)) {
@@ -69,7 +68,7 @@ class Node {
   }
 }
 
-/** A change of names that a crash may undo, as a whole. */
+/** A directory change that a crash either keeps or loses entirely. */
 interface UnsyncedName {
   readonly dir: string;
   readonly apply: (names: Map<string, Node>) => void;
@@ -131,7 +130,7 @@ export class MemoryDisk implements Disk {
     const node = this.#names.get(from);
     if (node === undefined) throw failure("ENOENT", from);
     this.#change(dirname(to), (names) => {
-      // In a crash's own order of things the file may have another name by now, or none.
+      // When replayed after a crash, earlier changes may be missing, so the file may have another name or none.
       if (names.get(from) === node) names.delete(from);
       names.set(to, node);
     });
@@ -175,7 +174,7 @@ export class MemoryDisk implements Disk {
     return bytes;
   }
 
-  /** Hands an operation to the owner, and carries it out when that says so. For the files of this disk. */
+  /** Schedules an operation and executes it on completion. Used by `MemoryFile`. */
   run(
     operation: DiskOperation,
     node: Node,
@@ -188,7 +187,7 @@ export class MemoryDisk implements Disk {
     this.#inFlight.add(inFlight);
     return new Promise((resolve, reject) => {
       const complete = (): void => {
-        // After a crash nothing completes any more, and nobody is there to be told.
+        // Operations never settle after a crash.
         if (this.#isDown || !this.#inFlight.delete(inFlight)) return;
         const fault = this.#options.faultOf?.(operation);
         try {
@@ -205,12 +204,12 @@ export class MemoryDisk implements Disk {
     });
   }
 
-  /** Throws when a file cannot grow by so much. For the files of this disk. */
+  /** Throws ENOSPC unless `growthBytes` are free. Used by `MemoryFile`. */
   reserve(path: string, growthBytes: number): void {
     if (growthBytes > 0 && growthBytes > this.freeBytes()) throw failure("ENOSPC", path);
   }
 
-  /** Keeps some of a write's sectors, as chance has it. For the files of this disk. */
+  /** Simulates a torn write by applying a random subset of its sectors. Used by `MemoryFile`. */
   tear(target: Buffer, { bytes, offset }: { readonly bytes: Uint8Array; readonly offset: number }): Buffer {
     let kept = target;
     for (let at = 0; at < bytes.length; ) {
@@ -221,18 +220,18 @@ export class MemoryDisk implements Disk {
     return kept;
   }
 
-  /** Bytes that were read from its files. */
+  /** Total bytes read from all files. */
   readBytes = 0;
 
-  /** What waits to be completed, oldest first. */
+  /** Pending operations, oldest first. */
   get waiting(): readonly DiskOperation[] {
     return [...this.#inFlight].map(({ operation }) => operation);
   }
 
   /**
-   * Ends the machine: nothing of this disk completes any more. Returns a new one with what has survived, which is all
-   * that was durable and, as chance has it, some of what was not.
-   * @param options For the new disk; the same by default.
+   * Simulates a power loss. Pending operations never complete. Returns a new disk with all durable data and a random
+   * part of the rest.
+   * @param options Options of the new disk. Default: those of this one.
    */
   crash(options: MemoryDiskOptions = this.#options): MemoryDisk {
     this.#assertUp();
@@ -256,21 +255,21 @@ export class MemoryDisk implements Disk {
     return new MemoryDisk(options, new Map(kept.map(([path, node]) => [path, survivors.get(node) as Node])));
   }
 
-  /** Puts a file there, durably and at once; for damage done from outside. */
+  /** Replaces a file immediately and durably, for injecting corruption. */
   replaceFile(path: string, bytes: Uint8Array): void {
     const node = new Node(false, Buffer.from(bytes));
     this.#names.set(path, node);
     this.#durableNames.set(path, node);
   }
 
-  /** What a file holds, as reads see it. */
+  /** Returns a copy of a file's current contents. */
   fileBytes(path: string): Buffer {
     const node = this.#names.get(path);
     if (node === undefined) throw failure("ENOENT", path);
     return Buffer.from(node.bytes);
   }
 
-  /** A disk of its own with the same files, all of them durable. */
+  /** Returns an independent disk with the same files, all of them durable. */
   copy(options: MemoryDiskOptions = this.#options): MemoryDisk {
     const copies = [...this.#names].map(
       ([path, node]) => [path, new Node(node.isDirectory, Buffer.from(node.bytes))] as const,
@@ -279,7 +278,7 @@ export class MemoryDisk implements Disk {
   }
 
   #assertUp(): void {
-    if (this.#isDown) throw new Error("this disk's machine has crashed");
+    if (this.#isDown) throw new Error("the disk was used after a simulated crash");
   }
 }
 
@@ -300,7 +299,7 @@ class MemoryFile implements DiskFile {
     const node = this.#node;
     await this.#write("write-durably", bytes, offset, () => {
       node.durable = overwrite(node.durable, bytes, offset);
-      // What was written before in the same place is overtaken, not to come back in a crash.
+      // Drop earlier unsynced writes to this range, so that a crash cannot replay them over the durable data.
       node.unsynced = node.unsynced.flatMap((write) => without(write, offset, offset + bytes.length));
     });
   }
@@ -378,7 +377,7 @@ class MemoryFile implements DiskFile {
   }
 }
 
-/** Writes into `target` if there is room, else into a longer copy. Returns what holds the result. */
+/** Writes into `target`, or into a larger copy if it is too small. Returns the buffer that was written. */
 function overwrite(target: Buffer, bytes: Uint8Array, offset: number): Buffer {
   let result = target;
   if (offset + bytes.length > target.length) {
@@ -389,7 +388,7 @@ function overwrite(target: Buffer, bytes: Uint8Array, offset: number): Buffer {
   return result;
 }
 
-/** What of a write lies outside [from, to). */
+/** Returns the parts of a write that are outside [from, to). */
 function without(write: UnsyncedWrite, from: number, to: number): UnsyncedWrite[] {
   const { offset, bytes } = write;
   const end = offset + bytes.length;

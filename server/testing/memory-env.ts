@@ -1,4 +1,4 @@
-// A member's env in memory: what a member leaves on it is there for its next life, and gone with the process.
+// An in-memory environment for a member. Its data survives member restarts, but not the process.
 import { tmpdir } from "node:os";
 import { join, sep } from "node:path";
 import { createRandom } from "../lib/random.ts";
@@ -13,9 +13,9 @@ const kibibyte = 1024;
 export class MemoryEnv implements Env {
   readonly clock: MemberClock;
   readonly disk: MemoryDisk;
-  /** The clients are in this process, or next to it: their clocks are this one. */
+  /** Clients run on the same machine, so leases need no allowance for clock drift. */
   readonly leaseSlack = 0;
-  /** Files of the log are made whole, and tests write little. */
+  /** Small sizes, because WAL segments are preallocated and tests write little. */
   readonly log = { segmentBytes: 256 * kibibyte, frameBytes: 64 * kibibyte, cacheBytes: 1024 * kibibyte } as const;
   readonly hasOwnProcess = false;
   readonly #image: MemoryImage;
@@ -36,14 +36,16 @@ export class MemoryEnv implements Env {
     return new MemoryStore({ image: this.#image });
   }
 
-  /** What a process leaves that is killed now: the next one's env. This one may go on and changes nothing there. */
+  /**
+   * Returns a copy of the data that a SIGKILL would leave now. Later writes to this environment do not affect the copy.
+   */
   copy(): MemoryEnv {
     const image = createMemoryImage();
-    // Values are never changed in place.
+    // Values are immutable, so they can be shared.
     for (const name of tableNames) for (const [key, value] of this.#image[name].entries()) image[name].set(key, value);
     return new MemoryEnv(this.clock, this.disk.copy(), image);
   }
 }
 
-/** Nothing is left to chance but what a crash of the machine keeps, and here only processes end. */
+/** The random source is used only for simulated power loss, which test servers do not have, so any seed will do. */
 const createDisk = (): MemoryDisk => new MemoryDisk({ random: createRandom(0) });

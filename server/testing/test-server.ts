@@ -1,4 +1,4 @@
-// A member for tests, with a hand on everything that the world does to one.
+// An in-process server for tests, with control over time and injected faults.
 import { type Duration, toMs } from "../../sdk/index.ts";
 import { type Logger, silentLogger } from "../lib/logger.ts";
 import { encodeCompactionRequest } from "../replica/maintenance/auto-compactor.ts";
@@ -10,19 +10,21 @@ import { MemberClock } from "./member-clock.ts";
 import { memberConfigOf, type TestSettings } from "./member-config.ts";
 import { MemoryEnv } from "./memory-env.ts";
 
+/** Options of {@link startTestServer}. */
 export interface TestServerOptions {
-  /** Gets what the server logs. Default: nobody does. */
+  /** Receives the server's log entries. Default: they are discarded. */
   readonly logger?: Logger;
-  /** Limits and times to run into. Default: those of `quorate start`. */
+  /** Overrides for server limits and intervals. Default: the values of `quorate start`. */
   readonly settings?: TestSettings;
 }
 
+/** Options of {@link TestServer.partition}. */
 export interface PartitionOptions {
   /**
-   * What clients see of it:
-   * - `reset`: connections break, and new ones do so at once;
-   * - `silence`: connections stay, and nothing gets through, as where packets are lost. What was sent arrives after
-   *   {@link TestServer.heal}.
+   * How the partition appears to clients:
+   * - `reset`: open connections are reset, and so are new ones.
+   * - `silence`: connections stay open but nothing is delivered, as with packet loss. Data that was sent meanwhile
+   *   arrives after {@link TestServer.heal}.
    *
    * Default: `reset`.
    */
@@ -30,12 +32,13 @@ export interface PartitionOptions {
 }
 
 /**
- * Starts a server in this process: a cluster of one member, in memory, on a free port of 127.0.0.1. It is the same server
- * that runs in production, so whatever speaks etcd's API can be tested with it. As many as you like run side by side.
+ * Starts an in-memory, single-member cluster in this process, on a free port of 127.0.0.1. It runs the production
+ * server code, so any etcd v3 client can connect. Any number of test servers can run concurrently.
  *
- * In Jest a CommonJS project needs nothing for it; one of ES modules needs `NODE_OPTIONS=--experimental-vm-modules`, as Jest
- * always does for those.
+ * Works with `node:test`, Vitest and Jest. Jest projects that use ES modules need
+ * `NODE_OPTIONS=--experimental-vm-modules`.
  *
+ * @returns The server, ready to accept requests. Close it with {@link TestServer.close} or `await using`.
  * @example
  * await using server = await startTestServer();
  * await using client = await connect({ endpoints: server.endpoint });
@@ -45,19 +48,22 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   return TestServer.start(options);
 }
 
-/** A running server for tests, made by {@link startTestServer}. Close it at the end, or declare it with `await using`. */
+/**
+ * A running test server, created by {@link startTestServer}. Call {@link TestServer.close} when done, or declare it
+ * with `await using`. The other methods throw once the server is closed or has failed.
+ */
 export class TestServer implements AsyncDisposable {
-  /** Where clients connect to: `http://127.0.0.1:port`. It stays the same for as long as the server lives. */
+  /** The client URL, `http://127.0.0.1:<port>`. It does not change across restarts and crashes. */
   readonly endpoint: string;
   readonly #options: TestServerOptions;
   readonly #proxy: FaultProxy;
   readonly #clock = new MemberClock();
   #env = new MemoryEnv(this.#clock);
-  /** The member of now, or the one that is about to come. */
+  /** The running member, or the one that is starting. */
   #member: Promise<OpenMember>;
   #isPaused = false;
   #partition: PartitionOptions["as"];
-  /** Why the member cannot go on. */
+  /** The fatal error that stopped the member, if any. */
   #failure: Error | undefined;
   #closing: Promise<void> | undefined;
 
@@ -82,13 +88,14 @@ export class TestServer implements AsyncDisposable {
   }
 
   /**
-   * Lets time pass for the server at once, so that leases run out, logins expire and history is compacted as if it had
-   * been waited for. Resolves when what ran out is gone. Clients' own clocks stay as they are: one learns that its lease
-   * is gone when it next asks to keep it, which is within a third of the lease's time.
+   * Advances the server's clock without waiting, so that leases and auth tokens expire and auto-compaction runs as if
+   * that time had passed. Resolves once the expired leases and their keys are deleted.
    *
-   * An hour takes a fraction of a second, a day some seconds.
+   * Client clocks are not affected. A client learns that its lease has expired at its next keepalive, within a third of
+   * the TTL in real time. Advancing by an hour takes a fraction of a second; a day takes several seconds.
    *
-   * @param duration `"30s"`, `"5m"`, or milliseconds.
+   * @param duration A string such as `"30s"` or `"5m"`, or a number of milliseconds.
+   * @throws Error if the server is paused.
    * @example
    * await using server = await startTestServer();
    * await using client = await connect({ endpoints: server.endpoint });
@@ -108,10 +115,11 @@ export class TestServer implements AsyncDisposable {
   }
 
   /**
-   * Ends a lease as if its time had run out: its keys are deleted, watchers hear of it, and whoever keeps it alive is told
-   * that it is gone when it next asks, which is within a third of the lease's time.
+   * Expires a lease immediately. Its keys are deleted and watchers receive the delete events. A client that keeps the
+   * lease alive learns of the expiry at its next keepalive, within a third of the TTL.
    *
-   * @throws Error when there is no such lease.
+   * @param leaseId The ID of the lease, such as `session.id`.
+   * @throws Error if the lease does not exist or the server is paused.
    * @example
    * await using server = await startTestServer();
    * await using client = await connect({ endpoints: server.endpoint });
@@ -130,13 +138,15 @@ export class TestServer implements AsyncDisposable {
     );
     if (result.kind !== "rejected") return;
     if (result.error.code !== "lease-not-found") throw result.error;
-    throw new Error(`there is no lease ${leaseId.toString(16)} on this server: it has ended, or was granted elsewhere`);
+    throw new Error(`failed to expire lease ${leaseId.toString(16)}: lease not found; it has expired, was revoked or belongs to another server`);
   }
 
   /**
-   * Forgets all history before the current revision, which is returned. Reads and watches from older revisions fail from
-   * now on, and clients that were away have to find out what they missed.
+   * Compacts the key history up to the current revision. Reads and watches at older revisions fail from then on, so a
+   * client that has fallen behind must list the keys again.
    *
+   * @returns The current revision, which is now the compact revision.
+   * @throws Error if the server is paused.
    * @example
    * await using server = await startTestServer();
    * await using client = await connect({ endpoints: server.endpoint });
@@ -158,8 +168,8 @@ export class TestServer implements AsyncDisposable {
   }
 
   /**
-   * The server goes silent, as a process that gets SIGSTOP: connections stay open, what is sent waits unanswered until
-   * {@link TestServer.resume}, and its time stands still, so that no lease runs out. Twice is fine.
+   * Freezes the server, as with SIGSTOP. Connections stay open, but requests get no response until
+   * {@link TestServer.resume}. The server's clock stops too, so no lease expires. Idempotent.
    *
    * @example
    * await using server = await startTestServer();
@@ -176,7 +186,7 @@ export class TestServer implements AsyncDisposable {
     this.#setRule();
   }
 
-  /** Ends a pause. Fine when there is none. */
+  /** Resumes a paused server and delivers the data that was sent meanwhile. Does nothing if it is not paused. */
   resume(): void {
     this.#assertOpen();
     this.#isPaused = false;
@@ -185,9 +195,10 @@ export class TestServer implements AsyncDisposable {
   }
 
   /**
-   * Cuts the server off from all clients until {@link TestServer.heal}. It goes on by itself, and leases run out. Called
-   * again, it is as the last call says.
+   * Partitions the server from all clients until {@link TestServer.heal}. The server keeps running, so leases expire.
+   * Calling it again changes the kind of partition.
    *
+   * @param options `as` selects whether connections are reset (the default) or silently stalled.
    * @example
    * await using server = await startTestServer();
    * await using client = await connect({ endpoints: server.endpoint });
@@ -202,7 +213,7 @@ export class TestServer implements AsyncDisposable {
     this.#setRule();
   }
 
-  /** Lets clients reach the server again. Fine when they can. */
+  /** Ends a partition, so that clients can reach the server again. Does nothing if there is none. */
   heal(): void {
     this.#assertOpen();
     this.#partition = undefined;
@@ -217,8 +228,10 @@ export class TestServer implements AsyncDisposable {
   }
 
   /**
-   * Stops the server as SIGTERM does, and starts it again on the same port with the same data. Calls under way are
-   * answered, leases live on with their full time. Ends a pause; a partition stays.
+   * Shuts the server down gracefully, as on SIGTERM, and starts it again with the same endpoint and data. In-flight
+   * requests complete, and leases restart with their full TTL. Resumes a paused server, but does not heal a partition.
+   *
+   * @returns A promise that resolves when the server is ready again.
    */
   async restart(): Promise<void> {
     this.resume();
@@ -226,20 +239,23 @@ export class TestServer implements AsyncDisposable {
   }
 
   /**
-   * Ends the server as SIGKILL does, and starts it again on the same port: connections break, calls under way get no answer
-   * and may have been carried out or not, and everything that was acknowledged is there. Ends a pause; a partition stays.
+   * Kills the server, as with SIGKILL, and starts it again with the same endpoint. Connections are reset. In-flight
+   * requests get no response and may or may not have been applied; acknowledged writes survive. Resumes a paused
+   * server, but does not heal a partition.
+   *
+   * @returns A promise that resolves when the server is ready again.
    */
   async crash(): Promise<void> {
     this.resume();
     await this.#replaceMember(async (member) => {
-      // From here on the old member changes nothing that anybody sees, and may end in its own time.
+      // The old member keeps the original environment, so nothing it does while shutting down is observable.
       this.#env = this.#env.copy();
       this.#proxy.breakOff();
       await member.close();
     });
   }
 
-  /** One at a time, in the order of the calls. */
+  /** Stops the member with `end` and starts a new one. Concurrent calls run in call order. */
   async #replaceMember(end: (member: OpenMember) => Promise<void>): Promise<void> {
     this.#member = this.#member.then(async (member) => {
       this.#proxy.setUpstream(undefined);
@@ -255,15 +271,18 @@ export class TestServer implements AsyncDisposable {
     const member = await startMemberOn(this.#env, memberConfigOf(this.endpoint, settings), {
       logger,
       onFailed: (error) => this.#onFailed(error),
-      onRemoved: () => this.#onFailed(new Error("it was removed from its cluster")),
+      onRemoved: () => this.#onFailed(new Error("the member was removed from the cluster")),
     });
     this.#proxy.setUpstream(member.clientUrls[0]);
     return member;
   }
 
-  /** In production the process would end here. Its clients see the same, and whoever runs the test is told why. */
+  /**
+   * A production member would exit here. Disconnect the clients likewise, and report the error from the next method
+   * call.
+   */
   #onFailed(cause: unknown): void {
-    this.#failure = new Error(`the test server cannot go on: ${(cause as Error).message}`, { cause });
+    this.#failure = new Error(`the test server failed: ${(cause as Error).message}`, { cause });
     this.#proxy.setUpstream(undefined);
     this.#proxy.breakOff();
   }
@@ -275,7 +294,7 @@ export class TestServer implements AsyncDisposable {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** What the member consists of, if it can do anything. */
+  /** Returns the replica, or throws if the server is closed, failed or paused. */
   async #activeReplica(call: string): Promise<Replica> {
     this.#assertOpen();
     const { replica } = await this.#member;
@@ -285,9 +304,10 @@ export class TestServer implements AsyncDisposable {
   }
 
   /**
-   * Breaks off all connections and ends the server with its data. Nothing of it keeps the process alive then. Twice is
-   * fine.
-   * @throws Error when the server had met a fault that no server should meet.
+   * Resets all connections, stops the server and discards its data. Afterwards it holds nothing that keeps the process
+   * alive. Idempotent.
+   *
+   * @throws Error if the server stopped earlier because of a fatal error, which is the `cause`.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -305,6 +325,7 @@ export class TestServer implements AsyncDisposable {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
+  /** Calls {@link TestServer.close}. Enables `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }

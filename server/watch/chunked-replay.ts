@@ -1,26 +1,26 @@
-// A revision of more changes than a turn of the event loop has time for, on its way to the watchers that need it next. It
-// is read from history in pieces; each watcher gets what concerns it in one piece at the end, since a revision is handed
-// over whole.
+// Replays one revision that has too many events to process in one event loop iteration. The events are read from
+// history in chunks. Each watcher receives its matching events together at the end, because revisions are delivered
+// atomically.
 //
-// Memory is bounded: watchers with the same range and options share one list of events, nothing is collected for streams
-// that are full, and when the lists exceed the limit some are discarded and left to a later pass.
+// Memory is bounded: watchers with the same range and options share one list of events, nothing is collected for
+// streams that are full, and when the lists exceed the limit some are discarded and left to a later pass.
 
 import type { Event } from "../state/mvcc/events.ts";
 import type { Watcher, WatchLimits } from "./watch-stream.ts";
 import { type EncodedEvents, encodeEvent, eventOverheadBytes, memoryOf, type WatchSource } from "./watched-batch.ts";
 import { WatcherIndex } from "./watcher-index.ts";
 
-/** An entry in an array that grows, with the garbage that growing leaves. */
+/** Estimated memory per array element, including the garbage left by growing the array. */
 const referenceBytes = 32;
-/** Encoding this many bytes takes as long as offering an event to a watcher. */
+/** Encoding this many bytes costs about as much as matching one event against one watcher. */
 const bytesPerMatch = 64;
 
 /** Watchers that receive the same events. */
 export class WatcherGroup implements EncodedEvents {
   readonly watchers: [Watcher, ...Watcher[]];
   /**
-   * - `complete`: `events` holds all of the revision that concerns them, once the replay is over.
-   * - `blocked`: the revision concerns them, but none of their streams had room.
+   * - `complete`: once the replay has finished, `events` holds all of their matching events.
+   * - `blocked`: the revision has matching events, but all of their streams were full.
    * - `deferred`: they need another pass.
    * - `too-large`: their events alone exceed the limit.
    */
@@ -40,12 +40,12 @@ export class ChunkedReplay {
   readonly #floor: number;
   readonly #limits: WatchLimits;
   readonly #release: () => void;
-  /** Holds the first watcher of each group that is still `complete`. */
+  /** Contains the first watcher of each group that is still `complete`. */
   readonly #index = new WatcherIndex();
   readonly #groups = new Map<Watcher, WatcherGroup>();
-  /** Groups that hold events. */
+  /** Groups that have collected at least one event. */
   readonly #collecting: WatcherGroup[] = [];
-  /** Upper bound of the memory of the encoded events, which groups share. */
+  /** An upper bound on the memory of the encoded events, which are shared between groups. */
   #eventBytes = 0;
   #references = 0;
   #sub = 0;
@@ -53,8 +53,8 @@ export class ChunkedReplay {
   #stepEvents: number;
 
   /**
-   * Holds what it still has to read until it is closed.
-   * @param floor Versions that were valid at this revision can still be read, whatever was compacted.
+   * Pins the preceding revision until {@link close} is called.
+   * @param floor The compact revision to assume when reading previous values.
    */
   constructor(source: WatchSource, revision: number, watchers: Iterable<Watcher>, floor: number, limits: WatchLimits) {
     this.#source = source;
@@ -77,7 +77,7 @@ export class ChunkedReplay {
     return this.#groups.values();
   }
 
-  /** Reads some more events. Returns whether the replay is over. */
+  /** Processes the next chunk of events. Returns whether the replay has finished. */
   step(): boolean {
     const { catchUpRevisionsMax, catchUpMatchesMax } = this.#limits;
     const eventsMax = Math.min(catchUpRevisionsMax, Math.ceil(this.#stepEvents));
@@ -141,7 +141,7 @@ export class ChunkedReplay {
     group.events = [];
   }
 
-  /** Lets compaction take what it has read. */
+  /** Unpins the revision. */
   close(): void {
     this.#release();
   }

@@ -1,6 +1,6 @@
-// Who hears of which changes. New batches go straight to the watchers that have everything before; all others read
-// history by revision until they have caught up. A watcher whose history was compacted away is cancelled with the
-// compact revision, never moved past the gap.
+// Delivers events to watchers. Synced watchers receive each new revision directly; unsynced watchers replay history
+// until they catch up. A watcher that needs a compacted revision is cancelled with the compact revision, so events are
+// never silently skipped.
 import { assert } from "../lib/assert.ts";
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import { isEmptyRange, rangeIncludes } from "../state/key-range.ts";
@@ -19,29 +19,32 @@ import { WatchedBatch, type WatchSource } from "./watched-batch.ts";
 import { sizeOfWatcher, WatcherIndex } from "./watcher-index.ts";
 
 export interface WatchCreate extends WatcherOptions {
-  /** First revision to report; 0 for the next one. */
+  /** The first revision to deliver; 0 for the next one. */
   readonly startRevision: number;
-  /** 0 lets the hub choose. */
+  /** 0 to assign an ID automatically. */
   readonly watchId: bigint;
 }
 
 export interface WatchCounts {
   readonly streams: number;
   readonly watchers: number;
-  /** Watchers that are behind, for whatever reason. */
+  /** The number of unsynced and blocked watchers. */
   readonly slowWatchers: number;
-  /** Bytes of events that wait for clients. */
+  /** The size of all queued events, in bytes. */
   readonly queuedBytes: number;
 }
 
-/** Texts that etcd gives as reason for not making a watcher. */
+/** Cancel reasons sent to clients. The first four match etcd's texts. */
 const emptyRangeReason = "mvcc: watcher range is empty";
 const duplicateIdReason = "mvcc: duplicate watch ID provided on the WatchStream";
 const negativeRevisionReason = "etcdserver: mvcc: required revision has been compacted";
 const tooManyRequestsReason = "etcdserver: too many requests";
 const tooLargeReason = "etcdserver: the events of one revision exceed the member's memory budget";
 
-/** Positions in a batch of one event. One array for all, so that its events are encoded and joined once. */
+/**
+ * The event indexes for a single-event batch. Sharing one array lets `WatchedBatch` reuse its encoding for all
+ * watchers.
+ */
 const firstOnly: readonly number[] = [0];
 
 export class WatchHub {
@@ -51,20 +54,20 @@ export class WatchHub {
   readonly #streams = new Set<WatchStream>();
   readonly #synced = new WatcherIndex();
   readonly #unsynced = new Set<Watcher>();
-  /** Watchers that were up to date before a chunked revision, and what is kept for them until they are again. */
+  /** Watchers that became unsynced because of a large revision, and the pin that protects them from compaction. */
   #displaced: { readonly floor: number; release(): void; readonly watchers: Set<Watcher> } | undefined;
-  /** The chunked revision that is being read. */
+  /** The replay of a large revision, if one is in progress. */
   #chunked: ChunkedReplay | undefined;
   #watcherCount = 0;
   #watcherBytes = 0;
   readonly #queueMemory: QueueMemory;
   #blockedCount = 0;
-  /** Last revision whose batch was handed over. */
+  /** The last revision passed to `notify`. */
   #notifiedRevision: number;
 
   /**
-   * @param onWork Called when {@link WatchHub.catchUp} has something to do and had nothing before.
-   * @param pool Holds queued events. Default: no limit.
+   * @param onWork Called when there are unsynced watchers again, so that the caller schedules {@link WatchHub.catchUp}.
+   * @param pool The memory budget for queued events. Default: no limit.
    */
   constructor(
     source: WatchSource,
@@ -105,7 +108,7 @@ export class WatchHub {
     stream.close();
   }
 
-  /** Makes a watcher, or says on the stream why not. */
+  /** Creates a watcher, or queues a response that rejects the request. */
   create(stream: WatchStream, request: WatchCreate): void {
     const reason = this.#rejectionReason(stream, request);
     if (reason !== undefined) {
@@ -113,7 +116,8 @@ export class WatchHub {
       return;
     }
     const watchId = request.watchId === 0n ? stream.nextFreeId() : request.watchId;
-    // What was applied and not told yet happened before the watcher was asked for.
+    // The store may be ahead of the hub. Revisions that are already applied precede this request and must not be
+    // delivered.
     const revision = Math.max(this.#notifiedRevision, this.#source.currentRevision);
     const nextRevision = request.startRevision === 0 ? revision + 1 : request.startRevision;
     const isBehind = nextRevision <= this.#notifiedRevision;
@@ -126,7 +130,7 @@ export class WatchHub {
     else this.#synced.add(watcher);
   }
 
-  /** Says on the stream that a watcher was not made. */
+  /** Queues a response that rejects a create request. */
   reject(stream: WatchStream, reason: string): void {
     const revision = this.#notifiedRevision;
     stream.push({ kind: "canceled", watchId: -1n, isCreation: true, revision, reason, compactRevision: 0 });
@@ -141,8 +145,8 @@ export class WatchHub {
   }
 
   /**
-   * Ends a watcher. An unknown id is passed over in silence, as etcd does.
-   * @param reason Told to the client; empty where it was its own wish.
+   * Cancels a watcher. As in etcd, an unknown ID is ignored.
+   * @param reason The cancel reason to send; empty if the client requested the cancellation.
    */
   cancel(stream: WatchStream, watchId: bigint, reason = ""): void {
     const watcher = stream.watchers.get(watchId);
@@ -153,8 +157,8 @@ export class WatchHub {
   }
 
   /**
-   * Answers a client that asks how far its stream is; says nothing unless there are watchers and every one of them is
-   * up to date. One that compaction ended stands in the way until the client cancels it, as in etcd.
+   * Handles a progress request. Responds only if the stream has watchers and all of them are synced. As in etcd, a
+   * compacted watcher suppresses the response until the client cancels it.
    */
   requestProgress(stream: WatchStream): void {
     const revision = this.#notifiedRevision;
@@ -165,7 +169,7 @@ export class WatchHub {
     stream.push({ kind: "progress", watchId: -1n, revision });
   }
 
-  /** The regular notice to watchers that asked for one and got nothing since the last. */
+  /** Sends the periodic progress notification to watchers that requested it and had no events since the last one. */
   notifyProgress(stream: WatchStream): void {
     const revision = this.#notifiedRevision;
     for (const watcher of stream.watchers.values()) {
@@ -176,11 +180,11 @@ export class WatchHub {
     }
   }
 
-  /** Hands a new batch to everybody who is up to date. Called once for every revision, in order. */
+  /** Delivers a new revision to the synced watchers. Must be called once per revision, in order. */
   notify({ revision, events }: EventBatch): void {
     assert(
       revision === this.#notifiedRevision + 1,
-      () => `watchers were told ${this.#notifiedRevision}, then ${revision}`,
+      () => `watch notification out of order: revision ${revision} follows ${this.#notifiedRevision}`,
     );
     this.#notifiedRevision = revision;
     if (this.#synced.isEmpty) return;
@@ -201,7 +205,7 @@ export class WatchHub {
       if (offered === "queued") watcher.nextRevision = revision + 1;
       else notQueued.push([watcher, offered]);
     };
-    // A watcher has one range, so a single event finds it once.
+    // A watcher has one range, so a single event matches it at most once and needs no grouping.
     if (matching === undefined) this.#synced.visitMatching(events[0] as Event, (watcher) => offer(watcher, firstOnly));
     else for (const [watcher, eventIndexes] of matching) offer(watcher, eventIndexes);
     for (const [watcher, offered] of notQueued) {
@@ -210,7 +214,7 @@ export class WatchHub {
     }
   }
 
-  /** Watchers that match any of these events, with the positions of their matches, unless that is too much work for one turn. */
+  /** Maps each matching watcher to the indexes of its events. Returns "too-many" if that would block the event loop. */
   #matchingWatchers(events: readonly Event[]): Map<Watcher, number[]> | "too-many" {
     const matching = new Map<Watcher, number[]>();
     let matches = 0;
@@ -227,8 +231,8 @@ export class WatchHub {
   }
 
   /**
-   * A revision has more changes than a turn of the event loop has time for: whoever is up to date reads it from history.
-   * That they are behind is our doing, so compaction leaves them what they need.
+   * Moves all synced watchers to the unsynced set, so that they replay a large revision from history. The preceding
+   * revision is pinned, because these watchers were not slow and must not be cancelled by a compaction.
    */
   #displaceAll(revision: number): void {
     this.#displaced ??= { floor: revision - 1, release: this.#source.pin(revision - 1), watchers: new Set() };
@@ -251,8 +255,8 @@ export class WatchHub {
   }
 
   /**
-   * The store was replaced by a later state of the same history. Nobody was told of what lies between; all watchers read it
-   * up now, and those for whom it is compacted are cancelled.
+   * Called after a snapshot has replaced the store. Watchers replay the skipped revisions from history, or are
+   * cancelled if those are compacted.
    */
   onStateReplaced(): void {
     this.#endChunkedReplay();
@@ -272,12 +276,12 @@ export class WatchHub {
     if (this.#unsynced.size > 0) this.#onWork();
   }
 
-  /** Lets watchers that are behind read a piece of history. Returns whether more is left to do. */
+  /** Replays one batch of history to the unsynced watchers. Returns whether more work remains. */
   catchUp(): boolean {
     this.#cancelCompacted();
     if (this.#chunked !== undefined) this.#replayChunked(this.#chunked);
     else this.#replaySome();
-    // Nobody may be left who waits for it.
+    // End the replay if all of its watchers were cancelled.
     if (this.#unsynced.size === 0) this.#endChunkedReplay();
     return this.#unsynced.size > 0;
   }
@@ -305,7 +309,7 @@ export class WatchHub {
       batches.push(new WatchedBatch(this.#source, revision, events, this.#floor));
       matchesPerWatcher += events.length;
     }
-    // Compaction may have removed whole revisions; having read to the end means having seen all there is.
+    // Compaction may have removed whole revisions, so an empty read also means that the end was reached.
     const last = batches.at(-1);
     const isAtEnd = last === undefined || last.revision >= this.#notifiedRevision;
     const readTo = isAtEnd ? this.#notifiedRevision : last.revision;
@@ -313,7 +317,7 @@ export class WatchHub {
     for (const watcher of this.#unsynced) {
       if (watcher.nextRevision > readTo && !isAtEnd) continue;
       this.#replay(watcher, batches, readTo);
-      // The others are the furthest behind then, and come next.
+      // The remaining watchers are now the furthest behind, so the next call starts with them.
       if ((matches += matchesPerWatcher) >= catchUpMatchesMax) return;
     }
   }
@@ -362,12 +366,14 @@ export class WatchHub {
     return group.events.length === 0 ? "queued" : watcher.stream.offerEncoded(watcher, group, this.#notifiedRevision);
   }
 
-  /** Up to where compaction counts for those who read history. */
+  /**
+   * The effective compact revision for replays. It is lower than the store's while displaced watchers pin a revision.
+   */
   get #floor(): number {
     return Math.min(this.#source.compactRevision, this.#displaced?.floor ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Ends the watchers whose next revision is no longer complete. */
+  /** Cancels the watchers whose next revision is compacted. */
   #cancelCompacted(): void {
     const compactRevision = this.#source.compactRevision;
     for (const watcher of this.#unsynced) {
@@ -379,7 +385,7 @@ export class WatchHub {
     }
   }
 
-  /** Ends everybody who still has to read history, because it cannot be read. */
+  /** Cancels all unsynced watchers. Called when history cannot be read. */
   cancelUnsynced(reason: string): void {
     this.#endChunkedReplay();
     for (const watcher of [...this.#unsynced]) {
@@ -391,8 +397,8 @@ export class WatchHub {
   }
 
   /**
-   * Blocks a watcher that could not be given `revision`. One that never can is cancelled as if the revision had been
-   * compacted, since clients recover from that by listing again.
+   * Blocks a watcher whose stream could not take `revision`. If the revision is too large to ever fit, the watcher is
+   * cancelled as if it had been compacted, since clients recover from that by listing again.
    */
   #stopAt(watcher: Watcher, revision: number, offered: Offer): void {
     watcher.nextRevision = revision;

@@ -1,30 +1,34 @@
-// One client's stream of watchers: the messages that wait to be sent to it, in order, within a limit.
+// The server side of one Watch stream: its watchers and a bounded queue of responses.
 //
-// Events do not wait without bound for a slow client. When the queue is full, a watcher stops being offered new ones
-// and reads them from history later; nothing is kept for it meanwhile but its revision.
+// When a slow client fills the queue, its watchers stop receiving new events and replay them from history later. Only
+// each watcher's next revision is kept meanwhile.
 import { assert } from "../lib/assert.ts";
 import type { MemoryBudget } from "../lib/memory-budget.ts";
 import type { KeyRange } from "../state/key-range.ts";
 import { type EncodedEvents, memoryOf, type WatchedBatch } from "./watched-batch.ts";
 
 export interface WatchLimits {
-  /** Bytes of events that may wait on one stream. A single revision may exceed it, since it is not divided. */
+  /**
+   * Maximum size of the events queued on one stream. A single revision may exceed it, since revisions are not split.
+   */
   readonly queueBytesMax: number;
-  /** Bytes of events that may wait on all streams together before each has only this much room. */
+  /** Once the events queued on all streams reach this size, each stream is limited to `reducedQueueBytesMax`. */
   readonly allQueuesBytesMax: number;
   readonly reducedQueueBytesMax: number;
-  /** Memory for the events of one revision. A watcher whose events alone exceed it is cancelled. */
+  /** Maximum memory for the events of one revision. A watcher whose events alone exceed it is cancelled. */
   readonly revisionBytesMax: number;
-  /** What all watchers together may take. One more is refused. */
+  /** Maximum memory for all watchers. Create requests beyond it are rejected. */
   readonly watchersBytesMax: number;
-  /** Messages other than events that may wait on one stream before its client's requests are left unread. */
+  /**
+   * Maximum number of queued control responses per stream. Beyond it, the server stops reading the client's requests.
+   */
   readonly queueMessagesMax: number;
-  /** Consecutive revisions for one watcher are joined into one message up to this size. */
+  /** Consecutive revisions for one watcher are coalesced into one response up to this size. */
   readonly joinBytesMax: number;
-  /** Revisions and bytes that are read from history at a time. */
+  /** Maximum revisions and bytes to read from history per step. */
   readonly catchUpRevisionsMax: number;
   readonly catchUpBytesMax: number;
-  /** Events that are compared with watchers' ranges at a time. */
+  /** Maximum number of event-to-watcher matches per step. */
   readonly catchUpMatchesMax: number;
 }
 
@@ -43,7 +47,7 @@ export const watchLimitsDefault: WatchLimits = {
 
 export type WatchMessage =
   | { readonly kind: "created"; readonly watchId: bigint; readonly revision: number }
-  /** The watcher was never made, or is over. `watchId` is -1 when it was never made. */
+  /** The watcher was cancelled, or its create request was rejected, in which case `watchId` is -1. */
   | {
       readonly kind: "canceled";
       readonly watchId: bigint;
@@ -52,20 +56,20 @@ export type WatchMessage =
       readonly reason: string;
       readonly compactRevision: number;
     }
-  /** Nothing up to `revision` is outstanding, for one watcher or, with id -1, for all of the stream. */
+  /** All events up to `revision` were sent, for one watcher or, with ID -1, for the whole stream. */
   | { readonly kind: "progress"; readonly watchId: bigint; readonly revision: number }
   | EventsMessage;
 
 export interface EventsMessage {
   readonly kind: "events";
   readonly watchId: bigint;
-  /** It may have been cancelled since the events were queued. */
+  /** The watcher may have been cancelled since the events were queued. */
   readonly watcher: Watcher;
-  /** Revision of the store when the newest of these events was handed over. */
+  /** The store's revision when the latest of these events was queued. */
   readonly revision: number;
-  /** mvccpb.Event each, in wire form. Whole revisions, ascending. */
+  /** Encoded mvccpb.Event messages of complete revisions, in ascending order. */
   readonly events: readonly Uint8Array[];
-  /** Sum of the events' lengths. */
+  /** The total size of `events`. */
   readonly bytes: number;
   readonly allowsFragments: boolean;
 }
@@ -75,24 +79,25 @@ export interface WatcherOptions {
   readonly wantsPuts: boolean;
   readonly wantsDeletes: boolean;
   readonly wantsPrevious: boolean;
-  /** Responses may be split inside a revision when they get large. */
+  /** Whether a large revision may be split across several responses (`fragment`). */
   readonly allowsFragments: boolean;
-  /** Wants to hear how far it is when nothing happens. */
+  /** Whether to send periodic progress notifications while there are no events (`progress_notify`). */
   readonly wantsProgress: boolean;
 }
 
 /**
- * - `synced`: has everything up to the current revision, and gets new batches as they come.
- * - `unsynced`: reads history until it has caught up.
- * - `blocked`: its stream has no room; it goes on reading history when there is some again.
- * - `compacted`: what it needs next is gone. It was told so, and hears no more; its id stays taken until it is cancelled.
+ * - `synced`: up to date; receives new revisions directly.
+ * - `unsynced`: replays history until it has caught up.
+ * - `blocked`: its stream's queue is full; it becomes unsynced when the queue drains.
+ * - `compacted`: its next revision is compacted and the client was notified. Its ID stays in use until the client
+ *   cancels it.
  * - `closed`: cancelled.
  */
 export type WatcherState = "synced" | "unsynced" | "blocked" | "compacted" | "closed";
 
 /**
- * One watcher: what it wants, and how far it is. `nextRevision` is the only truth about its progress: everything
- * before it was handed over or did not concern it, everything from it on was not.
+ * A watcher's options and progress. `nextRevision` alone defines the progress: all matching events before it have been
+ * queued, and none from it on.
  */
 export class Watcher {
   readonly id: bigint;
@@ -100,9 +105,9 @@ export class Watcher {
   readonly stream: WatchStream;
   state: WatcherState;
   nextRevision: number;
-  /** Whether anything was sent since the last regular progress notice. */
+  /** Whether events were queued since the last periodic progress check. */
   hasSentEvents = false;
-  /** The message in its stream's queue that its next events may still be joined to. */
+  /** The queued response that later events may still be appended to. */
   open: QueuedEvents | undefined = undefined;
 
   constructor(id: bigint, options: WatcherOptions, stream: WatchStream, nextRevision: number, state: WatcherState) {
@@ -114,19 +119,19 @@ export class Watcher {
   }
 }
 
-/** Events that wait in a stream's queue. */
+/** A queued events response. */
 class QueuedEvents implements EventsMessage {
   readonly kind = "events";
   readonly watcher: Watcher;
-  /** Progress notices that were queued before it. */
+  /** The number of progress notifications that were queued on the stream before this response. */
   readonly noticesBefore: number;
   revision: number;
   bytes: number;
-  /** What it was made with, whose events it shares with other watchers' messages. */
+  /** The initial events, which may be shared with other watchers' responses. */
   readonly #first: EncodedEvents;
-  /** What was joined to the first. */
+  /** The events appended by `join`. */
   #others: EncodedEvents[] | undefined = undefined;
-  /** The events of all of them, once there is more than the first. */
+  /** The concatenation of all events, created on the first `join`. */
   #joinedEvents: Uint8Array[] | undefined = undefined;
 
   constructor(watcher: Watcher, encoded: EncodedEvents, revision: number, noticesBefore: number) {
@@ -158,19 +163,19 @@ class QueuedEvents implements EventsMessage {
     this.revision = revision;
   }
 
-  /** It has left the queue. */
+  /** Releases the events' memory when the response leaves the queue. */
   release(memory: QueueMemory): void {
     memory.release(this.#first);
     if (this.#others !== undefined) for (const other of this.#others) memory.release(other);
   }
 }
 
-/** Memory of a queue's reference to events. */
+/** Estimated memory of one queue's reference to shared events. */
 const holderBytes = 32;
 
-/** What the queues of all streams hold together. Events that wait in many of them count once. */
+/** Tracks the memory of all streams' queues. Events that are shared between queues count once. */
 export class QueueMemory {
-  /** Also counts the objects around the events. */
+  /** Unlike `bytes`, the pool also accounts for object overhead. */
   readonly pool: MemoryBudget;
   #bytes = 0;
 
@@ -195,12 +200,12 @@ export class QueueMemory {
   }
 }
 
-/** `full`: `onDrain` is called when to try again. `too-large`: the events exceed `revisionBytesMax`. */
+/** `full`: retry after `onDrain` is called. `too-large`: the events exceed `revisionBytesMax`. */
 export type Offer = "queued" | "full" | "too-large";
 
 type QueuedMessage = Exclude<WatchMessage, EventsMessage> | QueuedEvents;
 
-/** A queue that had more places than this gives them back once it is empty. */
+/** The queue's array is shrunk when it has more unused slots than this. */
 const queueSlotsKept = 1024;
 
 export class WatchStream {
@@ -209,25 +214,25 @@ export class WatchStream {
   readonly #onDrain: (stream: WatchStream) => void;
   readonly #limits: WatchLimits;
   readonly #memory: QueueMemory;
-  /** What waits stands from #head to before #tail. */
+  /** Queued responses occupy the slots in [#head, #tail). */
   #queue: (QueuedMessage | undefined)[] = [];
   #head = 0;
   #tail = 0;
   #queuedBytes = 0;
-  /** Messages in the queue that are not events. */
+  /** The number of queued responses that carry no events. */
   #queuedControls = 0;
-  /** Progress notices that were ever queued. */
+  /** The total number of progress notifications queued so far. */
   #notices = 0;
   #nextId = 0n;
   #isDrainAwaited = false;
   #isPoolAwaited = false;
-  /** The events queued last, while they are certain to be in the queue. */
+  /** The most recently queued events. Cleared when any events leave the queue. */
   #lastQueued: EncodedEvents | undefined;
   #isClosed = false;
 
   /**
-   * @param onReadable Called when a message waits and none did before.
-   * @param onDrain Called when the queue was full, and is no more.
+   * @param onReadable Called when the queue becomes non-empty.
+   * @param onDrain Called when a full queue can take events again.
    * @param memory Shared by all streams.
    */
   constructor(
@@ -246,31 +251,34 @@ export class WatchStream {
     return this.#isClosed;
   }
 
-  /** The client sends requests and does not read the answers; no more should be read of it until it does. */
+  /**
+   * Whether the client sends requests without reading the responses. The caller should stop reading requests while this
+   * is true.
+   */
   get isOverrun(): boolean {
     return this.#queuedControls > this.#limits.queueMessagesMax;
   }
 
-  /** Bytes of events in the message that {@link take} returns next. */
+  /** The size of the events in the response that {@link take} returns next. */
   get nextBytes(): number {
     const message = this.#queue[this.#head];
     return message?.kind === "events" ? message.bytes : 0;
   }
 
-  /** An id for a watcher whose client left the choice to us. Never one that was given before. */
+  /** Returns an unused watch ID. Automatically assigned IDs are never repeated on a stream. */
   nextFreeId(): bigint {
     while (this.watchers.has(this.#nextId)) this.#nextId++;
     return this.#nextId++;
   }
 
-  /** Adds a message other than events. These are always taken. */
+  /** Queues a control response. These are accepted even if the queue is full. */
   push(message: Exclude<WatchMessage, EventsMessage>): void {
     if (!this.#isClosed) this.#queuedControls++;
     if (message.kind === "progress") this.#notices++;
     this.#add(message);
   }
 
-  /** Whether the queue takes more events. If not, `onDrain` is called when it does. */
+  /** Whether the queue can take more events. If not, `onDrain` is called once it can. */
   requestSpace(): boolean {
     if (this.#queuedBytes < this.#capacityBytes) return true;
     this.#isDrainAwaited = true;
@@ -278,21 +286,21 @@ export class WatchStream {
   }
 
   /**
-   * Offers the events of one revision to a watcher of this stream. Unless they are `queued`, the watcher has nothing of
-   * this revision.
-   * @param headerRevision Revision of the store now.
+   * Tries to queue the events of one revision for a watcher. Either all of them are queued or none.
+   * @param headerRevision The store's current revision.
    */
   offer(watcher: Watcher, batch: WatchedBatch, eventIndexes: readonly number[], headerRevision: number): Offer {
     if (!this.requestSpace()) return "full";
-    // All of them before any is queued: one that cannot be read must not leave half a revision behind.
+    // Encode all events before queueing any, so that a read error cannot leave a partial revision in the queue.
     const encoded = batch.encode(eventIndexes, watcher.options.wantsPrevious, this.#limits.revisionBytesMax);
     return encoded === undefined ? "too-large" : this.offerEncoded(watcher, encoded, headerRevision);
   }
 
-  /** The same for events that are in wire form already. */
+  /** Like {@link offer}, for events that are already encoded. */
   offerEncoded(watcher: Watcher, encoded: EncodedEvents, headerRevision: number): Offer {
     if (this.#queuedBytes >= this.#capacityBytes && encoded === this.#lastQueued) {
-      // The events are in this queue already, so they cost nothing unless they are copied into a joined message.
+      // The events are already in this queue, so they need no extra memory unless they are copied into a coalesced
+      // response.
       watcher.open = undefined;
     } else if (!this.requestSpace() || !this.#requestMemory(encoded)) return "full";
     this.#join(watcher, encoded, headerRevision);
@@ -301,7 +309,7 @@ export class WatchStream {
     return "queued";
   }
 
-  /** An empty queue takes a revision of any size, so large ones must also wait while the shared pool is full. */
+  /** An empty queue accepts a revision of any size, so large ones must also wait while the shared pool is full. */
   #requestMemory({ bytes, holders }: EncodedEvents): boolean {
     const { pool } = this.#memory;
     if (!pool.isFull || holders > 0 || bytes <= this.#limits.reducedQueueBytesMax) return true;
@@ -314,7 +322,10 @@ export class WatchStream {
     return false;
   }
 
-  /** What may wait now. Never nothing: whoever waits for room hears of it when this stream's own queue gets shorter. */
+  /**
+   * The current queue limit. It is never zero, so that a blocked stream always has queued events whose removal triggers
+   * `onDrain`.
+   */
   get #capacityBytes(): number {
     const { queueBytesMax, allQueuesBytesMax, reducedQueueBytesMax } = this.#limits;
     return this.#memory.bytes < allQueuesBytesMax && this.#memory.pool.spareBytes > 0
@@ -326,7 +337,7 @@ export class WatchStream {
     this.#queuedBytes += encoded.bytes;
     this.#memory.hold(encoded);
     const { open } = watcher;
-    // What came behind a progress notice must not be heard before it.
+    // Do not coalesce across a progress notification, which would deliver later events before it.
     if (open !== undefined && open.bytes < this.#limits.joinBytesMax && open.noticesBefore === this.#notices) {
       open.join(encoded, revision);
       return;
@@ -335,7 +346,7 @@ export class WatchStream {
     this.#add(watcher.open);
   }
 
-  /** The next message to send, which is then the caller's. */
+  /** Dequeues the next response to send. */
   take(): WatchMessage | undefined {
     const message = this.#queue[this.#head];
     if (message === undefined) return undefined;
@@ -345,7 +356,7 @@ export class WatchStream {
       this.#tail = 0;
       if (this.#queue.length > queueSlotsKept) this.#queue = [];
     } else if (this.#head > queueSlotsKept) {
-      // A queue that never runs empty must not grow with all that ever went through it.
+      // Drop consumed slots, so that a queue that never empties does not grow without bound.
       this.#queue = this.#queue.slice(this.#head, this.#tail);
       this.#tail -= this.#head;
       this.#head = 0;
@@ -361,8 +372,9 @@ export class WatchStream {
     this.#queuedBytes -= message.bytes;
     this.#lastQueued = undefined;
     message.release(this.#memory);
-    assert(this.#queuedBytes >= 0, "a watch stream gave out more than it took");
-    // Half empty, so that a slow reader causes few large reads of history instead of many small ones.
+    assert(this.#queuedBytes >= 0, "watch stream has a negative queue size");
+    // Wait until the queue is half empty, so that a slow client causes a few large history reads instead of many small
+    // ones.
     if (!this.#isDrainAwaited || this.#queuedBytes > this.#capacityBytes / 2) return;
     this.#isDrainAwaited = false;
     this.#onDrain(this);
@@ -374,7 +386,7 @@ export class WatchStream {
     if (this.#tail === this.#head + 1) this.#onReadable();
   }
 
-  /** A watcher ended: events already queued for it are still sent, but nothing is joined to them. */
+  /** Removes a watcher. Its queued events are still sent, but nothing is appended to them. */
   forget(watcher: Watcher): void {
     this.watchers.delete(watcher.id);
     watcher.open = undefined;

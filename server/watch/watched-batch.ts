@@ -1,25 +1,25 @@
-// The changes of one revision on their way to watchers: each is brought into wire form once, and once more with the
-// previous version if a watcher wants it, however many watchers there are.
+// Encodes the events of one revision for watchers. Each event is encoded at most twice, with and without `prev_kv`,
+// regardless of the number of watchers.
 import { WireWriter } from "../lib/wire-writer.ts";
 import type { Event } from "../state/mvcc/events.ts";
 import type { MvccStore } from "../state/mvcc/mvcc-store.ts";
 
-/** What watching needs of the store. */
+/** The part of the MVCC store that watchers use. */
 export type WatchSource = Pick<
   MvccStore,
   "currentRevision" | "compactRevision" | "readEvents" | "readEventsOf" | "previousKeyValueOf" | "pin"
 >;
 
-/** Some events of one revision, mvccpb.Event each, in wire form. */
+/** Encoded mvccpb.Event messages of one revision. */
 export interface EncodedEvents {
   readonly events: readonly Uint8Array[];
-  /** Sum of their lengths. */
+  /** The total size of `events`. */
   readonly bytes: number;
-  /** Messages in queues that they are in: in memory they are once. */
+  /** Reference count: the number of queued responses that share these events. */
   holders: number;
 }
 
-/** Memory of an encoded event beyond its bytes. */
+/** Estimated object overhead per encoded event. */
 export const eventOverheadBytes = 128;
 
 /** Approximate memory of encoded events. */
@@ -34,12 +34,12 @@ export class WatchedBatch {
   readonly #floor: number | undefined;
   readonly #encoded: (Uint8Array | undefined)[] = [];
   readonly #encodedWithPrevious: (Uint8Array | undefined)[] = [];
-  /** What was asked for last, and the answer: watchers of one range ask for the same. */
+  /** Caches the last call to `encode`, because watchers of the same range request the same events. */
   #lastIndexes: readonly number[] | undefined;
   #lastWantsPrevious = false;
   #last: EncodedEvents | undefined;
 
-  /** @param floor Versions that were valid at this revision can still be read, whatever was compacted. */
+  /** @param floor The compact revision to assume when reading previous values. */
   constructor(source: WatchSource, revision: number, events: readonly Event[], floor?: number) {
     this.#source = source;
     this.revision = revision;
@@ -48,8 +48,8 @@ export class WatchedBatch {
   }
 
   /**
-   * The events at `indexes`, or undefined if they exceed `bytesMax`. The answer may be given to several watchers, and must
-   * not be changed.
+   * Encodes the events at `indexes`, or returns undefined if they exceed `bytesMax`. The result may be shared between
+   * watchers and must not be modified.
    */
   encode(indexes: readonly number[], wantsPrevious: boolean, bytesMax: number): EncodedEvents | undefined {
     if (this.#last !== undefined && this.#lastIndexes === indexes && this.#lastWantsPrevious === wantsPrevious) {
@@ -81,7 +81,7 @@ export class WatchedBatch {
   }
 }
 
-/** mvccpb.Event in wire form. */
+/** Encodes an mvccpb.Event. */
 export function encodeEvent(event: Event, previous: Uint8Array | undefined): Uint8Array {
   const writer = new WireWriter(event.keyValue.length + (previous?.length ?? 0) + 16);
   if (previous !== undefined) writer.bytesField(3, previous);

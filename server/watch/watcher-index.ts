@@ -1,11 +1,11 @@
-// Finds the watchers that hear of an event: exact keys by a map, intervals by a tree.
+// Finds the watchers that match an event, using a map for single keys and an interval tree for ranges.
 import type { ByteString } from "../lib/byte-string.ts";
 import { IntervalTree } from "../lib/interval-tree.ts";
 import type { KeyRange } from "../state/key-range.ts";
 import type { Event } from "../state/mvcc/events.ts";
 import type { Watcher, WatcherOptions } from "./watch-stream.ts";
 
-/** What a watcher takes beside the bytes of its range. */
+/** Estimated memory per watcher, excluding its key range. */
 const watcherOverheadBytes = 128;
 
 export function sizeOfWatcher({ range }: WatcherOptions): number {
@@ -14,7 +14,9 @@ export function sizeOfWatcher({ range }: WatcherOptions): number {
   return watcherOverheadBytes + from.length + (to?.length ?? 0);
 }
 
-/** Of long strings V8 hashes the length alone, so a map of them is a list. Long keys go with the intervals. */
+/**
+ * V8 hashes very long strings by length only, which makes a Map of them linear. Longer keys go in the interval tree.
+ */
 const mappedKeyBytesMax = 1000;
 
 function isMapped(range: KeyRange): range is Extract<KeyRange, { kind: "key" }> {
@@ -45,7 +47,7 @@ export class WatcherIndex {
     else this.#byInterval.insert(...boundsOf(range), watchers);
   }
 
-  /** A watcher in the index that receives exactly the same events. */
+  /** Returns a watcher in the index that receives exactly the same events, if there is one. */
   findEquivalent({ options }: Watcher): Watcher | undefined {
     for (const other of this.#watchersOf(options.range) ?? []) {
       const { wantsPuts, wantsDeletes, wantsPrevious } = other.options;
@@ -73,7 +75,7 @@ export class WatcherIndex {
     return isMapped(range) ? this.#byKey.get(range.key) : this.#byInterval.get(...boundsOf(range));
   }
 
-  /** Calls `visit` with every watcher that hears of the event. It must not add or remove any. */
+  /** Calls `visit` for every watcher that matches the event. `visit` must not add or remove watchers. */
   visitMatching(event: Event, visit: (watcher: Watcher) => void): void {
     const isPut = event.kind === "put";
     const visitAll = (watchers: Set<Watcher>): void => {

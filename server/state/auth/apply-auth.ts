@@ -1,4 +1,4 @@
-// Changes of accounts against their store. What does not fit is refused before anything is written, in etcd's order.
+// Applies auth commands. Each is validated before anything is written, in the same order as in etcd.
 
 import type { ByteString } from "../../lib/byte-string.ts";
 import { StateError } from "../errors.ts";
@@ -7,7 +7,7 @@ import type { AuthCommand } from "./auth-command.ts";
 import { type AuthStore, rootName } from "./auth-store.ts";
 import { comparePermissions, type Permission, type Role, type User } from "./user-role-codec.ts";
 
-/** @throws StateError Nothing was changed then. */
+/** @throws StateError if the command is invalid. The store is then unchanged. */
 export function applyAuth(auth: AuthStore, command: AuthCommand): void {
   switch (command.kind) {
     case "auth-enable":
@@ -33,7 +33,7 @@ export function applyAuth(auth: AuthStore, command: AuthCommand): void {
       break;
     case "user-grant-role": {
       const user = userOf(auth, command.name);
-      // The role root needs no row: its name says everything.
+      // The root role is implicit and can be granted without having been created.
       if (command.role !== rootName) roleOf(auth, command.role);
       if (user.roles.includes(command.role)) return;
       auth.setUser({ ...user, roles: [...user.roles, command.role].sort() });
@@ -59,7 +59,7 @@ export function applyAuth(auth: AuthStore, command: AuthCommand): void {
       break;
     case "role-grant-permission": {
       const role = roleOf(auth, command.name);
-      // A range has one permission: the last word counts.
+      // A grant replaces any existing permission for the same range.
       const others = role.permissions.filter(({ range }) => !isSameRange(range, command.permission.range));
       setPermissions(auth, role, [...others, command.permission]);
       break;

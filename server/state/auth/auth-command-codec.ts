@@ -1,4 +1,4 @@
-// Changes of accounts and logins, to and from the bytes that the log keeps of them.
+// Encodes auth commands for the Raft log.
 import type { Permission_Type } from "../../../proto/gen/authpb/auth.ts";
 import { AccountCommand } from "../../../proto/gen/quoratepb/command.ts";
 import { byteStringFrom, bytesOf } from "../../lib/byte-string.ts";

@@ -1,16 +1,16 @@
-// Changes of accounts, and logins. No command holds a password or a token, only what they can be recognised by: the log
-// keeps commands for long, and travels.
+// Auth commands: RBAC changes and logins. They contain only hashes of passwords and tokens, because log entries are
+// stored on disk and sent to peers.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { KeyRange } from "../key-range.ts";
 import type { Permission } from "./user-role-codec.ts";
 
-/** What a user is known by, see user-role-codec.ts. */
+/** A user's credentials. See `User` in user-role-codec.ts. */
 export interface Credentials {
   readonly passwordHash: string;
   readonly hasNoPassword: boolean;
 }
 
-/** Names are never empty, and short enough for the tables: whoever proposes has checked it. */
+/** The proposer must ensure that names are not empty and fit in a table key. */
 export type AuthCommand =
   | { readonly kind: "auth-enable" }
   | { readonly kind: "auth-disable" }
@@ -40,21 +40,21 @@ export const authCommandKinds = [
   "login",
 ] as const satisfies readonly AuthCommand["kind"][];
 
-/** Tells all members of a token that was given to a user. */
+/** Replicates a newly issued auth token to all members. */
 export interface LoginCommand {
   readonly kind: "login";
   readonly name: ByteString;
-  /** Of the password that was shown. The login is void if the user has another one by now. */
+  /** The hash that the password was verified against. The login is rejected if the password has changed since. */
   readonly passwordHash: string;
   /** SHA-256 of the token's secret part. */
   readonly tokenDigest: ByteString;
 }
 
 /**
- * Who asked for a command: a user's name; `""` where the members did by themselves; undefined where accounts did not count
- * when it was proposed.
+ * The identity that a command is authorized as: a user name, {@link systemUser}, or undefined if auth was disabled when
+ * the command was proposed.
  */
 export type Principal = ByteString | undefined;
 
-/** The end of a lease, an alarm, a compaction that nobody asked for. No user has this name. */
+/** The principal of commands that the server issues itself, such as lease expiry, alarms and auto-compaction. */
 export const systemUser = "" satisfies Principal;

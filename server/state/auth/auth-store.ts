@@ -1,5 +1,5 @@
-// The replicated accounts: whether they count, users, roles, and what each user may do. Every change raises the auth
-// revision, by which whoever decided something earlier sees that it may not hold any more. The store's own revision stays.
+// The replicated RBAC state: whether auth is enabled, users, roles and permissions. Every change increments the auth
+// revision, which lets callers detect stale authorization decisions. The MVCC revision is not affected.
 import type { ByteString } from "../../lib/byte-string.ts";
 import { OrderedMap } from "../../lib/ordered-map.ts";
 import type { Backend } from "../../storage/backend.ts";
@@ -9,13 +9,13 @@ import type { Principal } from "./auth-command.ts";
 import { GrantedRanges } from "./granted-ranges.ts";
 import { decodeRole, decodeUser, encodeRole, encodeUser, type Role, type User } from "./user-role-codec.ts";
 
-/** Who has the role of this name may do everything; the user of this name must have it while accounts are on. */
+/** The name of the role that has all permissions, and of the user who must have that role while auth is enabled. */
 export const rootName: ByteString = "root";
 
-/** What a user may do. */
+/** The effective permissions of a user, merged from all of the user's roles. */
 export interface UserPermissions {
   readonly user: User;
-  /** Everything, members and accounts included. */
+  /** Whether the user has the root role, which allows everything, including cluster and auth administration. */
   readonly isRoot: boolean;
   readonly readable: GrantedRanges;
   readonly writable: GrantedRanges;
@@ -26,7 +26,7 @@ export class AuthStore {
   #position = initialAuthPosition;
   #users = new OrderedMap<User>();
   #roles = new OrderedMap<Role>();
-  /** Of users that asked since the last change. */
+  /** Cache of effective permissions by user name. Cleared on every change. */
   readonly #granted = new Map<ByteString, UserPermissions>();
 
   constructor(backend: Backend) {
@@ -34,7 +34,7 @@ export class AuthStore {
     this.reload();
   }
 
-  /** Takes up what the tables hold: at the start, and when a snapshot has replaced them. */
+  /** Loads the state from the tables. Called at startup and after a snapshot is installed. */
   reload(): void {
     this.#position = readAuthPosition(this.#backend);
     this.#granted.clear();
@@ -56,12 +56,15 @@ export class AuthStore {
     return this.#position.revision;
   }
 
-  /** How the log names a command's principal: only where accounts count, so that without them earlier versions can read it. */
+  /**
+   * Returns the principal to record in a log entry. It is omitted while auth is disabled, so that older builds can read
+   * the entry.
+   */
   principalToLog(principal: Principal): Principal {
     return this.isEnabled ? principal : undefined;
   }
 
-  /** Switches accounts on or off. That alone does not count as a change of them. */
+  /** Enables or disables auth. Does not increment the auth revision. */
   setEnabled(isEnabled: boolean): void {
     this.#setPosition({ ...this.#position, isEnabled });
   }
@@ -74,17 +77,17 @@ export class AuthStore {
     return this.#roles.get(name);
   }
 
-  /** Names in byte order. */
+  /** Returns all user names in byte order. */
   userNames(): readonly ByteString[] {
     return [...this.#users.keys("", undefined)];
   }
 
-  /** Names in byte order. */
+  /** Returns all role names in byte order. */
   roleNames(): readonly ByteString[] {
     return [...this.#roles.keys("", undefined)];
   }
 
-  /** Users that have a role, in byte order of their names. */
+  /** Returns the users that have `role`, ordered by name. */
   usersWith(role: ByteString): readonly User[] {
     return this.userNames().flatMap((name) => {
       const user = this.#users.get(name);
@@ -97,7 +100,7 @@ export class AuthStore {
     this.#backend.set("authUsers", user.name, encodeCheckedRow(user.name, encodeUser(user)));
   }
 
-  /** Removes a user that is there. */
+  /** Removes an existing user. */
   removeUser(name: ByteString): void {
     this.#users.delete(name);
     this.#backend.remove("authUsers", name);
@@ -108,19 +111,21 @@ export class AuthStore {
     this.#backend.set("authRoles", role.name, encodeCheckedRow(role.name, encodeRole(role)));
   }
 
-  /** Removes a role that is there. Users that have it keep its name until they are told otherwise. */
+  /** Removes an existing role. The caller must also revoke it from all users. */
   removeRole(name: ByteString): void {
     this.#roles.delete(name);
     this.#backend.remove("authRoles", name);
   }
 
-  /** To be called once with every command that changed users or roles. */
+  /**
+   * Increments the auth revision and clears the permission cache. Call once per command that changes users or roles.
+   */
   countChange(): void {
     this.#granted.clear();
     this.#setPosition({ ...this.#position, revision: this.#position.revision + 1 });
   }
 
-  /** What a user may do; undefined for one that does not exist. */
+  /** Returns a user's effective permissions, or undefined if the user does not exist. */
   permissionsOf(name: ByteString): UserPermissions | undefined {
     const known = this.#granted.get(name);
     if (known !== undefined) return known;

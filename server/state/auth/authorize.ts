@@ -1,5 +1,5 @@
-// Who may do what. One function decides about every request that touches keys, whole trees of them: services ask it before
-// they begin, and the state machine asks it again when the command is applied.
+// RBAC authorization. One function, `allows`, covers every request, including nested txns. Services call it before they
+// start a request, and the state machine calls it again when it applies the command.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Command, Operation, PutOperation, RangeOperation, TxnOperation } from "../command.ts";
 import { StateError } from "../errors.ts";
@@ -13,22 +13,22 @@ export interface AuthState {
   readonly leases: LeaseStore;
 }
 
-/** What somebody wants to do: a command, or one of the things that do not go through the log. */
+/** A request to authorize: a command, or an operation that does not go through the Raft log. */
 export type AccessRequest =
   | Command
   | RangeOperation
-  /** To hear of changes. */
+  /** Watch a key range. */
   | { readonly kind: "watch"; readonly range: KeyRange; readonly wantsPrevious: boolean }
-  /** To give a lease its full time again. */
+  /** Keep a lease alive. */
   | { readonly kind: "lease-renew"; readonly id: bigint }
-  /** To hear which keys hang on a lease, or that they do. */
+  /** List the keys attached to a lease, or learn that it has any. */
   | { readonly kind: "lease-keys"; readonly id: bigint }
-  /** To see a user's roles, or what a role may do. */
+  /** Get a user's roles or a role's permissions. */
   | { readonly kind: "user-get" | "role-get"; readonly name: ByteString };
 
 /**
- * Whether somebody with these granted may do it. Every key that a request reads, writes or could write counts, in both
- * branches of a txn, whatever its comparisons say; what is not listed here takes the role root.
+ * Whether `granted` permits the request. Checks every key that the request could read or write, in both branches of a
+ * txn regardless of its comparisons. Request kinds that are not listed require the root role.
  */
 export function allows(leases: LeaseStore, granted: UserPermissions, request: AccessRequest): boolean {
   if (granted.isRoot) return true;
@@ -44,7 +44,7 @@ export function allows(leases: LeaseStore, granted: UserPermissions, request: Ac
       return allowsTxn(leases, granted, request);
     case "lease-grant":
       return true;
-    // Whoever ends a lease deletes its keys, and whoever renews it keeps them.
+    // Revoking a lease deletes its keys and renewing it keeps them alive, so both require write access to all of them.
     case "lease-revoke":
     case "lease-renew":
       return !leases.hasKeyIn(request.id, granted.writable.gaps);
@@ -61,7 +61,8 @@ export function allows(leases: LeaseStore, granted: UserPermissions, request: Ac
 
 function allowsPut(leases: LeaseStore, granted: UserPermissions, { key, lease, wantsPrevious }: PutOperation): boolean {
   if (!granted.writable.include(key) || (wantsPrevious && !granted.readable.include(key))) return false;
-  // The end of the lease would be the end of its other keys, too.
+  // Attaching a key to a lease requires write access to all keys that are already attached, since they share its
+  // lifetime.
   return lease === 0n || !leases.hasKeyIn(lease, granted.writable.gaps);
 }
 
@@ -80,7 +81,7 @@ function allowsTxn(
 }
 
 /**
- * Refuses a command whose principal may not give it now, whatever was true when it was proposed.
+ * Authorizes a command at apply time, since permissions may have changed after it was proposed.
  * @throws StateError `user-empty`, `permission-denied`
  */
 export function authorizeCommand({ auth, leases }: AuthState, command: Command, principal: Principal): void {
@@ -95,7 +96,9 @@ export function authorize({ auth, leases }: AuthState, user: ByteString, request
   if (granted === undefined || !allows(leases, granted, request)) throw new StateError("permission-denied");
 }
 
-/** What no client can ask for. It may have been proposed before accounts counted, and must not be lost. */
+/**
+ * Whether only the server can issue this command. It must be applied even if it was proposed before auth was enabled.
+ */
 function isInternal(command: Command): boolean {
   switch (command.kind) {
     case "lease-checkpoint":
@@ -110,8 +113,8 @@ function isInternal(command: Command): boolean {
 }
 
 /**
- * Whether it depends on the keys of a lease who may give this command. While a wide deletion takes keys away, members would
- * come to different answers.
+ * Whether authorizing the command depends on the keys attached to a lease. Such a command must wait for an incremental
+ * delete to finish, because members delete at different speeds and would decide differently.
  */
 export function dependsOnLeaseKeys(command: Command): boolean {
   switch (command.kind) {

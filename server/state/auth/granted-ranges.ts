@@ -1,10 +1,10 @@
-// What a user may read or write: the union of the ranges that its roles give, merged where they touch. A request is
-// allowed where one merged range holds all of it.
+// The keys that a user may read or write: the union of the ranges granted by the user's roles. Overlapping and adjacent
+// ranges are merged, so a request is allowed if one merged range contains it.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { KeyInterval, KeyRange } from "../key-range.ts";
 
 export class GrantedRanges {
-  /** Where the merged ranges begin, in order, and where each ends: before that key, or undefined for the end of all keys. */
+  /** Sorted starts and exclusive ends of the merged ranges. An undefined end is unbounded. */
   readonly #from: ByteString[] = [];
   readonly #to: (ByteString | undefined)[] = [];
   #gaps: readonly KeyInterval[] | undefined;
@@ -26,7 +26,7 @@ export class GrantedRanges {
     }
   }
 
-  /** Whether all keys of a range are granted. A range that ends where it begins, or before, is never: it holds none. */
+  /** Whether every key in `range` is granted. Always false for an empty or inverted range. */
   cover(range: KeyRange): boolean {
     if (range.kind === "key") return this.include(range.key);
     if (range.to !== undefined && range.to <= range.from) return false;
@@ -36,7 +36,7 @@ export class GrantedRanges {
     return to === undefined || (range.to !== undefined && range.to <= to);
   }
 
-  /** Whether one key is granted. */
+  /** Whether `key` is granted. */
   include(key: ByteString): boolean {
     const index = this.#indexBelow(key);
     if (index < 0) return false;
@@ -44,7 +44,7 @@ export class GrantedRanges {
     return to === undefined || key < to;
   }
 
-  /** What is not granted, in order. */
+  /** The complement of the granted ranges, in key order. */
   get gaps(): readonly KeyInterval[] {
     if (this.#gaps !== undefined) return this.#gaps;
     const gaps: KeyInterval[] = [];
@@ -58,7 +58,7 @@ export class GrantedRanges {
     return gaps;
   }
 
-  /** Index of the last merged range that begins at or below a key; -1 for none. */
+  /** Returns the index of the last merged range whose start is <= `key`, or -1. */
   #indexBelow(key: ByteString): number {
     let low = 0;
     let high = this.#from.length;

@@ -1,16 +1,16 @@
-// Users and roles, to and from the bytes that the tables keep: authpb's messages, which is also what travels in snapshots.
+// Encodes users and roles as authpb messages, the format used in both the tables and etcd snapshots.
 import { Permission_Type, Role as RoleMessage, User as UserMessage } from "../../../proto/gen/authpb/auth.ts";
 import { type ByteString, byteStringFrom, bytesOf } from "../../lib/byte-string.ts";
 import { type KeyRange, keyRangeOf, rangeEndOf } from "../key-range.ts";
 
 export interface User {
-  /** The name in UTF-8, as are those of roles. */
+  /** UTF-8 bytes, like role names. */
   readonly name: ByteString;
-  /** Bcrypt's text (`$2a$…`), never the password; empty for a user that has none. */
+  /** A bcrypt hash (`$2a$…`); empty if the user has no password. */
   readonly passwordHash: string;
-  /** Names, in byte order: other readers of a snapshot search by halves. */
+  /** Role names in byte order, because etcd uses binary search on them after restoring a snapshot. */
   readonly roles: readonly ByteString[];
-  /** Whether the user can only be known by a certificate. */
+  /** Whether the user can authenticate only with a client certificate. */
   readonly hasNoPassword: boolean;
 }
 
@@ -23,7 +23,7 @@ export interface Permission {
 
 export interface Role {
   readonly name: ByteString;
-  /** In byte order of where their ranges begin. */
+  /** Sorted by range start, in byte order. */
   readonly permissions: readonly Permission[];
 }
 
@@ -33,7 +33,7 @@ const typeNumbers: { readonly [T in PermissionType]: Permission_Type } = {
   "read-write": Permission_Type.READWRITE,
 };
 
-/** Bytes of an authpb.User. */
+/** Encodes an authpb.User. */
 export function encodeUser({ name, passwordHash, roles, hasNoPassword }: User): Uint8Array {
   return UserMessage.encode({
     name: bytesOf(name),
@@ -53,7 +53,7 @@ export function decodeUser(message: Uint8Array): User {
   };
 }
 
-/** Bytes of an authpb.Role. */
+/** Encodes an authpb.Role. */
 export function encodeRole({ name, permissions }: Role): Uint8Array {
   return RoleMessage.encode({ name: bytesOf(name), keyPermission: permissions.map(toPermissionMessage) }).finish();
 }
@@ -67,7 +67,7 @@ export function decodeRole(message: Uint8Array): Role {
   return { name: byteStringFrom(name), permissions: permissions.sort(comparePermissions) };
 }
 
-/** A permission as messages have it. */
+/** Converts a permission to the fields of an authpb.Permission. */
 export function toPermissionMessage({ type, range }: Permission): {
   permType: Permission_Type;
   key: Uint8Array;
@@ -77,13 +77,13 @@ export function toPermissionMessage({ type, range }: Permission): {
   return { permType: typeNumbers[type], key: bytesOf(key), rangeEnd: bytesOf(rangeEndOf(range)) };
 }
 
-/** A number without a meaning allows reading only: what nobody understands must not open more than the least. */
+/** Maps an unknown enum value to `read`, so that it never grants write access. */
 export function permissionTypeOf(number: Permission_Type): PermissionType {
   if (number === Permission_Type.WRITE) return "write";
   return number === Permission_Type.READWRITE ? "read-write" : "read";
 }
 
-/** By where the ranges begin, then by where they end. */
+/** Orders permissions by range start, then by range end. */
 export function comparePermissions(a: Permission, b: Permission): number {
   return compareBytes(startOf(a), startOf(b)) || compareBytes(rangeEndOf(a.range), rangeEndOf(b.range));
 }
@@ -96,12 +96,12 @@ function compareBytes(a: ByteString, b: ByteString): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/** A user's or role's name as the state has it. */
+/** Encodes a user or role name as a UTF-8 byte string. */
 export function nameOfText(text: string): ByteString {
   return byteStringFrom(Buffer.from(text));
 }
 
-/** A user's or role's name for people. */
+/** Decodes a stored user or role name. */
 export function textOfName(name: ByteString): string {
   return Buffer.from(name, "latin1").toString();
 }

@@ -1,4 +1,4 @@
-// Alarms that are raised, for which members. They outlive restarts and are cleared by an operator only.
+// The active alarms, by member and type. They are persisted across restarts.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Backend } from "../../storage/backend.ts";
 import type { Alarm, AlarmType } from "../command.ts";
@@ -15,7 +15,7 @@ export class AlarmTable {
     this.reload();
   }
 
-  /** Takes up what the table holds: at the start, and when a snapshot has replaced it. */
+  /** Loads the alarms from the table. Called at startup and after a snapshot is installed. */
   reload(): void {
     this.#alarms.clear();
     for (const { key, value } of this.#backend.scan("alarms", "", undefined)) {
@@ -25,7 +25,7 @@ export class AlarmTable {
     }
   }
 
-  /** Alarms in the order of their members. */
+  /** Returns all alarms, ordered by member ID. */
   list(): readonly Alarm[] {
     return [...this.#alarms.entries()].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, alarm]) => alarm);
   }
@@ -34,7 +34,7 @@ export class AlarmTable {
     return this.#alarms.has(keyOf(alarm));
   }
 
-  /** Whether there is an alarm of this type, for whichever member. */
+  /** Whether any member has an active alarm of this type. */
   isRaised(type: AlarmType): boolean {
     for (const alarm of this.#alarms.values()) if (alarm.type === type) return true;
     return false;
@@ -46,7 +46,7 @@ export class AlarmTable {
     this.#backend.set("alarms", key, encodeKeyRow(key));
   }
 
-  /** Returns whether there was such an alarm. */
+  /** Disarms an alarm. Returns whether it was active. */
   clear(alarm: Alarm): boolean {
     const key = keyOf(alarm);
     if (!this.#alarms.delete(key)) return false;

@@ -1,4 +1,4 @@
-// Members to and from the bytes that the table keeps.
+// Encodes members for the `members` table.
 import { MemberRecord } from "../../../proto/gen/quoratepb/command.ts";
 
 export interface Member {
@@ -9,7 +9,7 @@ export interface Member {
   /** Empty until the member has started for the first time. */
   readonly clientUrls: readonly string[];
   readonly isLearner: boolean;
-  /** The one data directory that the member has ever had; 0n until it has said which. */
+  /** The ID of the member's data directory. It is 0n until the member publishes it, and never changes afterwards. */
   readonly directoryId: bigint;
 }
 

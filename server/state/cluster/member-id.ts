@@ -1,9 +1,9 @@
-// Ids of members and clusters, made as etcd makes them, so that whoever computes them elsewhere gets the same.
+// Member and cluster IDs, computed with etcd's algorithm so that the same configuration yields the same IDs.
 import { createHash } from "node:crypto";
 
 /**
- * Id of a member: the first 8 bytes of SHA-1 over its sorted peer URLs and the cluster's token, and for one that joins
- * a running cluster the time it was added.
+ * Returns a member ID: the first 8 bytes of the SHA-1 of the sorted peer URLs, the cluster token and, for a member
+ * added to a running cluster, the time it was added.
  */
 export function memberIdOf(peerUrls: readonly string[], clusterToken: string, addedAtSeconds?: number): bigint {
   const time = addedAtSeconds === undefined ? "" : String(addedAtSeconds);
@@ -11,9 +11,9 @@ export function memberIdOf(peerUrls: readonly string[], clusterToken: string, ad
 }
 
 /**
- * Id of a cluster: the first 8 bytes of SHA-1 over the sorted ids of its first members.
- * @param origin What the cluster was made from, if it does not begin empty. Members that began with something else must not
- *   take each other for one cluster.
+ * Returns a cluster ID: the first 8 bytes of the SHA-1 of the sorted IDs of the initial members.
+ * @param origin Identifies the snapshot that the cluster was restored from, so that members restored from different
+ *   data do not form one cluster.
  */
 export function clusterIdOf(memberIds: readonly bigint[], origin: Uint8Array = new Uint8Array(0)): bigint {
   const sorted = [...memberIds].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));

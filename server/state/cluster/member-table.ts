@@ -1,4 +1,4 @@
-// The members of the cluster, as the replicated state has them: the one source of truth for membership.
+// The replicated member list, which is the source of truth for cluster membership.
 import type { Backend } from "../../storage/backend.ts";
 import { decodeCheckedRow, encodeCheckedRow } from "../checked-row.ts";
 import { checkKeyRow, encodeKeyRow } from "../key-row.ts";
@@ -7,7 +7,6 @@ import { decodeMember, encodeMember, type Member } from "./member-codec.ts";
 export class MemberTable {
   readonly #backend: Backend;
   readonly #members = new Map<bigint, Member>();
-  /** Ids of members that were removed. */
   readonly #removed = new Set<bigint>();
 
   constructor(backend: Backend) {
@@ -15,7 +14,7 @@ export class MemberTable {
     this.reload();
   }
 
-  /** Takes up what the tables hold: at the start, and when a snapshot has replaced them. */
+  /** Loads the members from the tables. Called at startup and after a snapshot is installed. */
   reload(): void {
     this.#members.clear();
     this.#removed.clear();
@@ -33,7 +32,7 @@ export class MemberTable {
     return this.#members.get(id);
   }
 
-  /** The data directory that a member has said to keep; 0n when it has not. */
+  /** Returns the data directory ID that a member has published, or 0n. */
   directoryOf(id: bigint): bigint {
     return this.#members.get(id)?.directoryId ?? 0n;
   }
@@ -47,12 +46,12 @@ export class MemberTable {
     return this.#removed.has(id);
   }
 
-  /** Ids that never come back. */
+  /** Returns the IDs of removed members, which can never be reused. */
   removedIds(): readonly bigint[] {
     return [...this.#removed];
   }
 
-  /** Removes a member that is there, for good. */
+  /** Permanently removes an existing member. */
   remove(id: bigint): void {
     this.#members.delete(id);
     this.#removed.add(id);

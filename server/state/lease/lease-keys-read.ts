@@ -1,4 +1,4 @@
-// The keys of a lease as they were at one revision, read in steps while other commands are applied.
+// Incrementally reads the keys attached to a lease, as of a single revision, while other commands are applied.
 import type { ByteString } from "../../lib/byte-string.ts";
 import { KeyValueBlocks } from "../mvcc/key-value-blocks.ts";
 import type { MvccStore } from "../mvcc/mvcc-store.ts";
@@ -6,17 +6,17 @@ import { sortInSteps } from "../sort-in-steps.ts";
 import type { Steps, WorkBudget } from "../work-budget.ts";
 import { compareKeys, type LeaseStore } from "./lease-store.ts";
 
-/** `keys` of a LeaseTimeToLiveResponse. */
+/** Field number of `keys` in LeaseTimeToLiveResponse. */
 const keysField = 5;
 
 export interface LeaseKeysSource {
   readonly mvcc: MvccStore;
   readonly leases: LeaseStore;
-  /** Whether the tables show what a command has done so far that is not over. */
+  /** Whether the tables contain writes of a partially applied command. */
   readonly isStepping: boolean;
 }
 
-/** In byte order, as fields of the answer. */
+/** Returns the keys in byte order, encoded as response fields. */
 export function* readLeaseKeys(source: LeaseKeysSource, id: bigint, budget: WorkBudget): Steps<KeyValueBlocks> {
   const { mvcc, leases } = source;
   while (source.isStepping) yield;

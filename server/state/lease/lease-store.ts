@@ -1,8 +1,8 @@
-// The replicated half of leases: which exist, how long they live, which keys hang on them. It has no clock: when a
-// lease ends is the leader's business (replica/lessor.ts), and reaches this store as a command like any other.
+// The replicated lease state: IDs, TTLs and attached keys. It has no clock. The leader detects expiry
+// (replica/lessor.ts) and proposes a revoke command.
 //
-//   lease row (table leases):  granted seconds 8, remaining seconds at the last checkpoint 8, crc 4
-//   key row (table leaseKeys): the row's key says it all
+//     table leases:     granted TTL 8, remaining TTL at the last checkpoint 8, crc 4   (sizes in bytes, TTLs in seconds)
+//     table leaseKeys:  a key-only row; see key-row.ts
 import { assert } from "../../lib/assert.ts";
 import { type ByteString, uint48FromByteString, uint48ToByteString } from "../../lib/byte-string.ts";
 import { crc32, crc32OfByteString } from "../../lib/crc32.ts";
@@ -20,7 +20,9 @@ export const leaseTtlSecondsMax = 9_000_000_000;
 export interface Lease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** What was left when the leader last said so; the full TTL until it does. A new leader counts from here. */
+  /**
+   * Remaining TTL at the last checkpoint, or the full TTL if there was none. A new leader counts down from this value.
+   */
   readonly remainingTtlSeconds: number;
 }
 
@@ -39,7 +41,7 @@ export class LeaseStore {
     this.reload();
   }
 
-  /** Takes up what the table holds: at the start, and when a snapshot has replaced it. */
+  /** Loads the leases from the table. Called at startup and after a snapshot is installed. */
   reload(): void {
     this.#leases.clear();
     for (const { key, value } of this.#backend.scan("leases", "", undefined)) {
@@ -73,7 +75,7 @@ export class LeaseStore {
     return lease;
   }
 
-  /** Forgets a lease. Its keys must be detached before the next flush. */
+  /** Removes a lease. The caller must detach its keys before the next flush. */
   remove(id: bigint): void {
     assert(this.#leases.delete(id), () => `lease ${id} does not exist`);
     this.#backend.remove("leases", leaseKeyOf(id));
@@ -81,33 +83,36 @@ export class LeaseStore {
 
   checkpoint(id: bigint, remainingTtlSeconds: number): void {
     const lease = this.#leases.get(id);
-    // The lease may have gone between the leader's proposal and now.
+    // The lease may have been revoked after the checkpoint was proposed.
     if (lease === undefined) return;
     const updated = { ...lease, remainingTtlSeconds };
     this.#leases.set(id, updated);
     this.#backend.replace("leases", leaseKeyOf(id), encodeLeaseRow(updated));
   }
 
-  /** Attaches a key that is attached to no lease now. */
+  /** Attaches a key, which must not be attached to any lease. */
   attach(id: bigint, key: ByteString): void {
     const rowKey = this.#keyRowOf(id, key);
     this.#backend.insert("leaseKeys", rowKey, encodeKeyRow(rowKey));
   }
 
-  /** Detaches a key that is attached to this lease. */
+  /** Detaches a key, which must be attached to this lease. */
   detach(id: bigint, key: ByteString): void {
     this.#backend.remove("leaseKeys", this.#keyRowOf(id, key));
     for (const tracker of this.#trackers) if (tracker.id === id) tracker.keys.add(key);
   }
 
-  /** Notes the keys that are detached from a lease from now on, for whoever reads its keys in steps, until `stop`. */
+  /**
+   * Records the keys that are detached from a lease until `stop` is called. Incremental reads would otherwise miss
+   * them.
+   */
   trackDetached(id: bigint): { readonly keys: ReadonlySet<ByteString>; stop(): void } {
     const tracker = { id, keys: new Set<ByteString>() };
     this.#trackers.add(tracker);
     return { keys: tracker.keys, stop: () => void this.#trackers.delete(tracker) };
   }
 
-  /** Keys attached to a lease, in byte order. */
+  /** Returns the keys attached to a lease, in byte order. */
   *keysOf(id: bigint, budget: WorkBudget): Steps<readonly ByteString[]> {
     const keys: ByteString[] = [];
     let from: ByteString | undefined = leaseKeyOf(id);
@@ -120,14 +125,14 @@ export class LeaseStore {
     return hasLongKey(keys) ? yield* sortInSteps(keys, compareKeys, budget) : keys;
   }
 
-  /** The same where there are at most `keysMax`; undefined where there are more. */
+  /** Synchronous variant of {@link keysOf}. Returns undefined if the lease has more than `keysMax` keys. */
   fewKeysOf(id: bigint, keysMax: number): readonly ByteString[] | undefined {
     const { keys, next } = this.#readKeys(id, leaseKeyOf(id), keysMax);
     if (next !== undefined) return undefined;
     return hasLongKey(keys) ? keys.sort(compareKeys) : keys;
   }
 
-  /** Whether a lease has a key in one of these intervals: some look-ups for each, however many keys it has. */
+  /** Whether any key attached to a lease is in one of `intervals`. Uses seeks instead of scanning the lease's keys. */
   hasKeyIn(id: bigint, intervals: readonly KeyInterval[]): boolean {
     const lease = leaseKeyOf(id);
     let prefix = 0;
@@ -141,14 +146,14 @@ export class LeaseStore {
         const to = rest.to === undefined ? end : location + clamp(rest.to);
         if (this.#backend.first("leaseKeys", location + clamp(rest.from), to) !== undefined) return true;
       }
-      // Long keys stand behind the short ones, by the number of what they begin with.
+      // Long keys sort after short ones, grouped by prefix ID. Seek to the next group.
       const next = this.#backend.first("leaseKeys", end, `${lease}\xff\xff\xff\xff\xff\xff\xff`);
       if (next === undefined) return false;
       prefix = uint48FromByteString(next.key, 8);
     }
   }
 
-  /** Keys of a lease in the order of their rows, and the row to go on from, if there are more. */
+  /** Reads up to `keysMax` keys in table order. `next` is the table key to resume from, if more remain. */
   #readKeys(
     id: bigint,
     from: ByteString,
@@ -166,17 +171,20 @@ export class LeaseStore {
 
   #keyRowOf(id: bigint, key: ByteString): ByteString {
     const location = this.#keySpace.find(key);
-    assert(location !== undefined, () => `a key attached to lease ${id} has no place in the tables`);
+    assert(location !== undefined, () => `a long key attached to lease ${id} has no prefix row`);
     return leaseKeyOf(id) + uint48ToByteString(location.prefix) + location.rest;
   }
 }
 
-/** Where an interval begins and ends among keys that start with `start`, without it; undefined where it has none of them. */
+/**
+ * Intersects an interval with the keys that have the prefix `start`, and strips that prefix from the bounds. Returns
+ * undefined if the intersection is empty.
+ */
 function restOf(
   { from, to }: KeyInterval,
   start: ByteString,
 ): { readonly from: ByteString; readonly to: ByteString | undefined } | undefined {
-  // A key that does not begin with `start` lies before or behind all that do.
+  // A bound without the prefix sorts either before or after all keys that have it.
   if (from > start && !from.startsWith(start)) return undefined;
   if (to !== undefined && to <= start) return undefined;
   return {
@@ -185,12 +193,12 @@ function restOf(
   };
 }
 
-/** Rows are ordered by the number of a long key's prefix first, which is the keys' order only while there is none. */
+/** Rows are ordered by prefix ID first, so table order equals key order only if there are no long keys. */
 function hasLongKey(keys: readonly ByteString[]): boolean {
   return keys.some(({ length }) => length > segmentBytes);
 }
 
-/** In byte order. */
+/** Compares keys in byte order. */
 export function compareKeys(a: ByteString, b: ByteString): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }

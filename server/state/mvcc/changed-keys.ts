@@ -1,9 +1,9 @@
-// What has changed lately, for a count that would otherwise have to read what it counts.
+// Finds recently changed keys, so that a count at an older revision can be corrected without reading every row.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { EventBatch } from "./events.ts";
 import type { KeyVersion } from "./record.ts";
 
-/** How much a count looks at to learn what has changed since it began. */
+/** Limits on the history that is read to find changed keys. */
 const changedRevisionsMax = 2_000;
 const changedBytesMax = 4 * 1024 * 1024;
 
@@ -13,7 +13,10 @@ interface ChangeSource {
   versionAt(key: ByteString, revision: number): KeyVersion | undefined;
 }
 
-/** Each key that changed after `revision`, and whether it was there at `existedAt`. `undefined`: that is too much to look at. */
+/**
+ * Maps each key that changed after `revision` to whether it existed at revision `existedAt`. Returns undefined if there
+ * are too many changes.
+ */
 export function changedKeys(
   store: ChangeSource,
   revision: number,

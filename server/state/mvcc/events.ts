@@ -1,26 +1,26 @@
-// Changes as watchers get them, and reading them back from history.
+// The event types that the MVCC store delivers to watchers.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { EventKind } from "./record.ts";
 import type { Revision } from "./revision.ts";
 
-/** One change of one key. */
+/** A put or delete of one key. */
 export interface Event {
   readonly kind: EventKind;
   readonly key: ByteString;
-  /** mvccpb.KeyValue in wire form: the new version, or the key and revision of a delete. */
+  /** An encoded mvccpb.KeyValue: the new version for a put, or the key and revision for a delete. */
   readonly keyValue: Uint8Array;
-  /** The version that went; undefined when the change created the key. */
+  /** The revision of the superseded version; undefined if the event created the key. */
   readonly previous: Revision | undefined;
 }
 
-/** All changes of one revision, in order. Watchers get it whole or not at all. */
+/** All events of one revision, in order. A watcher receives either all of its matching events or none. */
 export interface EventBatch {
   readonly revision: number;
-  /** Undefined where there are too many to be kept or read in one go: they are read from history, in pieces. */
+  /** Undefined if there are too many events to keep in memory. They must then be read from history in chunks. */
   readonly events: readonly Event[] | undefined;
 }
 
-/** The changes that a command has made. */
+/** The events produced by one command. */
 export interface AppliedBatch extends EventBatch {
   readonly eventCount: number;
 }

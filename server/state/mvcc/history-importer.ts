@@ -1,6 +1,6 @@
-// Writes changes that another store made, in their order and with the revisions that they had there. What comes out is what
-// this store would have if it had made them and had compacted as the other one did: of a key whose beginning is gone, the
-// first change that is left says how old it is.
+// Imports events from a snapshot, in order and with their original revisions. The result is the same as if this store
+// had applied and compacted them itself. If a key's earlier events were compacted, its create revision and version come
+// from the first remaining one.
 import type { LeaseStore } from "../lease/lease-store.ts";
 import { historyKeyOf, type KeyLocation } from "./key-space.ts";
 import { deletedKeyValue, type KeyValue } from "./key-value.ts";
@@ -19,13 +19,13 @@ export class HistoryImporter {
   readonly #mvcc: MvccStore;
   readonly #leases: LeaseStore;
 
-  /** @param mvcc A store without keys, whose position is to be set when all changes are in. */
+  /** @param mvcc An empty store. The caller sets its position after the import. */
   constructor(mvcc: MvccStore, leases: LeaseStore) {
     this.#mvcc = mvcc;
     this.#leases = leases;
   }
 
-  /** @param keyValue The version as it was then. Its revision is `revision.main`. */
+  /** @param keyValue The version that was written. Its mod revision must equal `revision.main`. */
   put(revision: Revision, keyValue: KeyValue): void {
     const { backend, keySpace } = this.#mvcc;
     const previous = this.#mvcc.stored(keyValue.key);
@@ -40,7 +40,8 @@ export class HistoryImporter {
     this.#addEvent("put", revision, keyValue, previous);
     if (previous?.lease === keyValue.lease) return;
     this.#detach(previous);
-    // Also where there is no such lease: a key says for good which one it had.
+    // Attach the key even if the lease does not exist: the version keeps its lease ID, and the index must agree with
+    // it.
     if (keyValue.lease !== 0n) this.#leases.attach(keyValue.lease, keyValue.key);
   }
 
@@ -60,7 +61,7 @@ export class HistoryImporter {
     if (previous !== undefined && previous.lease !== 0n) this.#leases.detach(previous.lease, previous.key);
   }
 
-  /** What a transaction itself wrote and overwrote was current at no revision. */
+  /** Moves a version to history, unless the same transaction wrote it: then it was never visible at any revision. */
   #supersede(location: KeyLocation, version: KeyVersion, main: number): void {
     if (version.modRevision === main) return;
     const space = this.#mvcc.backend.insertSpace(location.historyTable, historyKeyOf(location, main), versionRowBytes);

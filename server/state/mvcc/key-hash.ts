@@ -1,13 +1,13 @@
-// The hash of all keys and their history that etcd calls HashKV: equal on members that hold the same, whatever each has
-// swept, and equal to etcd's for the same changes. It is a CRC-32C over "key" and, oldest change first, the rows that etcd
-// would have in its bucket of that name:
+// Implements etcd's HashKV. The hash does not depend on the progress of physical compaction, and equals etcd's for the
+// same history. It is a CRC-32C of the string "key" followed by the rows that etcd would have in its `key` bucket,
+// oldest first:
 //
-//   put      main revision 8, "_", sub revision 8      KeyValue
-//   delete   the same and "t"                          KeyValue with nothing but the key
+//     put      main revision 8, "_", sub revision 8      KeyValue
+//     delete   the same, followed by "t"                 KeyValue with only the key
 //
-// What compaction makes of them is etcd's rule, its odd corners included: of the changes up to the compact revision C only
-// the versions count that are valid at the revision R which is hashed. If no key is left at R, those count that were valid
-// at C. Deletes up to C never do.
+// Compaction is treated as in etcd, including its edge cases. Of the events up to the compact revision C, only the
+// versions that are live at the hashed revision R are included. If no key exists at R, the versions that were live at C
+// are included instead. Deletes up to C are never included.
 import { crc32c } from "../../lib/crc32c.ts";
 import { putUint32, putUint48 } from "../../lib/wire-put.ts";
 import { CorruptRecordError } from "../errors.ts";
@@ -16,13 +16,15 @@ import type { MvccStore } from "./mvcc-store.ts";
 import { decodeEventRow, keyOfKeyValue } from "./record.ts";
 import { eventKeyOf, revisionOfEventKey } from "./revision.ts";
 
-/** What is hashed. */
+/** The revisions that a hash covers. */
 export interface HashPoint {
-  /** Changes up to this revision, the last one included. There are none up to 0 and below. */
+  /** The last revision to include. If <= 0, no events are included. */
   readonly revision: number;
-  /** The compact revision that the hash speaks of; -1 for none. */
+  /** The compact revision to assume, or -1 for none. */
   readonly compactRevision: number;
-  /** It is the sum of a compaction to `revision`. etcd then lets nothing of before count because no key is left. */
+  /**
+   * Whether this is the hash of a compaction to `revision`. etcd's special case for an empty store does not apply then.
+   */
   readonly isOfCompaction: boolean;
 }
 
@@ -32,9 +34,9 @@ const putKeyBytes = 17;
 const deleteMark = 0x74;
 
 /**
- * Hashes the store, in steps. The caller holds the compact revision, and sees to it that no change up to `revision` is
- * still being made.
- * @throws CorruptRecordError when a row is not what was written, or is missing.
+ * Hashes the store incrementally. The caller must pin the compact revision, and ensure that all revisions up to
+ * `point.revision` are completely applied.
+ * @throws CorruptRecordError if a row is corrupt or missing.
  */
 export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget): Steps<number> {
   const { revision, compactRevision } = point;
@@ -67,7 +69,7 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
         hash = crc32c(keyValue, 0, kind === "put" ? keyValue.length : keyFieldBytes(keyValue), hash);
       }
       if (!budget.spend(1, value.length)) continue;
-      // Rows must not change while they are walked: the walk begins anew behind this one.
+      // A scan cannot stay open across writes, so start a new one after yielding.
       from = `${eventKey}\0`;
       isOver = false;
       break;
@@ -78,7 +80,7 @@ export function* hashKeys(store: MvccStore, point: HashPoint, budget: WorkBudget
   return hash;
 }
 
-/** The revision whose versions count of what was compacted. */
+/** Returns the revision that determines which compacted versions are included in the hash. */
 function* revisionThatKeeps(store: MvccStore, point: HashPoint, budget: WorkBudget): Steps<number> {
   const { revision, compactRevision, isOfCompaction } = point;
   if (isOfCompaction || compactRevision <= 0 || revision === compactRevision) return revision;
@@ -87,13 +89,13 @@ function* revisionThatKeeps(store: MvccStore, point: HashPoint, budget: WorkBudg
   return scan.count > 0 ? revision : compactRevision;
 }
 
-/** Above the compact revision each revision has a change; the first one ever is 2. */
+/** Checks for missing revisions: each one above the compact revision has an event, starting at revision 2. */
 function checkNext(last: number, next: number): void {
   const due = Math.max(last, 1) + 1;
   if (next > due) throw new CorruptRecordError("events", eventKeyOf(due, 0));
 }
 
-/** Length of a KeyValue's first field, the key. */
+/** Returns the encoded size of the first field of a KeyValue, which is the key. */
 function keyFieldBytes(keyValue: Uint8Array): number {
   let at = 1;
   let length = 0;

@@ -1,15 +1,16 @@
-// Lets keys of any length live, in byte order, in tables whose own keys are short.
+// Stores keys of any length, in byte order, despite the storage engine's limit on key size.
 //
-// A key of up to 900 bytes is its own table key. Of a longer one, each leading piece of 900 bytes is given a number
-// ("prefix"), and the key becomes that number and the rest. Pieces nest: prefix 7 may stand for prefix 3 plus 900
-// bytes more. Numbers are a matter of this member's tables alone; nothing replicated or shown depends on them.
+// A key of up to 900 bytes is used directly as the table key. In a longer key, each leading 900-byte segment is
+// assigned a prefix ID, and the table key is the last ID followed by the rest of the key. Prefixes nest: prefix 7 may
+// stand for prefix 3 plus another segment. IDs are local to the member; neither replicated behavior nor responses
+// depend on them.
 //
 //     "a" x 1000          ->  prefix 1 = (0, "a" x 900);  key = 1 + "a" x 100
 //     "a" x 2000          ->  prefix 2 = (1, "a" x 900);  key = 2 + "a" x 200
 //
-// Order within a prefix: a rest r of at most 900 bytes sorts before every key that continues r, and a continuation is
-// exactly 900 bytes long; so a walk takes the rests up to a continuation, then what the continuation holds, then goes
-// on. `spans` yields those stretches. Without long keys there is one stretch, the whole range.
+// Within a prefix, a rest of at most 900 bytes sorts before every longer key that starts with it. A scan therefore
+// reads the rests up to the next child prefix, descends into that child, and continues. `spans` yields these contiguous
+// ranges of table keys. Without long keys there is a single span.
 import {
   type ByteString,
   byteStringFrom,
@@ -23,28 +24,30 @@ import type { TableName } from "../../storage/tables.ts";
 import { CorruptRecordError } from "../errors.ts";
 import { escapeKey, unescapeKey } from "./key-escape.ts";
 
-/** Bytes of a key that a table key holds at most. Twice this, for escapes, and the rest must fit a table key. */
+/**
+ * Maximum bytes of a user key in one table key. Escaping may double this, and the result must fit the engine's limit.
+ */
 export const segmentBytes = 900;
 
 const noPrefix = 0;
 
-/** Where a key's rows are. */
+/** The tables and table key for a user key. */
 export interface KeyLocation {
   readonly currentTable: TableName;
   readonly currentKey: ByteString;
   readonly historyTable: TableName;
-  /** 0 for keys that are their own table key. */
+  /** The prefix ID; 0 for a short key. */
   readonly prefix: number;
   readonly rest: ByteString;
 }
 
-/** Table key of the version that was valid until `supersededAt`. */
+/** Returns the history table key of the version that was superseded at revision `supersededAt`. */
 export function historyKeyOf(location: KeyLocation, supersededAt: number): ByteString {
   const number = location.prefix === noPrefix ? "" : uint48ToByteString(location.prefix);
   return number + escapeKey(location.rest) + uint48ToByteString(supersededAt);
 }
 
-/** A stretch of table keys without a continuation in between. */
+/** A contiguous range of table keys that is not interrupted by a child prefix. */
 export interface KeySpan {
   readonly currentTable: TableName;
   readonly historyTable: TableName;
@@ -52,19 +55,19 @@ export interface KeySpan {
   readonly currentTo: ByteString | undefined;
   readonly historyFrom: ByteString;
   readonly historyTo: ByteString | undefined;
-  /** Where the escaped key begins in a table key of the history. */
+  /** Offset of the escaped user key within a history table key. */
   readonly historyKeyStart: number;
-  /** The user key that a row of the current table belongs to. */
+  /** Returns the user key for a key of the current table. */
   keyOfCurrent(tableKey: ByteString): ByteString;
-  /** The user key that a row of the history table belongs to. */
+  /** Returns the user key for a key of the history table. */
   keyOfHistory(tableKey: ByteString): ByteString;
-  /** The part of this stretch from `key` on, which lies in it. */
+  /** Returns the remainder of this span, starting at `key`, which must be inside it. */
   startingAt(key: ByteString): KeySpan;
 }
 
 export class KeySpace {
   readonly #backend: Backend;
-  /** While false there are no long keys and no look-up is spent on them. */
+  /** False if there are no long keys, in which case prefix lookups are skipped. */
   #hasPrefixes = false;
   #lastPrefix = noPrefix;
 
@@ -73,17 +76,17 @@ export class KeySpace {
     this.reload();
   }
 
-  /** Takes up what the tables hold: at the start, and when a snapshot has replaced them. */
+  /** Loads the state from the tables. Called at startup and after a snapshot is installed. */
   reload(): void {
     this.#lastPrefix = noPrefix;
-    // Numbers are given in ascending order and may be given again once free, so the highest one decides.
+    // IDs are assigned in ascending order and may be reused once released, so continue after the highest one in use.
     for (const { key } of this.#backend.scan("prefixParents", "", undefined)) {
       this.#lastPrefix = Math.max(this.#lastPrefix, uint48FromByteString(key, 0));
     }
     this.#hasPrefixes = this.#lastPrefix !== noPrefix;
   }
 
-  /** Where the rows of `key` are; undefined when no row can exist. */
+  /** Returns the location of `key`, or undefined if its prefix is unknown, which means that it has no rows. */
   find(key: ByteString): KeyLocation | undefined {
     if (key.length <= segmentBytes) return shortLocation(key);
     if (!this.#hasPrefixes) return undefined;
@@ -98,7 +101,7 @@ export class KeySpace {
     return longLocation(prefix, key.slice(at));
   }
 
-  /** Where the rows of `key` are or will be. Gives its leading pieces numbers when they have none. */
+  /** Returns the location of `key`, assigning prefix IDs as needed. */
   findOrCreate(key: ByteString): KeyLocation {
     if (key.length <= segmentBytes) return shortLocation(key);
     let prefix = noPrefix;
@@ -120,7 +123,7 @@ export class KeySpace {
     return this.#lastPrefix;
   }
 
-  /** Gives a prefix up once nothing is left under it. To be called after rows under it were removed. */
+  /** Releases a prefix and its ancestors if no rows use them. Call this after removing rows under the prefix. */
   releaseIfUnused(prefix: number): void {
     let unused = prefix;
     while (unused !== noPrefix && !this.#isUsed(unused)) {
@@ -141,7 +144,7 @@ export class KeySpace {
     return tables.some((table) => this.#backend.first(table, from, to) !== undefined);
   }
 
-  /** The bytes that a prefix stands for. */
+  /** Returns the key bytes that a prefix ID stands for. */
   expand(prefix: number): ByteString {
     const segments: ByteString[] = [];
     let current = prefix;
@@ -156,7 +159,7 @@ export class KeySpace {
     return segments.reverse().join("");
   }
 
-  /** The stretches that together hold the keys in [from, to), in order; no `to` means to the end. */
+  /** Yields the spans that cover [from, to), in key order. An undefined `to` is unbounded. */
   *spans(from: ByteString, to: ByteString | undefined): IterableIterator<KeySpan> {
     if (this.#hasPrefixes) yield* spansUnder(this.#backend, noPrefix, "", from, to);
     else yield shortSpan(clamp(from), to === undefined ? undefined : clamp(to));
@@ -183,7 +186,7 @@ function longLocation(prefix: number, rest: ByteString): KeyLocation {
   };
 }
 
-// Rows of both tables: what the key stands for, crc 4 over both.
+// Row format of `prefixes` and `prefixParents`: the mapped value, followed by a CRC-32 of key and value.
 
 function encodePrefixRow(tableKey: ByteString, meaning: ByteString): Uint8Array {
   const row = Buffer.allocUnsafe(meaning.length + 4);
@@ -201,7 +204,7 @@ function decodePrefixRow(table: TableName, tableKey: ByteString, bytes: Uint8Arr
   return meaning;
 }
 
-/** @throws CorruptRecordError when a row of either table is not what was written under its key. */
+/** @throws CorruptRecordError if the row's checksum does not match. */
 export function checkPrefixRow(table: "prefixes" | "prefixParents", tableKey: ByteString, bytes: Uint8Array): void {
   decodePrefixRow(table, tableKey, bytes);
 }
@@ -210,7 +213,7 @@ function readPrefixNumber(tableKey: ByteString, row: Uint8Array): number {
   return uint48FromByteString(decodePrefixRow("prefixes", tableKey, row), 0);
 }
 
-/** A bound longer than any rest, as the bound that parts the rests in the same place. */
+/** Shortens a range bound that exceeds the segment size to one that selects the same table keys. */
 export function clamp(bound: ByteString): ByteString {
   return bound.length > segmentBytes ? `${bound.slice(0, segmentBytes)}\0` : bound;
 }
@@ -247,7 +250,7 @@ function longSpan(prefix: number, base: ByteString, from: ByteString, to: ByteSt
   };
 }
 
-/** Spans under one prefix. `base` is what the prefix stands for; `from` and `to` are relative to it. */
+/** Yields the spans under one prefix. `base` is the expanded prefix; `from` and `to` are relative to it. */
 function* spansUnder(
   reader: TableReader,
   prefix: number,
@@ -261,7 +264,7 @@ function* spansUnder(
   const end = uint48ToByteString(prefix + 1);
   let lower = clamp(from);
   let seekFrom = number + from.slice(0, segmentBytes);
-  // Each continuation is looked up anew: the store may change between two spans.
+  // Seek each child prefix separately, because the store may change between two spans.
   for (;;) {
     const continuation = reader.first("prefixes", seekFrom, end);
     if (continuation === undefined) break;

@@ -1,20 +1,22 @@
-// The key-values of an answer as they are sent: fields of the message, one behind the other in a few large pieces of
-// memory. With an object for each key, which outlives several young collections, a hundred thousand keys would cost
-// the garbage collector more time than reading them, and all of it at once.
+// Accumulates the KeyValues of a response as encoded protobuf fields in a few large buffers. One object per key would
+// survive several young-generation collections, and for 100,000 keys the resulting GC pause would exceed the time to
+// read them.
 import { type ByteString, writeByteString } from "../../lib/byte-string.ts";
 import { putVarint, varintLength } from "../../lib/wire-put.ts";
 import type { RowSpan } from "../../storage/backend.ts";
 import type { WorkBudget } from "../work-budget.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";
 
-/** Small answers take little; each block is larger than the one before, up to the most. */
+/** Block sizes grow geometrically up to `max`, so that small responses allocate little. */
 const blockBytes = { first: 2 * 1024, growth: 4, max: 1024 * 1024 } as const;
-/** What is larger than this and does not fit gets a block of its size, so that none stays mostly empty. */
+/** A larger field that does not fit the current block gets an exactly sized one, which avoids mostly empty blocks. */
 const ownBlockBytesMin = 64 * 1024;
 
 const noBytes = Buffer.alloc(0);
 
-/** mvccpb.KeyValue each, in wire form. What is few comes as an array of views, what may be many as blocks. */
+/**
+ * A list of encoded mvccpb.KeyValue messages: an array of views for small results, blocks for potentially large ones.
+ */
 export type KeyValueList = readonly Uint8Array[] | KeyValueBlocks;
 
 export class KeyValueBlocks implements Iterable<Uint8Array> {
@@ -22,56 +24,56 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   readonly #meter: Pick<WorkBudget, "retain"> | undefined;
   readonly #chunks: Uint8Array[] = [];
   #block = noBytes;
-  /** What was written to the block and is no piece yet. */
+  /** [#start, #end) is the part of the current block that has not been added to `#chunks` yet. */
   #start = 0;
   #end = 0;
   #length = 0;
   #sizeBytes = 0;
 
   /**
-   * @param field Number of the field that the key-values are in the answer's message, below 16.
-   * @param meter Counts the memory that is allocated.
+   * @param field The field number of the KeyValues in the response message. Must be below 16.
+   * @param meter Accounts for allocated memory.
    */
   constructor(field: number, meter?: Pick<WorkBudget, "retain">) {
     this.#meter = meter;
     this.#tag = field * 8 + 2;
   }
 
-  /** Key-values so far. */
+  /** The number of KeyValues. */
   get length(): number {
     return this.#length;
   }
 
-  /** Bytes of the fields so far. */
+  /** The encoded size of all fields, in bytes. */
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
 
-  /** Adds a copy of a KeyValue in wire form. */
+  /** Appends a copy of an encoded KeyValue. */
   add({ bytes, at, length }: RowSpan): void {
     const target = this.#reserve(length);
     this.#block.set(bytes.subarray(at, at + length), target);
   }
 
-  /** Adds a key alone, for answers that name keys only. */
+  /** Appends a bare key, for responses with a repeated bytes field. */
   addKey(key: ByteString): void {
     const target = this.#reserve(key.length);
     writeByteString(this.#block, key, target);
   }
 
-  /** Adds one that has to be put into wire form. */
+  /** Encodes and appends a KeyValue. */
   encode(keyValue: KeyValue): void {
     const at = this.#reserve(keyValueLength(keyValue));
     putKeyValue(this.#block, at, keyValue);
   }
 
-  /** The fields in order. Not to be changed, and complete only once nothing is added any more. */
+  /** The encoded fields, in order. The caller must not modify them. */
   get chunks(): readonly Uint8Array[] {
     this.#endChunk();
     return this.#chunks;
   }
 
-  /** Views of the key-values. */
+  /** Yields a view of each encoded KeyValue. */
   *[Symbol.iterator](): IterableIterator<Uint8Array> {
     for (const chunk of this.chunks) {
       for (let at = 0; at < chunk.length; ) {
@@ -90,7 +92,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
     }
   }
 
-  /** Writes what comes before a KeyValue of `length` bytes, and returns where in the block it goes. */
+  /** Writes the tag and length of a field, and returns the offset of its `length` bytes in the current block. */
   #reserve(length: number): number {
     const fieldBytes = 1 + varintLength(length) + length;
     if (this.#end + fieldBytes > this.#block.length) this.#nextBlock(fieldBytes);
@@ -119,7 +121,7 @@ export class KeyValueBlocks implements Iterable<Uint8Array> {
   }
 }
 
-/** Bytes that key-values take. */
+/** Returns the encoded size of a list, in bytes. */
 export function sizeBytesOf(keyValues: KeyValueList): number {
   if (keyValues instanceof KeyValueBlocks) return keyValues.sizeBytes;
   return keyValues.reduce((sum, keyValue) => sum + keyValue.length, 0);

@@ -1,6 +1,6 @@
-// A key's version as clients get it: mvccpb.KeyValue in wire form. It is stored that way, so that a range copies bytes
-// from the store into its answer and nothing is decoded. Fields are written in ascending order and zeros left out,
-// the canonical form, so equal versions have equal bytes on every member.
+// Encodes mvccpb.KeyValue. Versions are stored in this format, so that a range copies them into the response without
+// decoding. The encoding is canonical (ascending field order, zero values omitted), so every member produces the same
+// bytes.
 import { type ByteString, byteStringFrom, writeByteString } from "../../lib/byte-string.ts";
 import { putBytes, putVarint, putVarint64, varint64Length, varintLength } from "../../lib/wire-put.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
@@ -8,17 +8,17 @@ import type { RowSpan } from "../../storage/backend.ts";
 
 export interface KeyValue {
   readonly key: ByteString;
-  /** 0 in the event of a delete. */
+  /** 0 in a delete event. */
   readonly createRevision: number;
   readonly modRevision: number;
-  /** 1 for the first put of a key's life; 0 in the event of a delete. */
+  /** 1 when the key is created, incremented by each put; 0 in a delete event. */
   readonly version: number;
   readonly value: Uint8Array;
-  /** 0n for none. */
+  /** The lease ID, or 0n. */
   readonly lease: bigint;
 }
 
-/** Bytes of the wire form. */
+/** Returns the encoded size in bytes. */
 export function keyValueLength({ key, value, createRevision, modRevision, version, lease }: KeyValue): number {
   let length = 1 + varintLength(key.length) + key.length;
   if (createRevision !== 0) length += 1 + varintLength(createRevision);
@@ -29,7 +29,7 @@ export function keyValueLength({ key, value, createRevision, modRevision, versio
   return length;
 }
 
-/** Writes the wire form at `at`, where there is room for it, and returns where it ends. */
+/** Encodes `keyValue` at offset `at` and returns the end offset. `target` must be large enough. */
 export function putKeyValue(target: Uint8Array, at: number, keyValue: KeyValue): number {
   const { key, value, createRevision, modRevision, version, lease } = keyValue;
   let end = at;
@@ -66,12 +66,12 @@ export function encodeKeyValue(keyValue: KeyValue): Buffer {
 
 const noValue = new Uint8Array(0);
 
-/** What the event of a delete carries: the key and when it went. */
+/** Returns the KeyValue of a delete event, which has only a key and a mod revision. */
 export function deletedKeyValue(key: ByteString, modRevision: number): KeyValue {
   return { key, createRevision: 0, modRevision, version: 0, value: noValue, lease: 0n };
 }
 
-/** Where the value lies in a KeyValue in wire form. */
+/** Locates the value within an encoded KeyValue. */
 export function valueWithin({ bytes, at, length }: RowSpan): RowSpan {
   const reader = new WireReader(bytes, at, at + length);
   while (reader.hasMore) {

@@ -1,16 +1,16 @@
-// The multi-version key-value store: which versions of which keys exist at which revision. Reads at any revision that
-// was not compacted, one write transaction at a time, history for watchers. It knows nothing of leases, limits,
-// requests or the log; commands become calls to it in apply-kv.ts and apply-txn.ts.
+// The MVCC key-value store. It supports reads at any uncompacted revision, one write transaction at a time, and event
+// history for watchers. It is independent of leases, limits and Raft; apply-kv.ts and apply-txn.ts translate commands
+// into calls.
 //
-// A put of "k" at revision 7 over a version of revision 4 does this:
+// A put of "k" at revision 7, replacing a version from revision 4, writes three rows:
 //
-//   events   (7,0) := put, previous (4,0), the new KeyValue      the value's only copy
-//   history  k,7   := what `current` said of k                   "valid until 7"
-//   current  k     := mod 7, where its event is, create, version, lease
+//     events   (7,0) := put, previous (4,0), the new KeyValue      the only copy of the value
+//     history  k,7   := the old row of `current`                   "superseded at 7"
+//     current  k     := mod revision 7, sub revision, create revision, version, lease
 //
-// A delete does the same but removes the row of `current`. A read at revision 5 finds in `history` the first version
-// of k superseded after 5. Compaction to 9 walks the events up to 9 and removes what each of them superseded: its
-// work is the garbage, not the store.
+// A delete is the same, except that it removes the row in `current`. A read at revision 5 finds the first version of k
+// in `history` that was superseded after 5. Physical compaction ("sweeping") to revision 9 scans the events up to 9 and
+// removes the versions they superseded, so its cost does not depend on the size of the store.
 import { assert } from "../../lib/assert.ts";
 import { type ByteString, uint48FromByteString } from "../../lib/byte-string.ts";
 import type { Backend, Row, RowSpan } from "../../storage/backend.ts";
@@ -37,20 +37,20 @@ import {
 import { eventKeyOf, initialRevision, type Revision, revisionOfEventKey } from "./revision.ts";
 import { WriteTxn, type WriteTxnHost } from "./write-txn.ts";
 
-// Above every revision that fits a table key.
+// Upper bound for revisions, which take 48 bits in table keys.
 const revisionEnd = 2 ** 48 - 1;
 
 export class MvccStore {
   readonly #backend: Backend;
   readonly #eventsKeptMax: number;
   readonly #keySpace: KeySpace;
-  /** Ranges as they are at {@link tableRevision}. */
+  /** Cached range results, valid at {@link tableRevision}. */
   readonly rangeCache: RangeCache;
   #currentRevision: number;
   #compactRevision: number;
   #sweptRevision: number;
   #sweptSub: number;
-  /** Up to where it is being swept, and the event to go on with; undefined when that begins anew. */
+  /** The target revision of the current sweep, and the event key to resume from (undefined to restart). */
   #sweepTarget = 0;
   #sweepAt: ByteString | undefined;
   readonly #writeTxnHost: WriteTxnHost;
@@ -60,7 +60,7 @@ export class MvccStore {
   readonly #pinned = new PinnedRevisions();
   #generation = 0;
 
-  /** @param eventsKeptMax Events of one revision that are handed out, or read, in one go. */
+  /** @param eventsKeptMax Maximum number of events of one revision that are kept in memory or returned at once. */
   constructor(
     backend: Backend,
     position: MvccPosition = initialMvccPosition,
@@ -88,7 +88,7 @@ export class MvccStore {
     this.#deletionHost = {
       backend,
       keySpace: this.#keySpace,
-      // What goes was taken out of the answers that are kept when the deletion began.
+      // `beginDeletion` has already evicted the affected ranges, so this transaction gets a dummy cache.
       rangeCache: new RangeCache(),
       eventsKeptMax,
       onEnd: () => {
@@ -97,9 +97,9 @@ export class MvccStore {
     };
   }
 
-  /** Takes up tables that a snapshot has replaced. */
+  /** Resets the store after a snapshot has replaced the tables. */
   reload(position: MvccPosition): void {
-    assert(this.isAtCommandBoundary, "a snapshot came in the middle of a write transaction");
+    assert(this.isAtCommandBoundary, "snapshot installed during a write transaction");
     this.#generation++;
     this.#currentRevision = position.currentRevision;
     this.#compactRevision = position.compactRevision;
@@ -110,7 +110,7 @@ export class MvccStore {
     this.rangeCache.clear();
   }
 
-  /** Counts how often a snapshot replaced the tables: a walk begun before cannot go on after. */
+  /** Incremented whenever a snapshot replaces the tables. A scan cannot continue across generations. */
   get generation(): number {
     return this.#generation;
   }
@@ -129,20 +129,20 @@ export class MvccStore {
   }
 
   /**
-   * The revision that the tables show without a look at history: the current one, or that of the open write transaction
-   * once it changed something. A command reads here, since its later operations see the earlier ones; everybody else
-   * reads at the current revision, also while a command is half done.
+   * The revision that the `current` table reflects: that of the open write transaction once it has written, and
+   * otherwise the current revision. A command reads at this revision, so that it sees its own writes. All other readers
+   * use `currentRevision`.
    */
   get tableRevision(): number {
     return this.#writeTxn?.hasChanges === true ? this.#writeTxn.revision : this.#currentRevision;
   }
 
-  /** Whether the tables stand between two commands. Only then may they be flushed. */
+  /** Whether no command is partially applied. The tables may be flushed only then. */
   get isAtCommandBoundary(): boolean {
     return this.#writeTxn === undefined && this.#deletion === undefined;
   }
 
-  /** The last revision whose events are all there: watchers must not read beyond it. */
+  /** The latest revision up to which all events have been written. Watchers must not read past it. */
   get completeRevision(): number {
     return this.#deletion === undefined ? this.#currentRevision : this.#deletion.revision - 1;
   }
@@ -160,7 +160,7 @@ export class MvccStore {
   }
 
   /**
-   * The revision that a read at `revision` means: 0 and less mean the newest one that the reader may see.
+   * Validates the revision of a read. A value <= 0 resolves to `newest`.
    * @throws StateError `future-revision`, `compacted`
    */
   resolveRevision(revision: number, newest = this.#currentRevision): number {
@@ -171,20 +171,20 @@ export class MvccStore {
   }
 
   /**
-   * Keeps what reads at `revision` need, also when it is compacted meanwhile, until the function returned is called. For
-   * reads that are cut into steps: whoever was let in gets its answer. Calling it twice is fine.
+   * Prevents physical compaction from removing the rows needed to read at `revision`, so that an incremental read can
+   * finish even if its revision is compacted meanwhile. Returns an idempotent function that unpins the revision.
    */
   pin(revision: number): () => void {
     return this.#pinned.pin(revision);
   }
 
-  /** The newest version of `key`, as the command sees it that is being applied. */
+  /** Returns the latest version of `key`, as seen by the command that is being applied. */
   current(key: ByteString): KeyVersion | undefined {
     const version = this.stored(key);
     return version !== undefined && this.#deletion?.takes(version) === true ? undefined : version;
   }
 
-  /** The same with what a deletion under way has still to remove. */
+  /** Like {@link current}, but includes keys that an incremental delete has not removed yet. */
   stored(key: ByteString): KeyVersion | undefined {
     const location = this.#keySpace.find(key);
     if (location === undefined) return undefined;
@@ -192,7 +192,7 @@ export class MvccStore {
     return row === undefined ? undefined : decodeVersionAt(key, row);
   }
 
-  /** The version of `key` at a revision that {@link resolveRevision} gave. */
+  /** Returns the version of `key` at a revision validated by {@link resolveRevision}. */
   versionAt(key: ByteString, revision: number): KeyVersion | undefined {
     const current = this.stored(key);
     if (revision === this.tableRevision || (current !== undefined && current.modRevision <= revision)) {
@@ -201,7 +201,7 @@ export class MvccStore {
     }
     const location = this.#keySpace.find(key);
     if (location === undefined) return undefined;
-    // Rows of a key's history are ordered by when they were superseded: the first one after the revision decides.
+    // A key's history is ordered by superseding revision, so the first row after `revision` is the only candidate.
     const row = this.#backend.first(
       location.historyTable,
       historyKeyOf(location, revision + 1),
@@ -210,12 +210,12 @@ export class MvccStore {
     const version =
       row === undefined ? current : decodeVersionRow(key, row.value, uint48FromByteString(row.key, row.key.length - 6));
     if (version === undefined || version.modRevision <= revision) return version;
-    // The oldest version after the revision: if the key existed by then, the one that was valid has been lost.
+    // This version is newer than `revision`. If the key already existed then, its history row is missing.
     if (version.createRevision <= revision) throw new CorruptRecordError(location.historyTable, key);
     return undefined;
   }
 
-  /** A walk over an interval of keys at a revision that {@link resolveRevision} gave. */
+  /** Starts a scan of a key interval at a revision validated by {@link resolveRevision}. */
   scan(range: KeyInterval, revision: number, options: RangeScanOptions): RangeScan {
     const store = this;
     const source = {
@@ -234,12 +234,15 @@ export class MvccStore {
 
   /** See {@link ScanSource.changedAfter}. */
   changedAfter(revision: number, existedAt: number): ReadonlyMap<ByteString, boolean> | undefined {
-    // Half a command is in the tables, and not among the events.
+    // The events are incomplete during a partially applied command, and below the swept revision.
     if (!this.isAtCommandBoundary || revision < this.#sweptRevision) return undefined;
     return changedKeys(this, revision, existedAt);
   }
 
-  /** The first versions of a range as the tables have them, with what a deletion under way has still to remove. */
+  /**
+   * Returns the first `versionsMax` stored versions in a range, including keys that an incremental delete has not
+   * removed yet.
+   */
   storedIn(range: KeyRange, versionsMax: number): readonly KeyVersion[] {
     if (range.kind === "key") {
       const version = this.stored(range.key);
@@ -251,7 +254,7 @@ export class MvccStore {
     return scan.take();
   }
 
-  /** The first `limit` versions (0: all) that a range has at a revision that {@link resolveRevision} gave. */
+  /** Returns the first `limit` versions (0 for all) in a range, at a revision validated by {@link resolveRevision}. */
   *versionsIn(range: KeyRange, revision: number, budget: WorkBudget, limit = 0): Steps<readonly KeyVersion[]> {
     if (range.kind === "key") {
       const version = this.versionAt(range.key, revision);
@@ -263,8 +266,8 @@ export class MvccStore {
   }
 
   /**
-   * mvccpb.KeyValue of a version in wire form.
-   * @throws StateError `compacted` when compaction overtook a read that was cut into steps.
+   * Returns the encoded mvccpb.KeyValue of a version.
+   * @throws StateError `compacted` if the version was compacted during an incremental read.
    */
   keyValueOf(version: KeyVersion): Uint8Array {
     const eventKey = eventKeyOf(version.modRevision, version.sub);
@@ -275,7 +278,7 @@ export class MvccStore {
     return keyValue;
   }
 
-  /** {@link keyValueOf} in its place, where it is good until anything else is asked of the store. */
+  /** Zero-copy variant of {@link keyValueOf}. The result is valid only until the next call to the store. */
   locateKeyValue(version: Pick<KeyVersion, "key" | "modRevision" | "sub">): RowSpan {
     const eventKey = eventKeyOf(version.modRevision, version.sub);
     const row = this.#backend.locate("events", eventKey);
@@ -285,7 +288,7 @@ export class MvccStore {
     return keyValue;
   }
 
-  /** What it means that a version's event is not there. */
+  /** Returns the error for a version whose event is missing: it was either compacted, or the store is corrupt. */
   #missing(version: Pick<KeyVersion, "key" | "modRevision" | "sub">, eventKey: ByteString): Error {
     const { modRevision, sub } = this.current(version.key) ?? { modRevision: 0, sub: 0 };
     const isCurrent = modRevision === version.modRevision && sub === version.sub;
@@ -293,15 +296,14 @@ export class MvccStore {
     return new CorruptRecordError("events", eventKey);
   }
 
-  /** The value of a version. */
   valueOf(version: KeyVersion): Uint8Array {
     return decodeKeyValue(this.keyValueOf(version)).value;
   }
 
   /**
-   * The key as it was before an event's revision, in wire form, for `prev_kv`. Undefined when there was nothing or it
-   * was compacted: a version is gone to readers once the revision before the event is below the compact revision.
-   * @param floor Compaction counts as if it had gone no further; for who holds what is needed.
+   * Returns the encoded `prev_kv` of an event: the key's version before the event's revision. Returns undefined if the
+   * key did not exist, or if the preceding revision is compacted.
+   * @param floor A lower compact revision to assume, for callers that have pinned it.
    */
   previousKeyValueOf(event: Event, eventRevision: number, floor = this.#compactRevision): Uint8Array | undefined {
     if (eventRevision <= Math.min(floor, this.#compactRevision)) return undefined;
@@ -312,32 +314,32 @@ export class MvccStore {
       if (row === undefined) throw new CorruptRecordError("events", eventKey);
       const stored = decodeEventRow(eventKey, row);
       if (previous.main < eventRevision) return stored.keyValue;
-      // Written by the same transaction: what counts is what was there before it.
+      // The previous version was written by the same transaction; follow the chain to the one before it.
       previous = stored.previous;
       if (previous !== undefined || event.kind === "put") continue;
-      // The transaction made what it deletes here, perhaps after it had deleted what was there before.
+      // The transaction created the key that it deletes here, but it may have deleted an older version first.
       const version = this.versionAt(event.key, eventRevision - 1);
       return version === undefined ? undefined : this.keyValueOf(version);
     }
     return undefined;
   }
 
-  /** Begins the one write transaction. It ends by {@link WriteTxn.end}; nothing else may write meanwhile. */
+  /** Begins a write transaction. Only one may be open; end it with {@link WriteTxn.end}. */
   beginWrite(): WriteTxn {
-    assert(this.#writeTxn === undefined, "a write transaction is open already");
+    assert(this.#writeTxn === undefined, "a write transaction is already open");
     this.#writeTxn = new WriteTxn(this.#writeTxnHost, this.#currentRevision + 1);
     return this.#writeTxn;
   }
 
   /**
-   * Begins a deletion of more keys than one turn has time for. For readers it has happened at once: the revision counts
-   * from now on, and they no longer see what it takes. Other transactions may be made before it ends, as long as they
-   * change none of those keys. Until then its events are incomplete, and so is what could be flushed.
-   * @param takes Whether a version of before is among those that go.
-   * @param range Where they all are; undefined where that is not known.
+   * Begins an incremental delete. It takes effect for readers immediately: the current revision advances and the
+   * affected keys are hidden. Other transactions may run before it ends if they do not modify those keys. Until it
+   * ends, its events are incomplete and the tables must not be flushed.
+   * @param takes Whether an existing version is being deleted.
+   * @param range A range that contains all deleted keys, if known.
    */
   beginDeletion(takes: (version: KeyVersion) => boolean, range: KeyRange | undefined): WriteTxn {
-    assert(this.isAtCommandBoundary, "a deletion begins while something else is half done");
+    assert(this.isAtCommandBoundary, "incremental delete started while another command is partially applied");
     this.rangeCache.dropWithin(range);
     this.#currentRevision++;
     const revision = this.#currentRevision;
@@ -346,14 +348,15 @@ export class MvccStore {
   }
 
   /**
-   * Events of the revisions from `fromRevision` on, oldest first, whole revisions only: at least one revision if there
-   * is one, at most `revisionsMax`, and no further one once `bytesMax` is reached. A revision of too many changes comes
-   * alone and without them, see {@link readEventsOf}.
-   * `fromRevision` must not be below the compact revision, unless it is pinned: what lies there is no longer complete.
-   * @throws CorruptRecordError also when a row is missing.
+   * Reads the events of complete revisions from `fromRevision` on, oldest first. Returns at least one revision if there
+   * is one, and stops after `revisionsMax` revisions or once `bytesMax` is reached. A revision with too many events is
+   * returned alone and without them; use {@link readEventsOf} for it.
+   *
+   * `fromRevision` must not be below the compact revision unless it is pinned.
+   * @throws CorruptRecordError if a row is corrupt or missing.
    */
   readEvents(fromRevision: number, revisionsMax: number, bytesMax: number): EventBatch[] {
-    assert(fromRevision >= this.#sweptRevision, `events from ${fromRevision}, compacted at ${this.#compactRevision}`);
+    assert(fromRevision >= this.#sweptRevision, `events requested from revision ${fromRevision}, but the store is compacted to ${this.#compactRevision}`);
     const batches: EventBatch[] = [];
     let events: Event[] = [];
     let main = fromRevision - 1;
@@ -382,8 +385,9 @@ export class MvccStore {
   }
 
   /**
-   * Some events of one revision, from position `fromSub` on, and where to go on; undefined at its end.
-   * @throws CorruptRecordError also when a row is missing.
+   * Reads up to `eventsMax` events of one revision, starting at sub-revision `fromSub`. `nextSub` is where to resume,
+   * or undefined at the end.
+   * @throws CorruptRecordError if a row is corrupt or missing.
    */
   readEventsOf(
     revision: number,
@@ -400,20 +404,20 @@ export class MvccStore {
     return { events, nextSub: undefined };
   }
 
-  /** Above the compact revision no event of a revision is missing. */
+  /** Above the compact revision, sub-revisions are contiguous. A gap means that an event is missing. */
   #checkSub({ main, sub }: Revision, due: number): void {
     if (main > this.#compactRevision && sub !== due) throw new CorruptRecordError("events", eventKeyOf(main, due));
   }
 
-  /** Above the compact revision every revision has its changes; one without has lost them. */
+  /** Above the compact revision, every revision has at least one event. A gap means that events are missing. */
   #checkNextRevision(main: number, next: number): void {
     const due = Math.max(main, this.#compactRevision, initialRevision) + 1;
     if (next > due) throw new CorruptRecordError("events", eventKeyOf(due, 0));
   }
 
   /**
-   * Refuses reads below `revision` from now on. What they needed goes by and by through {@link sweep}.
-   * @throws StateError `compacted` when that was done already, `future-revision`
+   * Compacts logically: reads below `revision` are rejected from now on. {@link sweep} removes the rows later.
+   * @throws StateError `compacted` if `revision` is already compacted, `future-revision`
    */
   compact(revision: number): void {
     if (revision <= this.#compactRevision) throw new StateError("compacted");
@@ -422,15 +426,15 @@ export class MvccStore {
   }
 
   /**
-   * Removes what compaction made unreachable, about `rowsMax` rows at a time. Returns whether nothing is left that can go
-   * now; what open reads hold goes later. To be called between commands only.
-   * A crash between two calls does no harm: the position moves with the rows, in one flush.
+   * Runs one step of physical compaction, covering about `rowsMax` events. Returns true if nothing more can be removed
+   * for now; rows of pinned revisions are left for later. Call it only between commands. A crash between steps is safe,
+   * because the position is flushed atomically with the rows.
    */
   sweep(rowsMax: number): boolean {
-    assert(this.isAtCommandBoundary, "a sweep in the middle of a command");
+    assert(this.isAtCommandBoundary, "physical compaction started while a command is partially applied");
     const target = this.#pinned.oldestUpTo(this.#compactRevision);
     if (this.#sweptRevision >= target) return true;
-    // The deletes of the revision that was the target until now can go.
+    // Restart when the target changes, because the delete events at the previous target can now be removed.
     if (target !== this.#sweepTarget) this.#sweepAt = undefined;
     this.#sweepTarget = target;
     const from = this.#sweepAt ?? eventKeyOf(this.#sweptRevision, 0);
@@ -453,7 +457,7 @@ export class MvccStore {
     return next === undefined;
   }
 
-  /** Whether an event was swept before, be it that it is a delete which had to be left. */
+  /** Whether an earlier sweep has processed this event, even if the event itself was kept. */
   #isSwept({ main, sub }: Revision): boolean {
     return main <= this.#sweptRevision || (main === this.#sweptRevision + 1 && sub < this.#sweptSub);
   }
@@ -463,23 +467,23 @@ export class MvccStore {
     const { main } = revision;
     const { kind, previous, keyValue } = decodeEventRow(eventKey, value);
     if (previous !== undefined && !this.#isSwept(revision)) {
-      // What the same transaction wrote and overwrote was never current, so history has nothing of it.
+      // A version that was overwritten within its own transaction has no history row.
       if (previous.main !== main) this.#sweepHistory(keyOfKeyValue(keyValue), main);
       else if (kind === "delete") this.#releasePrefixOf(keyOfKeyValue(keyValue));
       this.#backend.remove("events", eventKeyOf(previous.main, previous.sub));
     }
-    // A delete at the compact revision itself stays, since watchers may start there.
+    // Keep deletes at the compact revision itself, because a watch may start there.
     if (kind === "delete" && main < target) this.#backend.remove("events", eventKey);
   }
 
   #sweepHistory(key: ByteString, supersededAt: number): void {
     const location = this.#keySpace.find(key);
-    assert(location !== undefined, () => `no table rows for a key that changed at revision ${supersededAt}`);
+    assert(location !== undefined, () => `a long key modified at revision ${supersededAt} has no prefix row`);
     this.#backend.remove(location.historyTable, historyKeyOf(location, supersededAt));
     this.#keySpace.releaseIfUnused(location.prefix);
   }
 
-  /** For a key that came and went in one transaction, and may have left nothing but its prefix. */
+  /** Releases the prefix of a key that was created and deleted in one transaction, and therefore has no history row. */
   #releasePrefixOf(key: ByteString): void {
     const location = this.#keySpace.find(key);
     if (location !== undefined) this.#keySpace.releaseIfUnused(location.prefix);

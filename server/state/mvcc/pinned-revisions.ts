@@ -1,10 +1,10 @@
-// Revisions that somebody is still reading at. Compaction leaves what they need until the last one lets go.
+// Revisions in use by incremental reads and watchers. Physical compaction does not go past the oldest one.
 
 export class PinnedRevisions {
-  /** How many hold each of them. */
+  /** Reference count per revision. */
   readonly #counts = new Map<number, number>();
 
-  /** Holds a revision until the function returned is called. Calling that twice is fine. */
+  /** Pins a revision. Returns an idempotent function that unpins it. */
   pin(revision: number): () => void {
     this.#counts.set(revision, (this.#counts.get(revision) ?? 0) + 1);
     let isPinned = true;
@@ -17,7 +17,7 @@ export class PinnedRevisions {
     };
   }
 
-  /** The oldest of them, or `revision` where that is older. */
+  /** Returns the minimum of `revision` and all pinned revisions. */
   oldestUpTo(revision: number): number {
     let oldest = revision;
     for (const pinned of this.#counts.keys()) oldest = Math.min(oldest, pinned);

@@ -1,14 +1,16 @@
 import { initialRevision } from "./revision.ts";
 
-/** The numbers that say how far the store is. They are kept with the applied index, in one row. */
+/** The revision counters of the MVCC store. They are persisted in the same row as the applied index. */
 export interface MvccPosition {
-  /** Main revision of the last change. */
+  /** The main revision of the latest write. */
   readonly currentRevision: number;
-  /** Reads below it are refused. -1 when nothing was ever compacted, as etcd counts. */
+  /** Reads below this revision are rejected. As in etcd, -1 if the store was never compacted. */
   readonly compactRevision: number;
-  /** Up to here (inclusive) compaction has removed what events superseded. Lags behind compactRevision for a while. */
+  /**
+   * The last revision that physical compaction has finished. It catches up with `compactRevision` in the background.
+   */
   readonly sweptRevision: number;
-  /** Events of the next revision that it has come to, too. */
+  /** The number of events of revision `sweptRevision + 1` that physical compaction has finished. */
   readonly sweptSub: number;
 }
 

@@ -1,9 +1,9 @@
-// Answers to ranges that are asked for again and again, kept current: every write goes through here and patches the
-// ranges it falls into. Service discovery and controllers read the same prefixes over and over; from the tables such
-// an answer costs a look-up and a checksum a key, from here it is there already.
+// A write-through cache of range results at the latest revision. Service discovery and controllers read the same
+// prefixes repeatedly, and a cache hit avoids a lookup and a checksum per key. Every write updates the cached ranges
+// that contain its key.
 //
-// A range is taken in with its second read and dropped when it is too large, when others are read more, or when it is
-// written to without being read. Only answers at the store's newest revision live here.
+// A range is admitted on its second read. It is evicted when it grows too large, when it is the least recently used, or
+// after too many writes without a read.
 import type { ByteString } from "../../lib/byte-string.ts";
 import { IntervalTree } from "../../lib/interval-tree.ts";
 import { lowerBound } from "../../lib/lower-bound.ts";
@@ -12,11 +12,11 @@ import type { KeyValueBlocks } from "./key-value-blocks.ts";
 
 const bytesMaxDefault = 32 * 1024 * 1024;
 const rangesMax = 256;
-/** Ranges that were read once are remembered, as long as their names take no more than this. */
+/** Memory limit for remembering the ranges that were read once. */
 const seenBytesMax = 256 * 1024;
-/** A write into a range costs time, which a read has to earn. */
+/** Updating an entry slows down writes, so it is evicted after this many writes without a read. */
 const writesPerReadMax = 256;
-/** What a key costs beside its bytes: two references, a string and a view of memory. A range's name costs no more. */
+/** Estimated overhead per key: two references, a string and a view. Also used per remembered range. */
 const keyOverheadBytes = 160;
 
 interface Entry {
@@ -25,23 +25,25 @@ interface Entry {
   keys: ByteString[];
   keyValues: Uint8Array[];
   bytes: number;
-  /** The arrays are in somebody's hands and must not change. */
+  /** Whether a reader may still reference the arrays. If so, they are copied before the next update. */
   isHandedOut: boolean;
   writesSinceRead: number;
 }
 
 export class RangeCache {
   readonly #ranges = new IntervalTree<Entry>();
-  /** The least recently read first. */
+  /** Entries in LRU order, least recently read first. */
   readonly #byUse = new Set<Entry>();
-  /** The names of ranges that were read once, the oldest first. */
+  /** Ranges that were read once, oldest first. */
   readonly #seen = new Set<string>();
   #seenBytes = 0;
   #bytes = 0;
   readonly #bytesMax: number;
   readonly #rangeBytesMax: number;
 
-  /** @param bytesMax For all ranges together. Each response counts twice, since its encoded form may be cached too. */
+  /**
+   * @param bytesMax Limit for the whole cache. Each result counts twice, since its encoded response may be cached too.
+   */
   constructor(bytesMax = bytesMaxDefault) {
     this.#bytesMax = bytesMax;
     this.#rangeBytesMax = bytesMax / 4;
@@ -52,7 +54,7 @@ export class RangeCache {
     return sizeBytes * 2 + length * keyOverheadBytes <= this.#rangeBytesMax;
   }
 
-  /** About what is kept here takes. */
+  /** Approximate memory usage in bytes. */
   get bytes(): number {
     return this.#bytes + this.#seenBytes;
   }
@@ -62,8 +64,8 @@ export class RangeCache {
   }
 
   /**
-   * What [from, to) holds now, if that is known: mvccpb.KeyValue each, in wire form and key order. The array never
-   * changes; a write makes a new one.
+   * Returns the cached contents of [from, to) as encoded mvccpb.KeyValue messages in key order, or undefined on a miss.
+   * The returned array is never modified.
    */
   find(from: ByteString, to: ByteString | undefined): readonly Uint8Array[] | undefined {
     if (this.#byUse.size === 0) return undefined;
@@ -76,7 +78,7 @@ export class RangeCache {
     return entry.keyValues;
   }
 
-  /** To be asked after a read from the tables: whether its answer is worth being kept by {@link keep}. */
+  /** Records a cache miss, and returns whether the result should be cached with {@link keep}. */
   isWanted(from: ByteString, to: ByteString | undefined): boolean {
     const name = `${from.length} ${from}${to ?? ""}`;
     if (this.#forget(name)) return true;
@@ -95,7 +97,7 @@ export class RangeCache {
     return true;
   }
 
-  /** Takes in what [from, to) holds now. */
+  /** Caches the current contents of [from, to). */
   keep(from: ByteString, to: ByteString | undefined, keys: ByteString[], keyValues: readonly Uint8Array[]): void {
     const known = this.#ranges.get(from, to);
     if (known !== undefined) this.#drop(known);
@@ -113,7 +115,7 @@ export class RangeCache {
     }
   }
 
-  /** A key has a new version, or none any more. To be called with every change, before the next read. */
+  /** Applies a put, or a delete if `keyValue` is undefined. Must be called for every write, before the next read. */
   onChange(key: ByteString, keyValue: Uint8Array | undefined): void {
     if (this.#byUse.size === 0) return;
     let dropped: Entry[] | undefined;
@@ -131,12 +133,12 @@ export class RangeCache {
     for (const entry of dropped ?? []) this.#drop(entry);
   }
 
-  /** Forgets the answers that share keys with a range; all of them without one. */
+  /** Evicts the entries that overlap `range`, or all entries if it is undefined. */
   dropWithin(range: KeyRange | undefined): void {
     for (const entry of [...this.#byUse]) if (range === undefined || overlaps(entry, range)) this.#drop(entry);
   }
 
-  /** Forgets everything: the tables were replaced. */
+  /** Empties the cache. Called when a snapshot replaces the tables. */
   clear(): void {
     for (const entry of [...this.#byUse]) this.#drop(entry);
     this.#seen.clear();
@@ -155,7 +157,7 @@ function overlaps({ from, to }: Entry, range: KeyRange): boolean {
   return (range.to === undefined || from < range.to) && (to === undefined || range.from < to);
 }
 
-/** A version as the store hands it out may be a small part of a large piece of memory, which must not live on with it. */
+/** Copies a view of a larger buffer, so that the cache does not keep the whole buffer alive. */
 function toOwnMemory(keyValue: Uint8Array): Uint8Array {
   return keyValue.buffer.byteLength <= keyValue.length + keyOverheadBytes ? keyValue : new Uint8Array(keyValue);
 }

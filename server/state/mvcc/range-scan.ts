@@ -1,6 +1,5 @@
-// Walks the versions that a range of keys had at one revision. The walk can be cut into steps, with other commands
-// applied in between: it stays at its revision, first on the table of current versions, and once the store has moved
-// on by merging in the versions that were superseded since.
+// Scans a key range at a fixed revision. The scan can run in steps, with commands applied in between. It reads only the
+// `current` table until the store advances, and then merges in superseded versions from `history`.
 import { type ByteString, uint48FromByteString, uint48ToByteString } from "../../lib/byte-string.ts";
 import type { TableReader } from "../../storage/backend.ts";
 import { CorruptRecordError } from "../errors.ts";
@@ -10,42 +9,42 @@ import { escapedKeyEnd } from "./key-escape.ts";
 import { type KeySpace, type KeySpan, segmentBytes } from "./key-space.ts";
 import { decodeVersionRow, type KeyVersion } from "./record.ts";
 
-/** Keys that are deleted as of a revision, although the tables still have some of them. */
+/** An incremental delete in progress. Its keys are deleted as of `revision`, although some rows still exist. */
 export interface PendingDeletion {
   readonly revision: number;
-  /** Whether a current version is one that goes. */
+  /** Whether a stored version is being deleted. */
   takes(version: KeyVersion): boolean;
 }
 
 export interface ScanSource {
   readonly reader: TableReader;
   readonly keySpace: KeySpace;
-  /** The revision that the tables show without looking at history. */
+  /** The revision that the `current` table reflects. */
   readonly tableRevision: number;
   readonly deletion: PendingDeletion | undefined;
   /**
-   * What changed after `revision`, up to what the tables show: each key, and whether it was there at `existedAt`. `undefined` where
-   * that cannot be told quickly.
+   * Maps each key that changed after `revision` to whether it existed at revision `existedAt`. Returns undefined if
+   * that cannot be determined cheaply.
    */
   changedAfter?(revision: number, existedAt: number): ReadonlyMap<ByteString, boolean> | undefined;
 }
 
-/** With more changes than this a count reads what it counts. */
+/** Above this many changed keys, a count falls back to reading every row. */
 const changesMax = 2_000;
 
 const partRowsMax = 256;
 
 export interface RangeScanOptions {
-  /** Versions to collect at most; 0 for all. */
+  /** Maximum number of versions to collect; 0 for no limit. */
   readonly limit: number;
-  /** Whether to go on to the end of the range just to count it. */
+  /** Whether to count the keys beyond the limit. */
   readonly isCounted: boolean;
 }
 
 export class RangeScan {
   readonly revision: number;
   #versions: KeyVersion[] = [];
-  /** Versions that were collected and taken already. */
+  /** The number of versions already returned by `take`. */
   #takenRows = 0;
   readonly #source: ScanSource;
   readonly #options: RangeScanOptions;
@@ -54,11 +53,10 @@ export class RangeScan {
   #countOnlyRows = 0;
   #rowsSeen = 0;
   #isDone = false;
-  /** Keys that changed since the walk's revision, and whether they were there then. `undefined`: they are too many. */
+  /** Keys that changed since the scan's revision, and whether each existed then. Undefined if there are too many. */
   #changes: Map<ByteString, boolean> | undefined = new Map();
   #changesUntil: number;
 
-  /** `range` is an interval; a single key needs no walk. */
   constructor(source: ScanSource, range: KeyInterval, revision: number, options: RangeScanOptions) {
     this.#source = source;
     this.#options = options;
@@ -73,7 +71,7 @@ export class RangeScan {
     return this.#isDone;
   }
 
-  /** Keys in the range, once done and if counting was asked for; else the number collected. */
+  /** The number of keys found so far. For a finished scan with `isCounted`, the total number in the range. */
   get count(): number {
     return this.#collectedRows + this.#countOnlyRows;
   }
@@ -82,12 +80,12 @@ export class RangeScan {
     return this.#takenRows + this.#versions.length;
   }
 
-  /** Versions collected and not taken yet. */
+  /** Versions that were collected but not yet returned by {@link take}. */
   get versions(): readonly KeyVersion[] {
     return this.#versions;
   }
 
-  /** Takes what was collected. */
+  /** Returns and clears the collected versions. */
   take(): KeyVersion[] {
     const taken = this.#versions;
     this.#versions = [];
@@ -95,7 +93,7 @@ export class RangeScan {
     return taken;
   }
 
-  /** Takes the versions that come next, some at a time, so that never many are in memory; undefined at the end. */
+  /** Returns the next batch of versions, or undefined at the end. Batches are small, which bounds memory use. */
   *part(budget: WorkBudget): Steps<KeyVersion[] | undefined> {
     while (this.#versions.length === 0) {
       if (this.#isDone) return undefined;
@@ -106,7 +104,7 @@ export class RangeScan {
     return this.take();
   }
 
-  /** The whole walk. */
+  /** Runs the scan to completion. */
   *walk(budget: WorkBudget): Steps<void> {
     while (!this.#isDone) {
       const before = this.#rowsSeen;
@@ -115,7 +113,7 @@ export class RangeScan {
     }
   }
 
-  /** Looks at about `rowsMax` rows more. Returns whether the walk is over. */
+  /** Scans about `rowsMax` more rows. Returns whether the scan is finished. */
   step(rowsMax: number): boolean {
     let budget = rowsMax;
     while (!this.#isDone && budget > 0) {
@@ -154,7 +152,7 @@ export class RangeScan {
       const key = span.keyOfCurrent(row.key);
       this.#collect(decodeVersionRow(key, row.value));
       rows++;
-      // What is only counted is stepped over natively, but for keys of a deletion under way, which must be told apart.
+      // Once the limit is reached, switch to native counting, unless an incremental delete requires checking each key.
       if (rows < budget && (!this.#isFull() || (this.#source.deletion !== undefined && this.#options.isCounted)))
         continue;
       this.#span = after(span, key);
@@ -165,18 +163,18 @@ export class RangeScan {
   }
 
   #stepCount(span: KeySpan, budget: number): number {
-    // Rows are stepped over natively, some ten times faster than they are read.
+    // Counting rows natively is about ten times faster than reading them.
     const rowsMax = Math.max(1, budget * 10);
     const { rows, next } = this.#source.reader.count(span.currentTable, span.currentFrom, span.currentTo, rowsMax);
     this.#countOnlyRows += rows + this.#difference(span.currentFrom, next ?? span.currentTo);
     if (next === undefined) this.#nextSpan();
-    // The history of what was counted is behind as well: should the store move on, it must not be counted again.
+    // Advance the history bound too, so that counted keys are not counted again if the store advances.
     else this.#span = span.startingAt(span.keyOfCurrent(next));
-    // Removed rows were stepped over, too, and count for nothing.
+    // Charge the full budget, because skipped tombstones took time but are not included in `rows`.
     return next === undefined ? Math.ceil(rows / 10) + 1 : budget;
   }
 
-  /** Takes in what has changed by now. Long keys are not counted so: they lie in a table of their own. */
+  /** Updates `#changes` and returns whether it can be used to correct a native count. Not supported for long keys. */
   #knowsChanges(span: KeySpan): boolean {
     const { tableRevision } = this.#source;
     if (span.currentTable !== "current" || this.#changes === undefined) return false;
@@ -191,7 +189,7 @@ export class RangeScan {
     return true;
   }
 
-  /** What a stretch of the current table has less, or more, than it had at the walk's revision. */
+  /** Returns the correction to add to a count of the `current` table to get the count at the scan's revision. */
   #difference(from: ByteString, to: ByteString | undefined): number {
     let rows = 0;
     for (const [key, existed] of this.#changes ?? []) {
@@ -202,11 +200,12 @@ export class RangeScan {
   }
 
   #stepMerged(span: KeySpan, budget: number): number {
-    // Mostly there is little history, and beginning a walk costs as much as many rows.
+    // History is usually short, so `current` gets the budget that it leaves; opening a cursor costs as much as many
+    // rows.
     const history = collectHistory(this.#source.reader, span, this.revision, Math.max(1, budget >>> 1));
     const currentRowsMax = Math.max(1, budget - history.rowsSeen);
     const current = collectCurrent(this.#source.reader, span, this.revision, currentRowsMax);
-    // What lies behind the nearer of the two ends was seen on one side only; the next step looks again.
+    // Keys past the nearer end were read from only one table. The next step reads them again.
     const decidedTo = smaller(current.decidedTo, history.decidedTo);
     checkSuperseded(current.superseded, history.versions, decidedTo);
     for (const version of mergeByKey(current.versions, history.versions)) {
@@ -224,7 +223,9 @@ function after(span: KeySpan, key: ByteString): KeySpan {
   return span.startingAt(`${key}\0`);
 }
 
-/** Versions found in one of the two tables, and the last key about which it said all it has; undefined at its end. */
+/**
+ * Versions found in one table. `decidedTo` is the last key that was fully read, or undefined at the end of the span.
+ */
 interface Collected {
   readonly versions: readonly KeyVersion[];
   readonly decidedTo: ByteString | undefined;
@@ -232,11 +233,11 @@ interface Collected {
 }
 
 interface CollectedCurrent extends Collected {
-  /** Keys that were there at the revision in an older version, which history must have. */
+  /** Keys that existed at the revision but were modified since. Each must have a version in `history`. */
   readonly superseded: readonly ByteString[];
 }
 
-/** Current versions that were already there at `revision`. */
+/** Collects the current versions that were written at or before `revision`. */
 function collectCurrent(reader: TableReader, span: KeySpan, revision: number, rowsMax: number): CollectedCurrent {
   const versions: KeyVersion[] = [];
   const superseded: ByteString[] = [];
@@ -250,7 +251,7 @@ function collectCurrent(reader: TableReader, span: KeySpan, revision: number, ro
   return { versions, superseded, decidedTo: undefined, rowsSeen };
 }
 
-/** A row that was lost shows itself only here: its key existed at the revision, and no version of then is found. */
+/** Detects a lost history row: the key existed at the revision, but no version was found for it. */
 function checkSuperseded(
   superseded: readonly ByteString[],
   history: readonly KeyVersion[],
@@ -264,10 +265,10 @@ function checkSuperseded(
   }
 }
 
-// A key with more superseded versions than this is left by a new search instead of row by row.
+// After this many history rows of one key, seek instead of continuing row by row.
 const skipRowsMax = 16;
 
-/** Superseded versions that were the current ones at `revision`. */
+/** Collects the superseded versions that were live at `revision`. */
 function collectHistory(reader: TableReader, span: KeySpan, revision: number, rowsMax: number): Collected {
   const versions: KeyVersion[] = [];
   let rowsSeen = 0;
@@ -288,7 +289,7 @@ function collectHistory(reader: TableReader, span: KeySpan, revision: number, ro
       const keyEnd = escapedKeyEnd(row.key, span.historyKeyStart);
       const supersededAt = uint48FromByteString(row.key, keyEnd);
       if (!isDecided && supersededAt > revision) {
-        // A key's rows are ordered by when they were superseded: the first one after the revision decides.
+        // A key's history is ordered by superseding revision, so the first row after `revision` is the only candidate.
         const version = decodeVersionRow(rowKey, row.value, supersededAt);
         if (version.modRevision <= revision) versions.push(version);
         else if (version.createRevision <= revision) throw new CorruptRecordError(span.historyTable, row.key);
@@ -308,7 +309,7 @@ function smaller(a: ByteString | undefined, b: ByteString | undefined): ByteStri
   return a < b ? a : b;
 }
 
-/** Both lists are in key order and share no key: a current version as old as the revision was never superseded. */
+/** Merges two lists in key order. They are disjoint, because a key has only one live version at a revision. */
 function* mergeByKey(a: readonly KeyVersion[], b: readonly KeyVersion[]): IterableIterator<KeyVersion> {
   let i = 0;
   let j = 0;

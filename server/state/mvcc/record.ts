@@ -1,11 +1,11 @@
-// Layout of the rows that hold versions and events. Every row carries a checksum over its key and its bytes: LMDB
-// notices neither a flipped bit nor a page that came back old or from elsewhere, and a wrong answer must not leave.
+// Row formats for versions and events. Every row has a checksum of its key and value, because LMDB detects neither bit
+// flips nor misplaced pages. Sizes are in bytes.
 //
-//   version row (tables current, history):  mod 6, sub 4, create 6, version 6, lease 8, crc 4 (over the user's key, and
-//                                           in history the superseding revision, which the table's key ends with)
-//   event row (table events):               kind 1, previous main 6, previous sub 4, KeyValue in wire form, crc 4 (over
-//                                           the table's key and all before; least significant byte first, so that a
-//                                           row is checked in one go, as it lies)
+//     version row (tables current, history):  mod 6, sub 4, create 6, version 6, lease 8, crc 4
+//     event row (table events):               kind 1, previous main 6, previous sub 4, encoded KeyValue, crc 4
+//
+// The checksum of a version row also covers the user key and, in `history`, the superseding revision. That of an event
+// row also covers the table key, and is little-endian so that the row can be verified in one pass (see `crc32Residue`).
 import { type ByteString, byteStringFrom, uint48ToByteString } from "../../lib/byte-string.ts";
 import { crc32, crc32OfByteString, crc32Residue } from "../../lib/crc32.ts";
 import { readUint32, readUint48 } from "../../lib/wire-get.ts";
@@ -15,24 +15,23 @@ import { CorruptRecordError } from "../errors.ts";
 import { type KeyValue, keyValueLength, putKeyValue } from "./key-value.ts";
 import type { Revision } from "./revision.ts";
 
-/** What is known of a version without reading its value. */
+/** The metadata of a key's version, without its value. */
 export interface KeyVersion {
   readonly key: ByteString;
   readonly modRevision: number;
-  /** Position of the change inside its transaction; with modRevision the key of its event. */
+  /** The sub-revision. Together with `modRevision`, it forms the key of the version's event. */
   readonly sub: number;
   readonly createRevision: number;
   readonly version: number;
   readonly lease: bigint;
 }
 
-/** Bytes of every version row. */
 export const versionRowBytes = 34;
 const versionRowCrcAt = 30;
 
 /**
- * Writes a version row where there is room for it.
- * @param supersededAt Revision until which the version was valid, for history; 0 for the current one.
+ * Encodes a version row into preallocated space.
+ * @param supersededAt The superseding revision for a row of `history`; 0 for a row of `current`.
  */
 export function putVersionRow({ bytes, at }: RowSpace, version: KeyVersion, supersededAt = 0): void {
   putUint48(bytes, at, version.modRevision);
@@ -52,12 +51,12 @@ function versionChecksum(key: ByteString, supersededAt: number, bytes: Buffer, a
   return crc32(bytes, at, at + versionRowCrcAt, seed);
 }
 
-/** @throws CorruptRecordError when the row is not what was written for `key`. */
+/** @throws CorruptRecordError if the row's size or checksum is wrong. */
 export function decodeVersionRow(key: ByteString, row: Uint8Array, supersededAt = 0): KeyVersion {
   return decodeVersionAt(key, { bytes: asBuffer(row), at: 0, length: row.length }, supersededAt);
 }
 
-/** The same for a row that lies among others. */
+/** Like {@link decodeVersionRow}, for a row inside a larger buffer. */
 export function decodeVersionAt(key: ByteString, { bytes, at, length }: RowSpan, supersededAt = 0): KeyVersion {
   if (
     length !== versionRowBytes ||
@@ -78,12 +77,12 @@ export function decodeVersionAt(key: ByteString, { bytes, at, length }: RowSpan,
 
 export type EventKind = "put" | "delete";
 
-/** One change as the `events` table keeps it. */
+/** A decoded row of the `events` table. */
 export interface StoredEvent {
   readonly kind: EventKind;
-  /** The version that this change superseded; undefined when it created the key. */
+  /** The revision of the superseded version; undefined if the event created the key. */
   readonly previous: Revision | undefined;
-  /** mvccpb.KeyValue in wire form. A view of the row. */
+  /** An encoded mvccpb.KeyValue, as a view of the row. */
   readonly keyValue: Uint8Array;
 }
 
@@ -92,13 +91,13 @@ const eventCrcBytes = 4;
 const putByte = 1;
 const deleteByte = 2;
 
-/** Bytes of the event row that holds `keyValue`. */
+/** Returns the size in bytes of the event row for `keyValue`. */
 export function eventRowLength(keyValue: KeyValue): number {
   return eventHeaderBytes + keyValueLength(keyValue) + eventCrcBytes;
 }
 
 /**
- * Writes an event row where there is room for it.
+ * Encodes an event row into preallocated space.
  * @param eventKey The row's key, which the checksum covers.
  */
 export function putEventRow(
@@ -109,7 +108,7 @@ export function putEventRow(
   keyValue: KeyValue,
 ): void {
   bytes[at] = kind === "put" ? putByte : deleteByte;
-  // Main 0 never holds a change, so it can say that there is no previous version.
+  // No event has revision 0, so 0 means that there is no previous version.
   putUint48(bytes, at + 1, previous === undefined ? 0 : previous.main);
   putUint32(bytes, at + 7, previous === undefined ? 0 : previous.sub);
   const end = putKeyValue(bytes, at + eventHeaderBytes, keyValue);
@@ -120,12 +119,12 @@ export function putEventRow(
   bytes[end + 3] = checksum >>> 24;
 }
 
-/** The version or tombstone inside an event row that is known to be good. A view. */
+/** Returns a view of the KeyValue in an event row, without verifying the checksum. */
 export function keyValueOfEventRow(row: Uint8Array, start = 0, end = row.length): Uint8Array {
   return row.subarray(start + eventHeaderBytes, end - eventCrcBytes);
 }
 
-/** @throws CorruptRecordError when the row is not what was written under `eventKey`. */
+/** @throws CorruptRecordError if the row's checksum does not match. */
 export function decodeEventRow(eventKey: ByteString, bytes: Uint8Array): StoredEvent {
   checkEventRow(eventKey, bytes);
   const row = asBuffer(bytes);
@@ -137,13 +136,13 @@ export function decodeEventRow(eventKey: ByteString, bytes: Uint8Array): StoredE
   };
 }
 
-/** The same for readers that want nothing but the KeyValue. */
+/** Verifies an event row and returns a view of its KeyValue. */
 export function keyValueInEventRow(eventKey: ByteString, row: Uint8Array): Uint8Array {
   checkEventRow(eventKey, row);
   return keyValueOfEventRow(row);
 }
 
-/** The same for a row that lies among others. */
+/** Like {@link keyValueInEventRow}, for a row inside a larger buffer. */
 export function locateKeyValue(eventKey: ByteString, { bytes, at, length }: RowSpan): RowSpan {
   checkEventRow(eventKey, bytes, at, at + length);
   return { bytes, at: at + eventHeaderBytes, length: length - eventHeaderBytes - eventCrcBytes };
@@ -156,7 +155,7 @@ function checkEventRow(eventKey: ByteString, bytes: Uint8Array, start = 0, end: 
   if (!isGood) throw new CorruptRecordError("events", eventKey);
 }
 
-/** The key inside a KeyValue in wire form, which is its first field. */
+/** Returns the key of an encoded KeyValue, which is always its first field. */
 export function keyOfKeyValue(keyValue: Uint8Array, start = 0): ByteString {
   let at = start + 1;
   let length = 0;

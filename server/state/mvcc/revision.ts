@@ -1,5 +1,5 @@
-// Where a change stands in the store's history: `main` counts transactions that changed something, `sub` the changes
-// inside one, from 0. Clients see `main` only. A fresh store is at main 1, so the first change is made at 2.
+// A position in the store's history. `main` counts write transactions, and `sub` counts the events within one, from 0.
+// Clients see only `main`. An empty store is at revision 1, so the first write has revision 2.
 import {
   type ByteString,
   uint32FromByteString,
@@ -13,10 +13,10 @@ export interface Revision {
   readonly sub: number;
 }
 
-/** Main revision of a store that was never written to. */
+/** The main revision of an empty store. */
 export const initialRevision = 1;
 
-/** Key of a change in the `events` table. Byte order is the order of the changes. */
+/** Returns the key of an event in the `events` table. These keys sort in revision order. */
 export function eventKeyOf(main: number, sub: number): ByteString {
   return uint48ToByteString(main) + uint32ToByteString(sub);
 }

@@ -1,5 +1,5 @@
-// The changes of one command. They share one main revision and are numbered by sub revision in the order they are
-// made. Every change is visible to reads at once; the store's current revision moves when the transaction ends.
+// The write transaction of one command. Its events share a main revision and get consecutive sub-revisions. Writes go
+// to the tables immediately, but the store's current revision advances only when the transaction ends.
 import { assert } from "../../lib/assert.ts";
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Backend, RowSpace } from "../../storage/backend.ts";
@@ -17,7 +17,7 @@ import {
 } from "./record.ts";
 import { eventKeyOf } from "./revision.ts";
 
-/** A change that was just written. Most are watched by nobody, so the view of its row is made when it is asked for. */
+/** A newly written event. Most events have no watcher, so the view of its KeyValue is created lazily. */
 class WrittenEvent implements Event {
   readonly kind: Event["kind"];
   readonly key: ByteString;
@@ -27,7 +27,7 @@ class WrittenEvent implements Event {
   readonly #end: number;
   #keyValue: Uint8Array | undefined;
 
-  /** @param space Where the row is. */
+  /** @param space The location of the event row. */
   constructor(kind: Event["kind"], key: ByteString, space: RowSpace, rowBytes: number, previous: Event["previous"]) {
     this.kind = kind;
     this.key = key;
@@ -43,20 +43,20 @@ class WrittenEvent implements Event {
   }
 }
 
-/** What a store's write transactions have in common. */
+/** The parts of the store that a write transaction uses. */
 export interface WriteTxnHost {
   readonly backend: Backend;
   readonly keySpace: KeySpace;
-  /** Hears of every change. */
+  /** Updated on every write. */
   readonly rangeCache: RangeCache;
-  /** Of a transaction with more events than this none is kept in memory. */
+  /** If a transaction has more events than this, none of them are kept in memory. */
   readonly eventsKeptMax: number;
-  /** Called once at the end, without a batch when nothing was changed. */
+  /** Called once when the transaction ends. `batch` is undefined if nothing was written. */
   onEnd(batch: EventBatch | undefined): void;
 }
 
 export class WriteTxn {
-  /** Main revision of every change made here. */
+  /** The main revision of all writes in this transaction. */
   readonly revision: number;
   readonly #host: WriteTxnHost;
   #events: Event[] | undefined = [];
@@ -106,7 +106,7 @@ export class WriteTxn {
     });
   }
 
-  /** Keeps what was current for readers of older revisions. What this very transaction wrote was current at none. */
+  /** Moves a version to history, unless this transaction wrote it: then it was never visible at any revision. */
   #supersede(location: KeyLocation, version: KeyVersion): void {
     if (version.modRevision === this.revision) return;
     const historyKey = historyKeyOf(location, this.revision);
@@ -120,7 +120,7 @@ export class WriteTxn {
     const space = this.#host.backend.insertSpace("events", eventKey, rowBytes);
     putEventRow(space, eventKey, kind, previous, keyValue);
     const event = new WrittenEvent(kind, keyValue.key, space, rowBytes, previous);
-    // Most transactions change one key: a list of one is made for it, not one with room for more.
+    // Most transactions write one key. An array literal avoids the spare capacity that `push` allocates.
     if (this.#eventCount++ === 0) this.#events = [event];
     else if (this.#eventCount > this.#host.eventsKeptMax) this.#events = undefined;
     else this.#events?.push(event);
@@ -128,7 +128,7 @@ export class WriteTxn {
       this.#host.rangeCache.onChange(event.key, kind === "put" ? event.keyValue : undefined);
   }
 
-  /** Ends the transaction. Without changes there is no batch and the revision is not used up. */
+  /** Ends the transaction. If nothing was written, returns undefined and does not advance the revision. */
   end(): AppliedBatch | undefined {
     assert(!this.#isEnded, "a write transaction was ended twice");
     this.#isEnded = true;

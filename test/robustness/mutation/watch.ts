@@ -28,7 +28,7 @@ export const watchMutants: readonly Mutant[] = [
     description: "A snapshot makes watchers start again where they had been.",
     file: "server/watch/watch-hub.ts",
     line: "watcher.nextRevision = Math.max(watcher.nextRevision, previous + 1);",
-    broken: "watcher.nextRevision = Math.max(1, told - 5);",
+    broken: "watcher.nextRevision = Math.max(1, previous - 5);",
   },
   {
     name: "watch/future-ignored",
