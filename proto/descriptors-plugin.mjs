@@ -1,5 +1,5 @@
-// A plugin of buf: writes the messages, enums and methods of the .proto files as data, for code that has to know names, numbers and
-// types while it runs.
+// A buf plugin that generates descriptors of all messages, enums and methods, for code that needs field names, numbers
+// and types at run time.
 import { readFileSync, writeSync } from "node:fs";
 import { create, createFileRegistry, fromBinary, ScalarType, toBinary } from "@bufbuild/protobuf";
 import {

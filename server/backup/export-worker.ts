@@ -99,7 +99,8 @@ class SpoolFile {
   read(into: Buffer, offset: number): void {
     for (let done = 0; done < into.length; ) {
       const count = readSync(this.#descriptor, into, done, into.length - done, offset + done);
-      if (count === 0) throw new Error(`failed to read the snapshot spool file: unexpected end of file at byte ${offset + done}`);
+      if (count === 0)
+        throw new Error(`failed to read the snapshot spool file: unexpected end of file at byte ${offset + done}`);
       done += count;
     }
   }

@@ -129,7 +129,11 @@ function importChange(history: HistoryImporter, change: ReturnType<typeof decode
   }
   const { modRevision, createRevision, version } = keyValue;
   if (modRevision !== change.main || createRevision < 1 || createRevision > modRevision || version < 1) {
-    throw corruptRow("key", row, `inconsistent KeyValue: version ${version}, create revision ${createRevision}, mod revision ${modRevision}`);
+    throw corruptRow(
+      "key",
+      row,
+      `inconsistent KeyValue: version ${version}, create revision ${createRevision}, mod revision ${modRevision}`,
+    );
   }
   history.put(change, keyValue);
 }

@@ -139,8 +139,7 @@ function readMeta(file: ReadableFile): Meta {
     if (second?.pageBytes === pageBytes) metas.push(second);
   }
   const meta = metas.sort((a, b) => b.transactionId - a.transactionId)[0];
-  if (meta === undefined)
-    throw new CorruptFileError("not an etcd database: no valid meta page found");
+  if (meta === undefined) throw new CorruptFileError("not an etcd database: no valid meta page found");
   const { pageBytes } = meta;
   if (pageBytes < pageBytesMin || pageBytes > pageBytesMax || !Number.isInteger(Math.log2(pageBytes))) {
     throw new CorruptFileError(`invalid page size ${pageBytes}`);
@@ -175,7 +174,8 @@ function rowAt({ id, bytes, count }: Page, index: number, elementFlags: number):
 }
 
 function bucketIn(name: Buffer, value: Buffer): Bucket {
-  if (value.length < bucketHeaderBytes) throw new CorruptFileError(`bucket ${name.toString("latin1")} has a truncated header`);
+  if (value.length < bucketHeaderBytes)
+    throw new CorruptFileError(`bucket ${name.toString("latin1")} has a truncated header`);
   const root = getUint64(value, 0);
   return root === 0 ? { leaf: Buffer.from(value.subarray(bucketHeaderBytes)) } : { root };
 }

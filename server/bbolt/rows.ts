@@ -50,7 +50,8 @@ export function decodeChangeKey(key: Buffer): ChangeKey {
     throw new CorruptFileError(`bucket key: invalid revision key ${key.toString("hex", 0, 32)}`);
   }
   const [main, sub] = [getUint64(key, 0), getUint64(key, 9)];
-  if (main > revisionMax || sub > 0xffff_ffff) throw new CorruptFileError(`bucket key: revision ${main}.${sub} is out of range`);
+  if (main > revisionMax || sub > 0xffff_ffff)
+    throw new CorruptFileError(`bucket key: revision ${main}.${sub} is out of range`);
   return { main, sub, isDelete };
 }
 
@@ -73,7 +74,8 @@ export function encodeNumber(value: number): Buffer {
 /** @throws CorruptFileError */
 export function decodeNumber(value: Buffer): number {
   const number = value.length === 8 ? getUint64(value, 0) : Number.NaN;
-  if (!Number.isSafeInteger(number)) throw new CorruptFileError(`invalid 64-bit integer ${value.toString("hex", 0, 32)}`);
+  if (!Number.isSafeInteger(number))
+    throw new CorruptFileError(`invalid 64-bit integer ${value.toString("hex", 0, 32)}`);
   return number;
 }
 

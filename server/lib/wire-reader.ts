@@ -98,7 +98,9 @@ export class WireReader {
   readLength(): number {
     const length = this.readUint32();
     if (length > this.#end - this.position) {
-      throw new WireError(`field of ${length} bytes at byte ${this.position} exceeds the message, which ends at byte ${this.#end}`);
+      throw new WireError(
+        `field of ${length} bytes at byte ${this.position} exceeds the message, which ends at byte ${this.#end}`,
+      );
     }
     return length;
   }

@@ -231,8 +231,14 @@ export class StateMachine {
     maxResponseBytes = Number.POSITIVE_INFINITY,
   ): ApplyOutcome | ApplyProgress {
     assert(this.#running === undefined, () => `cannot apply entry ${index}: the previous entry is partially applied`);
-    assert(index === this.#appliedIndex + 1, () => `cannot apply entry ${index}: the applied index is ${this.#appliedIndex}`);
-    assert(term >= this.#appliedTerm, () => `cannot apply entry ${index} of term ${term}: the applied term is ${this.#appliedTerm}`);
+    assert(
+      index === this.#appliedIndex + 1,
+      () => `cannot apply entry ${index}: the applied index is ${this.#appliedIndex}`,
+    );
+    assert(
+      term >= this.#appliedTerm,
+      () => `cannot apply entry ${index} of term ${term}: the applied term is ${this.#appliedTerm}`,
+    );
     if (command !== undefined && this.#deletion !== undefined) {
       this.#deletion.isAwaited ||=
         (this.auth.isEnabled && dependsOnLeaseKeys(command)) ||

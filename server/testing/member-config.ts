@@ -5,7 +5,17 @@ import { maintenanceIntervals } from "../replica/maintenance/maintenance-interva
 import { defaultKeepalive } from "../transport/http2/keepalive.ts";
 import { defaultLimits } from "../transport/limits.ts";
 
-/** What a test may set otherwise: limits that its program is to run into, and times. */
+/**
+ * Server settings that a test can override, for example to hit a limit quickly. All are optional.
+ *
+ * - `apiVersion`: the etcd version that the server reports. Default: `"3.6.0"`.
+ * - `authTokenTtlMs`: how long an auth token stays valid after its last use. Default: 300,000 (5 minutes).
+ * - `autoCompaction`: `{ mode: "periodic", retentionMs }` or `{ mode: "revision", retentionRevisions }`. Default: off.
+ * - `quotaBytes`: the storage quota, above which the NOSPACE alarm is raised; 0 for none. Default: 2 GiB.
+ * - `maxRequestBytes`: the maximum size of a request. Default: 1.5 MiB.
+ * - `maxTxnOps`: the maximum number of comparisons, or of operations in one branch, of a txn. Default: 128.
+ * - `watchProgressIntervalMs`: the interval of watch progress notifications. Default: 600,000 (10 minutes).
+ */
 export type TestSettings = Partial<
   Pick<
     MemberConfig,

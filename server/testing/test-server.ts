@@ -138,7 +138,9 @@ export class TestServer implements AsyncDisposable {
     );
     if (result.kind !== "rejected") return;
     if (result.error.code !== "lease-not-found") throw result.error;
-    throw new Error(`failed to expire lease ${leaseId.toString(16)}: lease not found; it has expired, was revoked or belongs to another server`);
+    throw new Error(
+      `failed to expire lease ${leaseId.toString(16)}: lease not found; it has expired, was revoked or belongs to another server`,
+    );
   }
 
   /**

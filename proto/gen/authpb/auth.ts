@@ -11,7 +11,7 @@ export const protobufPackage = "authpb";
 
 export const protobufFileName = "authpb/auth.proto";
 
-/** Users, roles and permissions as they are stored and shown. */
+/** Users, roles and permissions as stored and returned by the Auth service. */
 
 export interface UserAddOptions {
   noPassword: boolean;
@@ -25,7 +25,7 @@ export interface User {
   options: UserAddOptions | undefined;
 }
 
-/** What a role may do on the keys [key, range_end). */
+/** A role's access to the keys in [key, range_end). */
 export interface Permission {
   permType: Permission_Type;
   key: Uint8Array;

@@ -30,7 +30,7 @@ export namespace AlarmType {
   export type UNRECOGNIZED = typeof AlarmType.UNRECOGNIZED;
 }
 
-/** Who answered, and at which revision of the store. */
+/** Identifies the responding member and the store's revision. */
 export interface ResponseHeader {
   clusterId: bigint;
   memberId: bigint;
@@ -44,13 +44,13 @@ export interface RangeRequest {
   key: Uint8Array;
   /** Empty: only `key`. One zero byte: every key from `key` on. Otherwise the first key not included. */
   rangeEnd: Uint8Array;
-  /** Most keys to return; 0 for all. */
+  /** Maximum number of keys to return; 0 for all. */
   limit: bigint;
   /** Revision to read at; 0 or less for the current one. */
   revision: bigint;
   sortOrder: RangeRequest_SortOrder;
   sortTarget: RangeRequest_SortTarget;
-  /** Answer from local state, without asking a quorum; may be stale. */
+  /** Read from local state without contacting a quorum. The result may be stale. */
   serializable: boolean;
   keysOnly: boolean;
   countOnly: boolean;
@@ -87,9 +87,9 @@ export namespace RangeRequest_SortTarget {
 export interface RangeResponse {
   header: ResponseHeader | undefined;
   kvs: KeyValue[];
-  /** True when the limit cut the answer. */
+  /** True if the limit truncated the result. */
   more: boolean;
-  /** Keys in the range, whatever the limit. */
+  /** Number of keys in the range, ignoring the limit. */
   count: bigint;
 }
 
@@ -199,7 +199,7 @@ export interface TxnResponse {
 
 export interface CompactionRequest {
   revision: bigint;
-  /** Answer only when the old versions are gone from the store. */
+  /** Respond only after the compacted versions are physically removed. */
   physical: boolean;
 }
 
@@ -249,7 +249,7 @@ export interface WatchCreateRequest {
   rangeEnd: Uint8Array;
   /** First revision to report; 0 for the next one. */
   startRevision: bigint;
-  /** Send an empty response now and then while nothing happens. */
+  /** Send periodic progress notifications while there are no events. */
   progressNotify: boolean;
   filters: WatchCreateRequest_FilterType[];
   prevKv: boolean;
@@ -274,7 +274,7 @@ export interface WatchCancelRequest {
   watchId: bigint;
 }
 
-/** Ask how far the stream has come. */
+/** Requests a progress notification for the whole stream. */
 export interface WatchProgressRequest {
 }
 
@@ -283,7 +283,7 @@ export interface WatchResponse {
   watchId: bigint;
   created: boolean;
   canceled: boolean;
-  /** Set when the watcher was cancelled because it asked for events that were compacted. */
+  /** Set when the watcher was cancelled because its next revision is compacted. */
   compactRevision: bigint;
   cancelReason: string;
   /** True when more events of the same revision follow in the next response. */
@@ -292,7 +292,7 @@ export interface WatchResponse {
 }
 
 export interface LeaseGrantRequest {
-  /** Time to live asked for, in seconds. */
+  /** Requested TTL in seconds. */
   TTL: bigint;
   /** Id to use; 0 lets the server choose. */
   ID: bigint;
@@ -8047,7 +8047,7 @@ export const KVDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Forget versions that were superseded at or before a revision. */
+    /** Discard versions that were superseded at or before a revision. */
     compact: {
       name: "Compact",
       requestType: CompactionRequest as typeof CompactionRequest,
@@ -8076,7 +8076,7 @@ export interface KVServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<DeleteRangeResponse>>;
   /** Compare, then run one of two lists of operations, atomically and in one revision. */
   txn(request: TxnRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TxnResponse>>;
-  /** Forget versions that were superseded at or before a revision. */
+  /** Discard versions that were superseded at or before a revision. */
   compact(request: CompactionRequest, context: CallContext & CallContextExt): Promise<DeepPartial<CompactionResponse>>;
 }
 
@@ -8097,7 +8097,7 @@ export interface KVClient<CallOptionsExt = {}> {
   ): Promise<DeleteRangeResponse>;
   /** Compare, then run one of two lists of operations, atomically and in one revision. */
   txn(request: DeepPartial<TxnRequest>, options?: CallOptions & CallOptionsExt): Promise<TxnResponse>;
-  /** Forget versions that were superseded at or before a revision. */
+  /** Discard versions that were superseded at or before a revision. */
   compact(request: DeepPartial<CompactionRequest>, options?: CallOptions & CallOptionsExt): Promise<CompactionResponse>;
 }
 
@@ -8139,7 +8139,7 @@ export const LeaseDefinition = {
   name: "Lease",
   fullName: "etcdserverpb.Lease",
   methods: {
-    /** Make a lease; keys attached to it go when it expires. */
+    /** Create a lease. Attached keys are deleted when it expires. */
     leaseGrant: {
       name: "LeaseGrant",
       requestType: LeaseGrantRequest as typeof LeaseGrantRequest,
@@ -8148,7 +8148,7 @@ export const LeaseDefinition = {
       responseStream: false,
       options: {},
     },
-    /** End a lease and delete its keys in one revision. */
+    /** Revoke a lease and delete its keys in one revision. */
     leaseRevoke: {
       name: "LeaseRevoke",
       requestType: LeaseRevokeRequest as typeof LeaseRevokeRequest,
@@ -8157,7 +8157,7 @@ export const LeaseDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Renew leases, one answer per request, in order. */
+    /** Renew leases, with one response per request, in order. */
     leaseKeepAlive: {
       name: "LeaseKeepAlive",
       requestType: LeaseKeepAliveRequest as typeof LeaseKeepAliveRequest,
@@ -8166,7 +8166,7 @@ export const LeaseDefinition = {
       responseStream: true,
       options: {},
     },
-    /** Remaining time of a lease, and its keys if asked for. */
+    /** Get the remaining TTL of a lease and, optionally, its keys. */
     leaseTimeToLive: {
       name: "LeaseTimeToLive",
       requestType: LeaseTimeToLiveRequest as typeof LeaseTimeToLiveRequest,
@@ -8175,7 +8175,7 @@ export const LeaseDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Ids of all leases. */
+    /** List the IDs of all leases. */
     leaseLeases: {
       name: "LeaseLeases",
       requestType: LeaseLeasesRequest as typeof LeaseLeasesRequest,
@@ -8188,27 +8188,27 @@ export const LeaseDefinition = {
 } as const;
 
 export interface LeaseServiceImplementation<CallContextExt = {}> {
-  /** Make a lease; keys attached to it go when it expires. */
+  /** Create a lease. Attached keys are deleted when it expires. */
   leaseGrant(
     request: LeaseGrantRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<LeaseGrantResponse>>;
-  /** End a lease and delete its keys in one revision. */
+  /** Revoke a lease and delete its keys in one revision. */
   leaseRevoke(
     request: LeaseRevokeRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<LeaseRevokeResponse>>;
-  /** Renew leases, one answer per request, in order. */
+  /** Renew leases, with one response per request, in order. */
   leaseKeepAlive(
     request: AsyncIterable<LeaseKeepAliveRequest>,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<LeaseKeepAliveResponse>>;
-  /** Remaining time of a lease, and its keys if asked for. */
+  /** Get the remaining TTL of a lease and, optionally, its keys. */
   leaseTimeToLive(
     request: LeaseTimeToLiveRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<LeaseTimeToLiveResponse>>;
-  /** Ids of all leases. */
+  /** List the IDs of all leases. */
   leaseLeases(
     request: LeaseLeasesRequest,
     context: CallContext & CallContextExt,
@@ -8216,27 +8216,27 @@ export interface LeaseServiceImplementation<CallContextExt = {}> {
 }
 
 export interface LeaseClient<CallOptionsExt = {}> {
-  /** Make a lease; keys attached to it go when it expires. */
+  /** Create a lease. Attached keys are deleted when it expires. */
   leaseGrant(
     request: DeepPartial<LeaseGrantRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<LeaseGrantResponse>;
-  /** End a lease and delete its keys in one revision. */
+  /** Revoke a lease and delete its keys in one revision. */
   leaseRevoke(
     request: DeepPartial<LeaseRevokeRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<LeaseRevokeResponse>;
-  /** Renew leases, one answer per request, in order. */
+  /** Renew leases, with one response per request, in order. */
   leaseKeepAlive(
     request: AsyncIterable<DeepPartial<LeaseKeepAliveRequest>>,
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<LeaseKeepAliveResponse>;
-  /** Remaining time of a lease, and its keys if asked for. */
+  /** Get the remaining TTL of a lease and, optionally, its keys. */
   leaseTimeToLive(
     request: DeepPartial<LeaseTimeToLiveRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<LeaseTimeToLiveResponse>;
-  /** Ids of all leases. */
+  /** List the IDs of all leases. */
   leaseLeases(
     request: DeepPartial<LeaseLeasesRequest>,
     options?: CallOptions & CallOptionsExt,
@@ -8345,7 +8345,7 @@ export const MaintenanceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** State of the answering member. */
+    /** Get the status of the responding member. */
     status: {
       name: "Status",
       requestType: StatusRequest as typeof StatusRequest,
@@ -8354,7 +8354,7 @@ export const MaintenanceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Give unused space of the answering member's store back to the file system. */
+    /** Return the free space in the responding member's store to the file system. */
     defragment: {
       name: "Defragment",
       requestType: DefragmentRequest as typeof DefragmentRequest,
@@ -8390,7 +8390,7 @@ export const MaintenanceDefinition = {
       responseStream: true,
       options: {},
     },
-    /** Hand leadership to another voter. */
+    /** Transfer leadership to another voting member. */
     moveLeader: {
       name: "MoveLeader",
       requestType: MoveLeaderRequest as typeof MoveLeaderRequest,
@@ -8414,9 +8414,9 @@ export const MaintenanceDefinition = {
 export interface MaintenanceServiceImplementation<CallContextExt = {}> {
   /** List, raise or clear alarms. */
   alarm(request: AlarmRequest, context: CallContext & CallContextExt): Promise<DeepPartial<AlarmResponse>>;
-  /** State of the answering member. */
+  /** Get the status of the responding member. */
   status(request: StatusRequest, context: CallContext & CallContextExt): Promise<DeepPartial<StatusResponse>>;
-  /** Give unused space of the answering member's store back to the file system. */
+  /** Return the free space in the responding member's store to the file system. */
   defragment(
     request: DefragmentRequest,
     context: CallContext & CallContextExt,
@@ -8430,7 +8430,7 @@ export interface MaintenanceServiceImplementation<CallContextExt = {}> {
     request: SnapshotRequest,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<SnapshotResponse>>;
-  /** Hand leadership to another voter. */
+  /** Transfer leadership to another voting member. */
   moveLeader(
     request: MoveLeaderRequest,
     context: CallContext & CallContextExt,
@@ -8442,9 +8442,9 @@ export interface MaintenanceServiceImplementation<CallContextExt = {}> {
 export interface MaintenanceClient<CallOptionsExt = {}> {
   /** List, raise or clear alarms. */
   alarm(request: DeepPartial<AlarmRequest>, options?: CallOptions & CallOptionsExt): Promise<AlarmResponse>;
-  /** State of the answering member. */
+  /** Get the status of the responding member. */
   status(request: DeepPartial<StatusRequest>, options?: CallOptions & CallOptionsExt): Promise<StatusResponse>;
-  /** Give unused space of the answering member's store back to the file system. */
+  /** Return the free space in the responding member's store to the file system. */
   defragment(
     request: DeepPartial<DefragmentRequest>,
     options?: CallOptions & CallOptionsExt,
@@ -8458,7 +8458,7 @@ export interface MaintenanceClient<CallOptionsExt = {}> {
     request: DeepPartial<SnapshotRequest>,
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<SnapshotResponse>;
-  /** Hand leadership to another voter. */
+  /** Transfer leadership to another voting member. */
   moveLeader(
     request: DeepPartial<MoveLeaderRequest>,
     options?: CallOptions & CallOptionsExt,

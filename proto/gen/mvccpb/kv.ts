@@ -11,12 +11,12 @@ export const protobufPackage = "mvccpb";
 
 export const protobufFileName = "mvccpb/kv.proto";
 
-/** The stored key-value pair and the event that a change of it makes. */
+/** The stored key-value pair and the event that reports a change to it. */
 
 /** One version of one key. */
 export interface KeyValue {
   key: Uint8Array;
-  /** Store revision of the put that created this life of the key; 0 in a delete event. */
+  /** Store revision of the put that last created the key; 0 in a delete event. */
   createRevision: bigint;
   /** Store revision of the change that made this version. */
   modRevision: bigint;
@@ -34,7 +34,7 @@ export interface Event {
   kv:
     | KeyValue
     | undefined;
-  /** The version before the change; only when asked for and not yet compacted. */
+  /** The version before the change; only if requested and not yet compacted. */
   prevKv: KeyValue | undefined;
 }
 

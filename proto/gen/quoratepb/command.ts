@@ -12,20 +12,20 @@ export const protobufPackage = "quoratepb";
 export const protobufFileName = "quoratepb/command.proto";
 
 /**
- * Bodies of the log's commands that are not requests of the public API as they came (those are logged as received).
- * They are on disk: fields are added, never changed or given another number.
+ * Bodies of Raft log entries, except KV requests, which are logged in their original wire format.
+ * This is an on-disk format: fields may be added, but never changed or renumbered.
  */
 
 export interface LeaseGrantCommand {
   id: bigint;
-  /** As granted: already raised to the minimum by whoever proposed it, so that every member grants the same. */
+  /** The granted TTL. The proposer has already applied the minimum, so that every member grants the same TTL. */
   ttlSeconds: bigint;
 }
 
 export interface LeaseRevokeCommand {
   id: bigint;
   /**
-   * Set when a leader revokes an expired lease: its term. The command does nothing when it was logged in another term,
+   * The term of the leader that saw the lease expire, or 0. The command is ignored if it was logged in another term,
    * since the lease may have been renewed through the next leader.
    */
   expiryTerm: bigint;
@@ -40,29 +40,29 @@ export interface LeaseCheckpointCommand_Checkpoint {
   remainingTtlSeconds: bigint;
 }
 
-/** What a member says of itself once it has started. */
+/** The attributes that a member publishes after it has started. */
 export interface MemberPublishCommand {
   id: bigint;
   name: string;
   clientUrls: string[];
-  /** The data directory that it keeps, see MemberRecord. */
+  /** The ID of its data directory; see MemberRecord. */
   directoryId: bigint;
 }
 
-/** A change of who belongs to the cluster. It travels inside raft's own entry for membership changes. */
+/** A membership change. It is embedded in a Raft configuration change entry. */
 export interface MemberChangeCommand {
-  /** Adding: all of it but the name. Removing and promoting: the id. Updating: id and peer URLs. */
+  /** Add uses the ID, peer URLs and learner flag. Update uses the ID and peer URLs. Remove and promote use the ID. */
   member:
     | MemberRecord
     | undefined;
-  /** Adding: how many learners there may be. In the command, so that all members decide alike whatever their flags say. */
+  /** For add: the maximum number of learners. It is logged so that members with different flags decide identically. */
   learnersMax: number;
 }
 
-/** Names the history that the state belongs to. */
+/** Sets the history ID, which identifies the cluster's lineage. */
 export interface HistoryBeginCommand {
   historyId: bigint;
-  /** Also when it has a name: from here on it is another history. */
+  /** Replace an existing ID, which starts a new lineage. */
   isForced: boolean;
 }
 
@@ -79,7 +79,7 @@ export interface AlarmCommand {
   type: number;
 }
 
-/** A member as the cluster's table keeps it. */
+/** A row of the `members` table. */
 export interface MemberRecord {
   id: bigint;
   name: string;
@@ -87,22 +87,22 @@ export interface MemberRecord {
   clientUrls: string[];
   isLearner: boolean;
   /**
-   * Drawn when the member's data directory was made, and never changed: another one means that what the member had
-   * acknowledged is gone. 0 until the member has said it.
+   * A random ID generated with the member's data directory; 0 until the member publishes it. A different ID means
+   * that the member has lost entries it acknowledged.
    */
   directoryId: bigint;
 }
 
-/** A change of accounts, or a login. Which fields count follows from the command's kind. */
+/** An RBAC change or a login. The entry's kind determines which fields are used. */
 export interface AccountCommand {
-  /** Of a user, or of a role where the command is about one. */
+  /** The user name, or the role name for role commands. */
   name: Uint8Array;
-  /** Bcrypt's text, never the password. */
+  /** A bcrypt hash. */
   passwordHash: string;
   hasNoPassword: boolean;
-  /** The role that a user gets or loses. */
+  /** The role to grant or revoke. */
   role: Uint8Array;
-  /** What a role may do on the keys [key, range_end): a number of authpb.Permission.Type. */
+  /** An authpb.Permission.Type value that applies to the keys in [key, range_end). */
   permissionType: number;
   key: Uint8Array;
   rangeEnd: Uint8Array;

@@ -716,7 +716,7 @@ export const ElectionDefinition = {
       responseStream: true,
       options: {},
     },
-    /** Give leadership up. */
+    /** Resign leadership. */
     resign: {
       name: "Resign",
       requestType: ResignRequest as typeof ResignRequest,
@@ -740,7 +740,7 @@ export interface ElectionServiceImplementation<CallContextExt = {}> {
     request: LeaderRequest,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<LeaderResponse>>;
-  /** Give leadership up. */
+  /** Resign leadership. */
   resign(request: ResignRequest, context: CallContext & CallContextExt): Promise<DeepPartial<ResignResponse>>;
 }
 
@@ -753,7 +753,7 @@ export interface ElectionClient<CallOptionsExt = {}> {
   leader(request: DeepPartial<LeaderRequest>, options?: CallOptions & CallOptionsExt): Promise<LeaderResponse>;
   /** Every leader and every value it proclaims. */
   observe(request: DeepPartial<LeaderRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<LeaderResponse>;
-  /** Give leadership up. */
+  /** Resign leadership. */
   resign(request: DeepPartial<ResignRequest>, options?: CallOptions & CallOptionsExt): Promise<ResignResponse>;
 }
 

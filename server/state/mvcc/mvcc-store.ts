@@ -356,7 +356,10 @@ export class MvccStore {
    * @throws CorruptRecordError if a row is corrupt or missing.
    */
   readEvents(fromRevision: number, revisionsMax: number, bytesMax: number): EventBatch[] {
-    assert(fromRevision >= this.#sweptRevision, `events requested from revision ${fromRevision}, but the store is compacted to ${this.#compactRevision}`);
+    assert(
+      fromRevision >= this.#sweptRevision,
+      `events requested from revision ${fromRevision}, but the store is compacted to ${this.#compactRevision}`,
+    );
     const batches: EventBatch[] = [];
     let events: Event[] = [];
     let main = fromRevision - 1;

@@ -152,7 +152,7 @@ test("a build that predates feature versions is rejected with the reason, and re
   await waitFor("the old build logs the reason", () => old.log.includes(`feature version ${current} is required`));
   await old.kill();
   await starting;
-  assert.doesNotMatch(old.log, /unknown kind|raft state changed.*"leader":"[0-9a-f]/);
+  assert.doesNotMatch(old.log, /unknown (log entry )?kind|raft state changed.*"leader":"[0-9a-f]/);
 });
 
 test("a learner that is down holds the version, and stops with the reason if it missed a raise", async (t) => {

@@ -52,7 +52,7 @@ test("a damaged snapshot is refused with the place, and nothing is made of it", 
   const top = snapshot.length - 32 - 1024;
   snapshot[top + 8] = 0;
   writeFileSync(path, snapshot);
-  const place = `page ${top / 1024}: it is neither leaf nor branch`;
+  const place = `page ${top / 1024}: not a leaf or branch page`;
   await assert.rejects(restoreInto(dataDir, path), new RegExp(`damaged: expected sha256 .*: ${place}`));
   await assert.rejects(restoreInto(dataDir, path, { skipsHashCheck: true }), new RegExp(`damaged: ${place}`));
   assert(!existsSync(dataDir));

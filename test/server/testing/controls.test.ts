@@ -77,7 +77,7 @@ test("a lease expires by command: its keys go, and its session ends", async () =
   await waitFor("the session is lost", () => session.state === "lost");
   assert.equal((session.signal.reason as Error).name, "SessionLostError");
   await server.expire(other);
-  assert.match((await rejection(server.expire(other))).message, /^there is no lease [0-9a-f]+/);
+  assert.match((await rejection(server.expire(other))).message, /^failed to expire lease [0-9a-f]+: lease not found/);
 });
 
 test("a lock is lost when its session expires, and the next in line gets it", async () => {

@@ -106,7 +106,7 @@ test("a server that cannot go on breaks off, and says why to whoever runs the te
   const { mock } = t.mock.method(MemoryStore.prototype, "write", async () => {
     throw new StorageError("io", "planned");
   });
-  const text = /the test server cannot go on: planned/;
+  const text = /the test server failed: planned/;
   // Time enough for what was written to reach the store.
   assert.match((await rejection(server.advance("10s"))).message, text);
   mock.restore();

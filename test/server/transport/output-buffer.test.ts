@@ -91,5 +91,5 @@ test("budgets: all or nothing, within the budget around them", () => {
   assert(!one.tryReserve(1));
   two.release(220);
   assert.equal(server.usedBytes, 0);
-  assert.throws(() => one.release(1), /more was given back/);
+  assert.throws(() => one.release(1), /released more bytes than were reserved/);
 });

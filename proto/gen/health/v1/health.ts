@@ -12,7 +12,7 @@ export const protobufPackage = "grpc.health.v1";
 
 export const protobufFileName = "health/v1/health.proto";
 
-/** The standard gRPC health service: load balancers and probes ask it whether this member serves. */
+/** The standard gRPC health service: load balancers and probes use it to check whether this member is serving. */
 
 export interface HealthCheckRequest {
   /** Empty: the server as a whole. */
@@ -158,7 +158,7 @@ export const HealthDefinition = {
   name: "Health",
   fullName: "grpc.health.v1.Health",
   methods: {
-    /** Status now. */
+    /** Get the current status. */
     check: {
       name: "Check",
       requestType: HealthCheckRequest as typeof HealthCheckRequest,
@@ -167,7 +167,7 @@ export const HealthDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Status now and after each change. */
+    /** Stream the current status and every change. */
     watch: {
       name: "Watch",
       requestType: HealthCheckRequest as typeof HealthCheckRequest,
@@ -180,9 +180,9 @@ export const HealthDefinition = {
 } as const;
 
 export interface HealthServiceImplementation<CallContextExt = {}> {
-  /** Status now. */
+  /** Get the current status. */
   check(request: HealthCheckRequest, context: CallContext & CallContextExt): Promise<DeepPartial<HealthCheckResponse>>;
-  /** Status now and after each change. */
+  /** Stream the current status and every change. */
   watch(
     request: HealthCheckRequest,
     context: CallContext & CallContextExt,
@@ -190,9 +190,9 @@ export interface HealthServiceImplementation<CallContextExt = {}> {
 }
 
 export interface HealthClient<CallOptionsExt = {}> {
-  /** Status now. */
+  /** Get the current status. */
   check(request: DeepPartial<HealthCheckRequest>, options?: CallOptions & CallOptionsExt): Promise<HealthCheckResponse>;
-  /** Status now and after each change. */
+  /** Stream the current status and every change. */
   watch(
     request: DeepPartial<HealthCheckRequest>,
     options?: CallOptions & CallOptionsExt,
