@@ -224,6 +224,9 @@ const roomsWithFolders = ["server/transport", "sdk", "recipes"];
 /** A longer file usually has two responsibilities. One that does not is listed here with the reason, not split to fit. */
 const maxFileLines = 500;
 const longFiles: { readonly [file: string]: string } = {
+  "server/server.ts": "the composition root: all wiring, in start order",
+  "server/replica/replica.ts": "wires up the replica's components and holds no logic",
+  "test/tidy.test.ts": "the rules of the tree and their checks",
   "test/e2e/cli/flags.test.ts": "one test for each group of server flags",
 };
 

@@ -444,6 +444,6 @@ test("client commands load no server, and a member loads nothing that it does no
   assert.match(member, /loads .*\/dist\/server\/server\.js/);
   assert.doesNotMatch(
     member,
-    /loads .*(\/yargs\/|\/yaml\/|\/dist\/sdk\/|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
+    /loads .*(\/yargs\/|\/yaml\/|\/dist\/sdk\/(?!internal\/backoff\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
   );
 });

@@ -37,5 +37,8 @@ test("a member that is started with the settings of another cluster says that it
 
   const moved = "http://127.0.0.1:4003";
   const elsewhere = await start("--name=a", `--initial-advertise-peer-urls=${moved}`, `--initial-cluster=a=${moved}`);
-  assert.match(elsewhere, /at http:\S*4001, not at http:\S*4003.* quorate member update \w+ --peer-urls=http:\S*4003/);
+  assert.match(
+    elsewhere,
+    /http:\S*4003: .* registered at http:\S*4001.* quorate member update \w+ --peer-urls=http:\S*4003/,
+  );
 });

@@ -20,7 +20,7 @@ export const peersMutants: readonly Mutant[] = [
     name: "peers/directory-not-written-down",
     description: "Whom a member has dealt with is forgotten when it ends.",
     file: "server/peers/known-directories.ts",
-    line: "await write(this.#disk, this.#folder, next);",
+    line: "await write(this.#disk, this.#dir, next);",
     broken: "",
   },
   {

@@ -35,9 +35,8 @@ export const raftMutants: readonly Mutant[] = [
     name: "raft/own-vote-before-save",
     description: "A candidate counts its own vote before that is durable.",
     file: "server/raft/step-candidate.ts",
-    line: 'raft.sendAfterAppend({ type: "vote-request", from: raft.id, to: id, term: raft.term, last: raft.log.lastId, transfer });',
-    broken:
-      'raft.sendAfterAppend({ type: "vote-request", from: raft.id, to: id, term: raft.term, last: raft.log.lastId, transfer });\n  countOwnVote(raft);',
+    line: "      transfer,\n    });",
+    broken: "      transfer,\n    });\n  countOwnVote(raft);",
   },
   {
     name: "raft/apply-before-save",

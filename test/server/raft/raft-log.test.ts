@@ -122,8 +122,8 @@ test("a damaged or incomplete start is refused", () => {
     disk.append(terms.map((term, i) => entry(term, i + 1)));
     return disk;
   };
-  assert.throws(() => new RaftLog(log([1, 1]), 3, 0), /3 was committed, but the log ends at 2: data is lost/);
-  assert.throws(() => new RaftLog(log([1, 1]), 2, 3), /state is applied up to 3, but the log ends at 2/);
+  assert.throws(() => new RaftLog(log([1, 1]), 3, 0), /commit index 3 exceeds last index 2: entries were lost/);
+  assert.throws(() => new RaftLog(log([1, 1]), 2, 3), /applied index 3 exceeds last index 2/);
   const compacted = log([1, 1, 1]);
   compacted.offerSnapshot({ index: 2, term: 1, confState: bootstrapSnapshot([1n]).confState });
   compacted.compactTo(2);
@@ -141,7 +141,10 @@ test("settings that make no sense are refused in plain words", () => {
     appliedIndex: 0,
   };
   assert.throws(() => resolveOptions({ ...base, electionTicks: 1 }), /electionTicks \(1\) must be greater than/);
-  assert.throws(() => resolveOptions({ ...base, appendBytesMax: 0 }), /appendBytesMax must be a whole number/);
+  assert.throws(
+    () => resolveOptions({ ...base, appendBytesMax: 0 }),
+    /invalid appendBytesMax: expected a positive integer/,
+  );
   assert.throws(() => resolveOptions({ ...base, id: 0n }), /ID must not be 0/);
   const confState = { ...base.confState, learners: [0n] };
   assert.throws(() => resolveOptions({ ...base, confState }), /must not contain member ID 0/);

@@ -88,7 +88,7 @@ test("a wide deletion holds up neither a small one elsewhere nor a second revoca
     ],
   );
   await world.value(Promise.all([deletion, ...others]));
-  assert.deepEqual(order, ["again: refused", "small", "wide"]);
+  assert.deepEqual(order, ["again: rejected", "small", "wide"]);
   await world.close();
 });
 
