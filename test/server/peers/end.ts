@@ -1,4 +1,4 @@
-// One end of the way between two members, over real sockets.
+// One side of a peer connection, over real sockets.
 import assert from "node:assert/strict";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { type Metrics, noMetrics } from "../../../server/lib/metrics.ts";
@@ -18,7 +18,7 @@ const clusterId = 7n;
 const clock = systemClock;
 const logger = silentLogger;
 
-/** A port to be called at, and a way to call. */
+/** Opens a peer listener and a transport. */
 export async function openEnd(
   ownId: bigint,
   onMessage: (message: Message, transport: PeerTransport) => void,

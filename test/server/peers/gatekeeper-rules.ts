@@ -1,5 +1,4 @@
-// Who may deal with whom, without sockets, as rules that a build keeps or breaks: directories that are remembered,
-// members that are new, histories that went different ways.
+// Rules of peer verification, without sockets: recorded directories, new members and diverged histories.
 import assert from "node:assert/strict";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -10,14 +9,14 @@ import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 
 export interface Rule {
   readonly name: string;
-  /** Rejects when it is broken. */
+  /** Rejects if the rule is violated. */
   readonly check: () => Promise<void>;
 }
 
 const rules: Rule[] = [];
 const rule = (name: string, check: () => Promise<void>): void => void rules.push({ name, check });
 
-/** Members of one cluster, by id; each start is one more look at its disk. */
+/** The members of one cluster, by ID. Each start reopens the member's disk. */
 class Group {
   readonly published = new Map<bigint, bigint>();
   readonly histories = new Map<bigint, bigint>();
@@ -61,7 +60,7 @@ async function greet(caller: PeerVerifier, listener: PeerVerifier): Promise<void
   else caller.onRefusedBy(listener.greeting.memberId, refusal);
 }
 
-/** What has become of a member after everything that is under way. */
+/** Returns a member's registration state once pending work has finished. */
 async function stateOf(peerVerifier: PeerVerifier): Promise<"waits" | "introduced" | "emptied"> {
   const waits = new Promise<"waits">((resolve) => setImmediate(() => resolve("waits")));
   const introduced = peerVerifier.introduced.then(
@@ -74,7 +73,7 @@ async function stateOf(peerVerifier: PeerVerifier): Promise<"waits" | "introduce
   return Promise.race([introduced, waits]);
 }
 
-// How many of the others must know a new member. Together with as many again they are more than all others.
+// The number of other members that must record a new one: a majority.
 for (const [size, needed] of [
   [1, 0],
   [2, 1],

@@ -1,4 +1,4 @@
-// The rules of who may deal with whom hold, and each bug that is planted in them breaks one.
+// Checks the peer verification rules, and that they kill every mutant.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { mutateEach } from "../../robustness/mutation/mutate.ts";
@@ -7,7 +7,7 @@ import { rules } from "./gatekeeper-rules.ts";
 
 for (const { name, check } of rules) test(name, check);
 
-test("each planted bug breaks a rule", async () => {
+test("each mutant violates a rule", async () => {
   for (const [name, build] of mutateEach(peersMutants.map((bug) => bug.name))) {
     const url = new URL("test/server/peers/gatekeeper-rules.js", build);
     const broken: typeof import("./gatekeeper-rules.ts") = await import(url.href);

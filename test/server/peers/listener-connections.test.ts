@@ -1,4 +1,4 @@
-// Callers that are answered and leave are gone: connections of theirs that stayed would use up those that members need.
+// The listener must close answered connections, or they would exhaust its connection limit.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
@@ -23,7 +23,7 @@ async function openListener(): Promise<{ readonly listener: PeerListener; readon
     metrics: noMetrics,
     handler: {} as PeerHandler,
     versions: new PeerVersions({ supported: unversioned, current: () => 1, onFailed: assert.ifError }),
-    // Nobody gets as far as that.
+    // Never reached.
     peerVerifier: {} as PeerVerifier,
     connectionsMax,
     members: () => [],
@@ -33,7 +33,7 @@ async function openListener(): Promise<{ readonly listener: PeerListener; readon
   return { listener, port: Number(new URL(url).port) };
 }
 
-/** Says hello for a cluster that is not this one, goes on talking, reads the answer and leaves. */
+/** Sends a handshake for another cluster plus extra bytes, reads the response and disconnects. */
 async function ask(port: number, purpose: HelloPurpose): Promise<string> {
   const socket = connect(port, "127.0.0.1").on("error", () => undefined);
   socket.write(
@@ -57,7 +57,7 @@ async function ask(port: number, purpose: HelloPurpose): Promise<string> {
   return answer;
 }
 
-test("any number of callers are answered one after the other", async () => {
+test("sequential handshakes do not exhaust the connection limit", async () => {
   const { listener, port } = await openListener();
   try {
     for (let i = 0; i < 5 * connectionsMax; i++) {

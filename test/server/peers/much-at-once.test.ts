@@ -1,14 +1,14 @@
-// A member that comes back to its leader sends again what may have been lost: more than the other end takes as one frame.
+// After a reconnect, a follower may resend more proposals than fit in one frame.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import { openEnd } from "./end.ts";
 
-/** Together just above 64 MiB, the largest frame; without the last just below, which is what may wait to be sent. */
+/** In total just above the 64 MiB frame limit; without the last one, just below the send buffer limit. */
 const proposals = 65;
 const proposalBytes = 1024 * 1024 - 1000;
 
-test("messages that are too much for one frame arrive, in order and over one connection", async () => {
+test("messages that exceed one frame arrive in order on one connection", async () => {
   const data = new Uint8Array(proposalBytes);
   const came: number[] = [];
   const isComplete = createDeferred<void>();

@@ -1,11 +1,11 @@
-// How long members take to answer one another is measured all the time: alerts go by it.
+// The peer round-trip time metric, which alerts depend on.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import { type Metrics, noMetrics } from "../../../server/lib/metrics.ts";
 import { openEnd } from "./end.ts";
 
-test("the time until a member answers is measured without anything being sent", async () => {
+test("the round-trip time is measured on an idle connection", async () => {
   const measured = createDeferred<readonly [labels: unknown, seconds: number]>();
   const metrics: Metrics = {
     ...noMetrics,

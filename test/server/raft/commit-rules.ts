@@ -1,5 +1,4 @@
-// Rules of telling others what is committed when the commit index waits for something to travel with, and of
-// acknowledgements that wait for saves under way. Both save messages and writes, and must cost nobody an answer.
+// Rules for piggybacked commit indexes and for acknowledgements that wait for pending saves.
 import assert from "node:assert/strict";
 import type { MemberId } from "../../../server/raft/types.ts";
 import { Group } from "./group.ts";

@@ -1,4 +1,4 @@
-// Raft's values as short lines, for stories. An entry is drawn as term/index, as in the paper's figures.
+// Formats Raft values for data-driven tests. Entries are shown as term/index.
 import { decodeConfChange } from "../../../server/raft/conf-change-codec.ts";
 import type { Message } from "../../../server/raft/message.ts";
 import type { Save } from "../../../server/raft/ready.ts";

@@ -1,5 +1,4 @@
-// A few members on a perfect network that moves only when a test says so. For scenes with a handful of steps; the
-// simulation next door is for chance.
+// A small cluster on a reliable network that the test advances manually.
 import assert from "node:assert/strict";
 import { bootstrapSnapshot, type RaftOptions } from "../../../server/raft/config.ts";
 import type { Message } from "../../../server/raft/message.ts";
@@ -21,7 +20,7 @@ export class Group {
   readonly slowDisks = new Set<MemberId>();
   /** Every message that was handed to the network, delivered or not. */
   readonly trace: Message[] = [];
-  /** What becomes of a message on its way; `undefined` loses it. */
+  /** Rewrites a message in flight; `undefined` drops it. */
   intercept: (message: Message) => Message | undefined = (message) => message;
 
   constructor(options: GroupOptions) {
@@ -30,7 +29,7 @@ export class Group {
     for (const id of [...voters, ...learners]) this.#create(id, bootstrapSnapshot(voters, learners));
   }
 
-  /** Adds a member that knows nothing yet and belongs to nothing. */
+  /** Adds an empty member that is not in the configuration yet. */
   join(id: MemberId): Host {
     return this.#create(id, undefined);
   }
@@ -46,7 +45,7 @@ export class Group {
     this.#cut.add(`${from}>${to}`);
   }
 
-  /** Cuts a member off from all others, both ways. */
+  /** Partitions a member from all others, in both directions. */
   isolate(id: MemberId): void {
     for (const other of this.hosts.keys()) {
       if (other === id) continue;
@@ -59,7 +58,7 @@ export class Group {
     this.#cut.clear();
   }
 
-  /** Lets saves, applies and messages run until nothing moves any more. */
+  /** Processes saves, applies and messages until the cluster is idle. */
   settle(): void {
     for (let round = 0; this.#move(); round++) assert(round < 10_000, "the group does not come to rest");
   }
@@ -93,7 +92,7 @@ export class Group {
       .map(({ data }) => new TextDecoder().decode(data));
   }
 
-  /** Members that take themselves for leaders. */
+  /** Members that consider themselves leader. */
   get leaders(): readonly MemberId[] {
     return [...this.hosts.values()]
       .filter((host) => host.isUp && host.node.status().role === "leader")

@@ -1,6 +1,5 @@
-// A host for one RawNode in memory: it does with each Ready what a real one does, but step by step, so that a test
-// decides when a save becomes durable, when an entry is applied and what a crash leaves behind. Not a network: messages
-// pile up in `outgoing`.
+// An in-memory application for one RawNode. The test controls when saves become durable, when entries are applied and
+// what survives a crash. Outgoing messages collect in `outgoing`.
 import assert from "node:assert/strict";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { membersOf } from "../../../server/raft/conf-change.ts";
@@ -19,9 +18,9 @@ import {
   type SnapshotMeta,
 } from "../../../server/raft/types.ts";
 
-/** What a member has applied: up to where, and what follows from it. Survives as far as it was flushed. */
+/** A member's applied state. It survives a crash only if flushed. */
 export type AppliedState = SnapshotMeta & {
-  /** Members that were removed for good. A change that would bring one back is void. */
+  /** Permanently removed members. A change that re-adds one is skipped. */
   readonly removed: readonly MemberId[];
 };
 
@@ -61,9 +60,9 @@ export class Host {
   readStates: ReadState[] = [];
   refusals: ForwardRejection[] = [];
   roleStates: RoleState[] = [];
-  /** Everything applied in this life or a former one, in order; a snapshot leaves a hole. */
+  /** All applied entries, across restarts. A snapshot leaves a gap. */
   readonly history: Entry[] = [];
-  /** Counts the lives of the process. */
+  /** Incremented on each restart. */
   life = 0;
   #node: RawNode | undefined;
 

@@ -1,5 +1,4 @@
-// Watches a cluster from outside and throws as soon as a promise of raft is broken. It sees what every host sees, plus all
-// disks at once; it knows nothing of the code under test.
+// Checks Raft's safety properties from outside, with access to every member's output and disk.
 import assert from "node:assert/strict";
 import { isJoint, isVoter, membersOf } from "../../../server/raft/conf-change.ts";
 import type { Message } from "../../../server/raft/message.ts";
@@ -91,7 +90,7 @@ export class Oracle implements HostObserver {
     this.#hardStates.set(life, hardState);
   }
 
-  /** Promises leave only when their ground is durable. */
+  /** Checks that a message is sent only after the state it depends on is durable. */
   onSend(host: Host, message: Message): void {
     const { hardState } = host.disk;
     switch (message.type) {

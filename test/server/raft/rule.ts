@@ -1,5 +1,4 @@
-// A rule that raft must keep, with a scene that shows it. Scenes are plain functions, so that they run twice: as tests,
-// and once more for each planted bug, which at least one of them or of the simulated seeds must find.
+// A Raft rule and a scenario that checks it. Scenarios run as tests, and again against each mutant.
 import assert from "node:assert/strict";
 import type { ConfChange, ConfChangeStep } from "../../../server/raft/conf-change.ts";
 import { encodeConfChange } from "../../../server/raft/conf-change-codec.ts";

@@ -1,4 +1,4 @@
-// Chance, many seeds of it. `node dist/test/server/raft/simulate.js` runs as many as one likes.
+// Runs the simulation with many seeds. `node dist/test/server/raft/simulate.js` runs more.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { iterations } from "../../support/iterations.ts";
@@ -7,7 +7,7 @@ import { Simulation, type SimulationCounts } from "./simulation.ts";
 
 const seeds = iterations(80, 300);
 
-test("raft keeps its promises under chance, and everything comes to rest in agreement", (t) => {
+test("Raft stays safe under random faults and converges afterwards", (t) => {
   const first = seedFromEnvironment();
   const totals: Partial<Record<keyof SimulationCounts, number>> = {};
   for (let seed = first; seed < first + seeds; seed++) {

@@ -1,6 +1,5 @@
-// A cluster under one seed: real nodes, a network that loses, doubles, delays and reorders, disks that are slow and lose
-// what was not saved, crashes, partitions, membership changes, compaction. First chaos, with an oracle watching; then
-// everything is healed and must come to rest in agreement.
+// A seeded simulation of a cluster with message loss, duplication and reordering, slow disks, crashes, partitions,
+// membership changes and compaction. After the fault phase, everything is healed and the members must converge.
 import assert from "node:assert/strict";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { type ConfChange, type ConfChangeStep, isVoter, membersOf } from "../../../server/raft/conf-change.ts";
@@ -10,7 +9,7 @@ import { type MemberId, noBytes, type SnapshotMeta } from "../../../server/raft/
 import { Host } from "./host.ts";
 import { draw, Oracle } from "./oracle.ts";
 
-/** What a seed draws first: how wild it gets. Chances are per step, or per message. */
+/** The fault probabilities of a seed, per step or per message. */
 type Weather = {
   readonly dropChance: number;
   readonly duplicateChance: number;
@@ -72,7 +71,7 @@ export class Simulation {
   readonly #cut = new Set<string>();
   readonly #slow = new Set<MemberId>();
   readonly #retired = new Set<Host>();
-  /** Processes that stand still, and the step at which they go on as if nothing had happened. */
+  /** Paused processes, and the step at which each resumes. */
   readonly #paused = new Map<MemberId, number>();
   readonly #reads = new Map<Host, OpenRead[]>();
   readonly #forwarded = new Map<string, string>();

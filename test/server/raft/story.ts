@@ -1,5 +1,4 @@
-// The commands of raft's stories. Every member's outputs wait until the story lets them happen, so a story can put any
-// two things in any order; `settle` lets everything happen.
+// Commands of the data-driven tests. Output is queued until a command releases it, so any order can be tested.
 import assert from "node:assert/strict";
 import type { ConfChange, ConfChangeStep } from "../../../server/raft/conf-change.ts";
 import { bootstrapSnapshot } from "../../../server/raft/config.ts";

@@ -1,4 +1,4 @@
-// What is refused before it is proposed, at each limit and one below it.
+// Admission control, at and just below each limit.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -66,7 +66,7 @@ test("a command may be as large as a request, and no larger", () => {
   );
 });
 
-test("beyond five thousand commands that are committed and not applied, everything is refused", () => {
+test("proposals are rejected when more than 5000 entries are unapplied", () => {
   const { now, verdict } = scene();
   now.backlog = 5000;
   assert.equal(verdict(put), "taken");
@@ -74,7 +74,7 @@ test("beyond five thousand commands that are committed and not applied, everythi
   assert.deepEqual([verdict(put), verdict(remove)], ["too-many-requests", "too-many-requests"]);
 });
 
-test("the last room in the log is for what frees some, and the very last for nobody", () => {
+test("the last WAL space is reserved for commands that free space", () => {
   const { now, verdict } = scene();
   now.roomBytes = 4 * mebibyte + 10;
   assert.deepEqual(
@@ -90,13 +90,13 @@ test("the last room in the log is for what frees some, and the very last for nob
   assert.deepEqual([verdict(put), verdict(remove), verdict(revoke)], Array(3).fill("no-space"));
 });
 
-test("while the store finds no room on disk, only what adds to it is refused", () => {
+test("a full disk rejects only commands that add data", () => {
   const { now, verdict } = scene();
   now.isDiskFull = true;
   assert.deepEqual([verdict(put), verdict(grant), verdict(remove)], ["no-space", "no-space", "taken"]);
 });
 
-test("a quota that is used up refuses what adds, and raises the alarm once while it is on its way", async () => {
+test("an exceeded quota rejects commands that add data and proposes the alarm once", async () => {
   const { admission, machine, now } = scene();
   now.storeBytes = 4999;
   admission.checkQuota(put);

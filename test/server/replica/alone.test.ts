@@ -1,4 +1,4 @@
-// A member without others: what it takes, refuses and answers, and what it does when its disk, its store or its data fail.
+// A single-member cluster, including disk failures and corruption.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
@@ -12,7 +12,7 @@ async function alone(settings: Parameters<typeof World.start>[1] = {}) {
   return { world, member: world.members[0] as WorldMember };
 }
 
-test("a command is carried out once and answered once, and watchers hear of it before", async () => {
+test("a command is applied once, and watchers are notified before the response", async () => {
   const { world, member } = await alone();
   const outcomes = await world.value(Promise.all([member.put("a", "1"), member.put("b", "2"), member.put("a", "3")]));
   assert.deepEqual(
@@ -32,7 +32,7 @@ test("a command is carried out once and answered once, and watchers hear of it b
   await world.close();
 });
 
-test("a command that is too large is refused, and so is everything once the member stops", async () => {
+test("oversized commands are rejected, as are all commands after shutdown", async () => {
   const { world, member } = await alone({ maxRequestBytes: 1000 });
   const before = member.replica.machine.appliedIndex;
   assert.equal(await world.failure(member.put("a", Buffer.alloc(1000))), "too-large");
@@ -130,7 +130,7 @@ test("quota: what adds is refused and the alarm is raised once; deletes go on; a
   await world.close();
 });
 
-test("a full store: writes are refused, reads and deletes go on, and it is tried until there is room", async () => {
+test("a full store rejects writes, serves reads and deletes, and retries the flush", async () => {
   const { world, member } = await alone();
   await world.value(member.put("a", "1"));
   await world.value(member.put("b", "1"));
@@ -154,7 +154,7 @@ test("a full store: writes are refused, reads and deletes go on, and it is tried
   await world.close();
 });
 
-test("a full disk below the log: writes are refused while there is still room for what frees some, and come back", async () => {
+test("a full WAL disk rejects writes before its reserve is used up, and recovers", async () => {
   const { world, member } = await alone();
   // The next file of the log finds no room.
   member.diskFault = ({ kind, path }) => (kind === "write" && path.endsWith("spare.tmp") ? "ENOSPC" : undefined);
@@ -183,7 +183,7 @@ test("a full disk below the log: writes are refused while there is still room fo
   await world.close();
 });
 
-test("an error of the store or of the log ends the member, once, and nothing is acknowledged that is not durable", async () => {
+test("a store or WAL error stops the member once, and only durable writes are acknowledged", async () => {
   for (const kind of ["store", "log"] as const) {
     const { world, member } = await alone();
     await world.value(member.put("a", "1"));
@@ -210,7 +210,7 @@ test("an error of the store or of the log ends the member, once, and nothing is 
   }
 });
 
-test("damage met while applying ends the member: nobody reads half a command, and none of it reaches the disk", async () => {
+test("corruption during apply stops the member without exposing or flushing a partial command", async () => {
   const { world, member } = await alone();
   await world.value(member.put("a", "1"));
   await world.value(member.put("z", "1"));
@@ -265,7 +265,7 @@ test("leases end by themselves, and those that are renewed do not", async () => 
   await world.close();
 });
 
-test("compaction is swept, and who waits for that hears of it when it is on disk", async () => {
+test("a physical compaction resolves once the rows are removed from disk", async () => {
   const { world, member } = await alone();
   for (let i = 0; i < 30; i++) await world.value(member.put("k", `v${i}`));
   const { result } = await world.value(

@@ -1,4 +1,4 @@
-// When the leader compacts by itself, and to what, over hours that pass at once.
+// The auto-compaction schedule, on a fake clock.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -45,21 +45,21 @@ class Scene {
 
 const revisionAt = (minute: number): number => 10 + 10 * minute;
 
-test("periodic: after one retention for the first time, to what is as old as that", async () => {
+test("periodic: first compacts after one retention period, to the revision of that age", async () => {
   const scene = new Scene({ mode: "periodic", retentionMs: 30 * minuteMs });
   await scene.clock.advance(100 * minuteMs);
   const expected = [30, 60, 90].map((minute) => [minute, revisionAt(minute - 30)]);
   assert.deepEqual(scene.compactions, expected);
 });
 
-test("periodic: a retention of hours is kept up every hour", async () => {
+test("periodic: a retention of several hours compacts hourly", async () => {
   const scene = new Scene({ mode: "periodic", retentionMs: 3 * hourMs });
   await scene.clock.advance(5 * hourMs);
   const expected = [180, 240, 300].map((minute) => [minute, revisionAt(minute - 180)]);
   assert.deepEqual(scene.compactions, expected);
 });
 
-test("revision: every five minutes, all but so many", async () => {
+test("revision: compacts every five minutes and retains the configured count", async () => {
   const scene = new Scene({ mode: "revision", retentionRevisions: 100 });
   await scene.clock.advance(22 * minuteMs);
   // At minute 5 there are not that many yet.
@@ -67,7 +67,7 @@ test("revision: every five minutes, all but so many", async () => {
   assert.deepEqual(scene.compactions, expected);
 });
 
-test("only the leader does it, and a new one knows from when on it may", async () => {
+test("only the leader compacts, and a new leader continues the schedule", async () => {
   const scene = new Scene({ mode: "periodic", retentionMs: 30 * minuteMs });
   scene.isLeader = false;
   await scene.clock.advance(61 * minuteMs);
@@ -77,7 +77,7 @@ test("only the leader does it, and a new one knows from when on it may", async (
   assert.deepEqual(scene.compactions, [[63, revisionAt(33)]]);
 });
 
-test("what failed is tried again at the next look, and what somebody else did is not done again", async () => {
+test("a failed compaction is retried, and a completed one is not repeated", async () => {
   const scene = new Scene({ mode: "periodic", retentionMs: 30 * minuteMs });
   scene.isRefusing = true;
   await scene.clock.advance(31 * minuteMs);

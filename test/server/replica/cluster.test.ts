@@ -1,4 +1,4 @@
-// Members of one cluster: what goes through the leader, what becomes of it when leaders change, and changes of who belongs.
+// Multi-member clusters: forwarding, leader changes and membership changes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { finish } from "../state/finish.ts";
@@ -38,7 +38,7 @@ test("a read at a follower sees what was acknowledged before it, however far the
   await world.close();
 });
 
-test("a leader that is cut off answers no read and acknowledges no write", async () => {
+test("a partitioned leader serves no reads and acknowledges no writes", async () => {
   const { world, leader, first, second } = await three();
   await world.value(leader.put("k", "old"));
   world.cut(leader, first, second);
@@ -60,7 +60,7 @@ test("a leader that is cut off answers no read and acknowledges no write", async
   await world.close();
 });
 
-test("what another leader's entries took the place of is proposed again, and carried out once", async () => {
+test("a proposal overwritten by a new leader is retried and applied once", async () => {
   const { world, leader, first, second } = await three();
   world.cut(leader, first, second);
   const startMs = world.clock.nowMs();
@@ -78,7 +78,7 @@ test("what another leader's entries took the place of is proposed again, and car
   await world.close();
 });
 
-test("what was forwarded to a leader that died with it is proposed again, and carried out once", async () => {
+test("a proposal forwarded to a leader that crashed is retried and applied once", async () => {
   const { world, leader, first, second } = await three();
   world.cut(leader, second);
   // It reaches the leader, which finds no quorum for it any more.
@@ -97,7 +97,7 @@ test("what was forwarded to a leader that died with it is proposed again, and ca
   await world.close();
 });
 
-test("what comes while leadership is handed over waits for the next leader, wherever it came", async () => {
+test("proposals during a leadership transfer wait for the new leader, on any member", async () => {
   const { world, leader, first, second } = await three();
   for (let round = 0; round < 6; round++) {
     const from = world.leader as WorldMember;
@@ -115,7 +115,7 @@ test("what comes while leadership is handed over waits for the next leader, wher
   await world.close();
 });
 
-test("a transfer that is given up leaves nothing behind that waited for it", async () => {
+test("an aborted leadership transfer releases the held proposals", async () => {
   const { world, leader, first, second } = await three();
   first.crash();
   const moving = leader.replica.leaderTransfer.moveTo(first.id);
@@ -128,7 +128,7 @@ test("a transfer that is given up leaves nothing behind that waited for it", asy
   await world.close();
 });
 
-test("without a leader nothing is proposed, and it is said for certain; reads of one's own state go on", async () => {
+test("without a leader, proposals fail definitely and serializable reads succeed", async () => {
   const { world, leader, first, second } = await three();
   await world.value(leader.put("k", "v"));
   await world.value(first.read("k"));
@@ -145,7 +145,7 @@ test("without a leader nothing is proposed, and it is said for certain; reads of
   await world.close();
 });
 
-test("leases: asked at any member the leader answers; they outlive their leader, and end under the next", async () => {
+test("lease requests are forwarded to the leader, and leases survive a leader change and then expire", async () => {
   const { world, leader, first, second } = await three();
   await world.value(first.replica.proposeInternal({ kind: "lease-grant", id: 5n, ttlSeconds: 10 }));
   await world.value(second.put("k", "v", 5n));
@@ -168,7 +168,7 @@ test("leases: asked at any member the leader answers; they outlive their leader,
   await world.close();
 });
 
-test("a leader that was cut off does not end leases that are renewed elsewhere", async () => {
+test("a partitioned leader does not expire leases that are renewed elsewhere", async () => {
   const { world, leader, first, second } = await three();
   await world.value(leader.replica.proposeInternal({ kind: "lease-grant", id: 5n, ttlSeconds: 4 }));
   await world.value(leader.put("k", "v", 5n));
@@ -240,7 +240,7 @@ test("a follower that fell behind the log gets a snapshot: state, members, lease
   await world.close();
 });
 
-test("a store that cannot take a snapshot in ends the member, and the next life gets it", async () => {
+test("a failed snapshot installation stops the member, and succeeds after a restart", async () => {
   const { world, leader, first, second } = await three({ catchUpEntries: 5, log: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   for (let i = 0; i < 60; i++) await world.value(leader.put(`k${i}`, "x".repeat(400)));
@@ -369,7 +369,7 @@ test("strict reconfiguration: no change that could cost the quorum", async () =>
   leader.crash();
 });
 
-test("changes of membership that meet each other are made one after the other", async () => {
+test("concurrent membership changes are serialized", async () => {
   const { world, leader, first } = await three();
   const add = (id: bigint, at: WorldMember) =>
     at.replica.changeMembership({
@@ -428,7 +428,7 @@ test("a removed leader rejects writes at once, so that clients can retry on anot
   await world.close();
 });
 
-test("leaders that come and go lose nothing that was acknowledged", async () => {
+test("repeated leader changes lose no acknowledged writes", async () => {
   const { world } = await three();
   const acknowledged: string[] = [];
   for (let round = 0; round < 8; round++) {

@@ -1,4 +1,4 @@
-// Members that hold different data are found, and a damaged one does no harm to the others.
+// Detection of diverged members and of corrupt rows.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { differingOf } from "../../../server/replica/maintenance/corruption-checks.ts";
@@ -45,7 +45,7 @@ function changeValue(member: WorldMember, revision: number): void {
   putEventRow(backend.replaceSpace("events", eventKey, length), eventKey, "put", undefined, keyValue);
 }
 
-test("whoever differs from a majority is the corrupt one; without a majority nobody knows", () => {
+test("members that differ from the majority are corrupt; without a majority the member is unknown", () => {
   const hashes = (...values: readonly number[]) => values.map((hash, index) => ({ id: BigInt(index + 1), hash }));
   assert.deepEqual(differingOf(hashes(5, 5, 5), 3), []);
   assert.deepEqual(differingOf(hashes(5), 3), []);
@@ -58,7 +58,7 @@ test("whoever differs from a majority is the corrupt one; without a majority nob
   assert.deepEqual(differingOf(hashes(5, 5, 6), 5), [0n]);
 });
 
-test("sound members are compared again and again without an alarm, also while they write and one is away", async () => {
+test("healthy members raise no alarm, even during writes and with one member down", async () => {
   const { world, leader, follower } = await cluster(quick);
   for (let i = 0; i < 10; i++) {
     if (i === 3) world.cut(follower, ...world.members.filter((other) => other !== follower));
@@ -81,7 +81,7 @@ test("a member with another value gets the alarm, and writes are refused until i
   await world.close();
 });
 
-test("the sums of a compaction tell, too, without anything being hashed for it", async () => {
+test("compaction hashes detect divergence without extra hashing", async () => {
   const { world, leader, follower } = await cluster({ ...quick, corruptCheckIntervalMs: 0 });
   changeValue(follower, 5);
   await world.value(leader.replica.propose({ kind: "compact", revision: 8, isPhysical: false }, Buffer.from([8, 8])));
@@ -90,7 +90,7 @@ test("the sums of a compaction tell, too, without anything being hashed for it",
   await world.close();
 });
 
-/** Spoils a row as a disk does. */
+/** Corrupts a row so that its checksum fails. */
 function damage(member: WorldMember): void {
   const eventKey = eventKeyOf(5, 0);
   const row = Buffer.from(member.core.backend.get("events", eventKey) as Uint8Array);

@@ -1,4 +1,4 @@
-// What a member remembers of proposals that it forwarded: enough to tell their clients that they are lost, and no more.
+// Tracking of forwarded proposals, to detect lost ones.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ForwardedProposals } from "../../../server/replica/proposals/forwarded.ts";
@@ -9,7 +9,7 @@ function forwardedOf(waiting: Set<number>): ForwardedProposals {
   return new ForwardedProposals(({ sequence }) => waiting.has(sequence));
 }
 
-test("an entry of a newer term tells that what was sent to older leaders is lost, once", () => {
+test("an entry of a later term reports proposals from earlier terms as lost, once", () => {
   const forwarded = forwardedOf(new Set([1, 2, 3, 4]));
   for (const sequence of [1, 2, 3, 4]) forwarded.add(10 + sequence, idOf(sequence));
   forwarded.onSent(11, 2, 4);
@@ -22,7 +22,7 @@ test("an entry of a newer term tells that what was sent to older leaders is lost
   assert.equal(forwarded.size, 1);
 });
 
-test("of what a snapshot may hold nothing is known any more", () => {
+test("proposals that a snapshot may contain are no longer tracked", () => {
   const forwarded = forwardedOf(new Set([1, 2, 3]));
   for (const sequence of [1, 2, 3]) forwarded.add(10 + sequence, idOf(sequence));
   forwarded.onSent(11, 1, 4);
@@ -40,7 +40,7 @@ test("the leader's refusals name raft's numbers, also ones that are not known an
   assert.deepEqual(forwarded.onRefused(11, 2), [idOf(2)]);
 });
 
-test("what was answered is forgotten when more comes: a follower may forward for ever", () => {
+test("completed proposals are dropped as new ones are added", () => {
   const waiting = new Set<number>();
   const forwarded = forwardedOf(waiting);
   for (let sequence = 1; sequence <= 10_000; sequence++) {

@@ -1,4 +1,4 @@
-// Commands that take more than a turn of the event loop: nobody else waits for them, and nobody sees half of one.
+// Commands that span several event loop turns must not block other requests or be partially visible.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CompactionRequest, DeleteRangeRequest, TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
@@ -71,7 +71,7 @@ for (const what of ["range", "lease"] as const) {
   });
 }
 
-test("a wide deletion holds up neither a small one elsewhere nor a second revocation of its lease", async () => {
+test("an incremental delete blocks neither an unrelated delete nor a second revoke of its lease", async () => {
   const { world, member } = await withManyKeys(5n);
   const { replica } = member;
   await world.value(Promise.all([1, 2, 3].map((i) => member.put(`few/${i}`, "x"))));
@@ -92,7 +92,7 @@ test("a wide deletion holds up neither a small one elsewhere nor a second revoca
   await world.close();
 });
 
-test("watchers that are slow to be told hear of one wide deletion after the other, and of all between, in order", async () => {
+test("slow watchers receive incremental deletes and the events between them in order", async () => {
   const { world, member } = await withManyKeys();
   await world.value(Promise.all(Array.from({ length: 20 }, (_, i) => member.put(`next/${i}`, "x"))));
   const { mvcc } = member.replica.machine;
@@ -183,7 +183,7 @@ test("a txn of many keys is applied in steps; readers see the state before it un
   await world.close();
 });
 
-test("what a read has held while it was compacted is swept once the read is over", async () => {
+test("revisions pinned by a read are removed after the read finishes", async () => {
   const { world, member } = await withManyKeys();
   const { replica } = member;
   const { mvcc } = replica.machine;

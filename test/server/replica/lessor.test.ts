@@ -1,4 +1,4 @@
-// The leader's clock of leases: never early, not for ever, whatever leaders, clocks and processes do.
+// Leases never expire early and do expire eventually, across leader changes and process pauses.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -101,7 +101,7 @@ class Scene {
   }
 }
 
-test("a lease lives its time and a tenth, and no longer than a look more", async () => {
+test("a lease expires within one check after its TTL plus 10%", async () => {
   for (const ttlSeconds of [1, 2, 10, 60, 1000]) {
     const scene = new Scene();
     scene.lead(1);
@@ -113,7 +113,7 @@ test("a lease lives its time and a tenth, and no longer than a look more", async
   }
 });
 
-test("a renewal counts from when it comes", async () => {
+test("a renewal restarts the TTL", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
@@ -161,7 +161,7 @@ test("a checkpoint that was on its way when leadership moved is taken into accou
   assert.deepEqual(scene.revoked, []);
 });
 
-test("who lost leadership revokes nothing, renews nothing and asks for nothing", async () => {
+test("a former leader neither revokes, renews nor proposes", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
@@ -172,7 +172,7 @@ test("who lost leadership revokes nothing, renews nothing and asks for nothing",
   assert.equal(scene.clock.nextDueMs, undefined);
 });
 
-test("a process that stood still does not end leases that it could not renew meanwhile", async () => {
+test("a process pause does not expire leases", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
@@ -237,7 +237,7 @@ test("a lease that ends while its keys are being deleted is not revoked again, w
   assert.equal(scene.lifeMs(grantedMs), 11_000);
 });
 
-test("a revoke without an answer may still be applied: the lease stays as good as gone until leadership moves", async () => {
+test("after a revoke times out, the lease cannot be renewed until the leader changes", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
@@ -251,7 +251,7 @@ test("a revoke without an answer may still be applied: the lease stays as good a
   assert.deepEqual(await scene.lessor.renew(1n), { ttlSeconds: 10 });
 });
 
-test("a revoke that was refused is tried again, and until then the lease can be renewed", async () => {
+test("a rejected revoke is retried, and the lease is renewable until then", async () => {
   // A transfer of leadership that came to nothing leaves the same leader.
   for (const refusal of ["too-many-requests", "leader-changed"] as const) {
     const scene = new Scene();
@@ -272,7 +272,7 @@ test("a revoke that was refused is tried again, and until then the lease can be 
   }
 });
 
-test("what long leases have left is written down, so that changes of leaders do not renew them for ever", async () => {
+test("checkpoints keep leader changes from extending long leases forever", async () => {
   const ttlSeconds = 2000;
   const clock = new VirtualClock();
   let scene = new Scene(clock);
@@ -374,7 +374,7 @@ test("leases that are renewed end when their last time is over, each at its own"
   }
 });
 
-test("a renewal that meets a checkpoint on its way writes the full time down behind it", async () => {
+test("a renewal during a pending checkpoint checkpoints the full TTL after it", async () => {
   const clock = new VirtualClock();
   const scene = new Scene(clock);
   scene.lead(1);
@@ -437,7 +437,7 @@ test("a hundred thousand leases that end together are revoked a few at a time, a
   assert.equal(scene.proposed, count);
 });
 
-test("leases are listed by their ends", async () => {
+test("leases are listed by deadline", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 100);

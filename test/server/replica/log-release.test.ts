@@ -1,4 +1,4 @@
-// How much of the log stays, and who is told that it did not.
+// The warning about followers that exceed WAL retention.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Logger } from "../../../server/lib/logger.ts";
@@ -29,10 +29,10 @@ function warningsOf({ flushed, first, after }: { flushed: number; first: number;
   return warnings;
 }
 
-test("a member that has all there is in a young cluster is not said to be behind", () => {
+test("an up-to-date follower in a new cluster is not reported as lagging", () => {
   assert.deepEqual(warningsOf({ flushed: 200, first: 4, after: 200 }), []);
 });
 
-test("a member that needs what is gone is", () => {
+test("a follower that needs deleted entries is reported as lagging", () => {
   assert.equal(warningsOf({ flushed: 90_000, first: 80_000, after: 70_000 }).length, 1);
 });

@@ -1,4 +1,4 @@
-// What is proposed again, what waits for a leader and how long, and what is never proposed twice.
+// Which proposals are retried or held, and that none is applied twice.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics } from "../../../server/lib/metrics.ts";
@@ -51,7 +51,7 @@ function setUp() {
   return { clock, table, route, answers, proposed, sent, outcomes, propose };
 }
 
-test("a proposal whose place in this log went to another one may still be in others: it is not made again", async () => {
+test("a proposal overwritten only in the local log is not retried", async () => {
   const { clock, answers, proposed, outcomes, propose } = setUp();
   answers.push({ kind: "accepted", index: 7, term: 1 }, { kind: "accepted", index: 7, term: 3 });
   propose();
@@ -61,7 +61,7 @@ test("a proposal whose place in this log went to another one may still be in oth
   assert.equal(proposed.length, 2);
 });
 
-test("a proposal in whose place another one was committed is made again", async () => {
+test("a proposal is retried once another entry is committed at its index", async () => {
   const { clock, table, route, answers, proposed, outcomes, propose } = setUp();
   answers.push({ kind: "accepted", index: 7, term: 1 }, { kind: "forwarded", to: 2n, sequence: 1 });
   const id = propose();
@@ -74,7 +74,7 @@ test("a proposal in whose place another one was committed is made again", async 
   assert.deepEqual(outcomes, ["1 done"]);
 });
 
-test("what went to the leader over a connection that broke is sent again under its old number, while somebody waits", () => {
+test("pending proposals are resent with their sequence numbers after a reconnect", () => {
   const { table, route, answers, sent, propose } = setUp();
   const ids = [1, 2, 3].map((sequence) => {
     answers.push({ kind: "forwarded", to: 2n, sequence });
@@ -90,7 +90,7 @@ test("what went to the leader over a connection that broke is sent again under i
   assert.deepEqual(sent, [{ ...way, sequence: 2, proposals: [proposalOf(2)] }], "the third one has not left yet");
 });
 
-test("what is committed and still being carried out is not made again, though entries of a newer term follow it", async () => {
+test("a proposal that is being applied is not retried when entries of a later term follow", async () => {
   const { clock, table, route, answers, proposed, outcomes, propose } = setUp();
   answers.push({ kind: "forwarded", to: 2n, sequence: 1 });
   const id = propose();
@@ -112,7 +112,7 @@ test("what is committed and still being carried out is not made again, though en
   assert.deepEqual(outcomes, ["1 done"]);
 });
 
-test("what the leader proposes of its own accord is its own matter: it is neither held nor made again", async () => {
+test("the lessor's own proposals are neither held nor retried", async () => {
   const { clock, route, answers, proposed, outcomes, propose } = setUp();
   answers.push({ kind: "refused", reason: "leader-transfer" }, { kind: "accepted", index: 7, term: 1 });
   propose({ kind: "lease-checkpoint", checkpoints: [] });
@@ -154,7 +154,7 @@ test("a proposal waits if Raft has lost the leader but has not reported the chan
   }
 });
 
-test("what is held goes to the next leader, in the order in which it came", async () => {
+test("held proposals go to the next leader in order", async () => {
   const { clock, route, answers, proposed, outcomes, propose } = setUp();
   route.onRoleState(follower(2n));
   route.onRoleState(follower(undefined));
@@ -188,7 +188,7 @@ function setUpFollower() {
   return { ...all, carryOut, sequences };
 }
 
-test("what would be too much on its way to the leader waits until there is room, and only small ones overtake it", async () => {
+test("proposals beyond the in-flight limit are held, and only small ones overtake them", async () => {
   const { sequences, propose, carryOut, route } = setUpFollower();
   const first = propose(command, 10 * mebibyte);
   const second = propose(command, 42 * mebibyte);
@@ -203,7 +203,7 @@ test("what would be too much on its way to the leader waits until there is room,
   route.close();
 });
 
-test("one that is larger than all that may be on its way goes alone", async () => {
+test("a proposal larger than the in-flight limit is sent on its own", async () => {
   const { sequences, propose, carryOut, route } = setUpFollower();
   const first = propose(command, mebibyte);
   propose(command, 60 * mebibyte);
@@ -213,7 +213,7 @@ test("one that is larger than all that may be on its way goes alone", async () =
   route.close();
 });
 
-test("a leader that has no room is asked again, and its refusal told when a client has nearly waited too long", async () => {
+test("a proposal rejected by a full leader is retried until shortly before its timeout", async () => {
   const { clock, route, answers, proposed, outcomes, propose } = setUp();
   route.onRoleState(follower(2n));
   answers.push({ kind: "forwarded", to: 2n, sequence: 1 });

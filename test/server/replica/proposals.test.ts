@@ -1,4 +1,4 @@
-// What clients hear whose proposals are under way.
+// The outcomes that waiters of pending proposals receive.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics } from "../../../server/lib/metrics.ts";
@@ -8,14 +8,14 @@ import { VirtualClock } from "../../support/virtual-clock.ts";
 
 const compaction = { kind: "compact", revision: 5, isPhysical: false } as const;
 
-test("a member that stops does not say of what it proposed that it was not done", async () => {
+test("shutdown reports an unknown outcome for pending proposals", async () => {
   const table = new ProposalTable({ proposer: 1, clock: new VirtualClock(), timeoutMs: 1000, metrics: noMetrics });
   const waiting = outcomeOf((waiter) => table.wait(table.nextId(), compaction, waiter));
   table.close();
   await assert.rejects(waiting, (error) => error instanceof ReplicaError && error.code === "stopped-waiting");
 });
 
-test("everybody is answered once, in whatever order, however many wait, and the patient ones time out", async () => {
+test("each waiter gets exactly one outcome or timeout, in any order", async () => {
   const clock = new VirtualClock();
   const table = new ProposalTable({ proposer: 1, clock, timeoutMs: 1000, metrics: noMetrics });
   const answers: string[] = [];
@@ -42,7 +42,7 @@ test("everybody is answered once, in whatever order, however many wait, and the 
   assert.equal(table.size, 0);
 });
 
-test("what is being carried out does not time out, while those behind it do", async () => {
+test("a proposal that is being applied does not time out, but later ones do", async () => {
   const clock = new VirtualClock();
   const table = new ProposalTable({ proposer: 1, clock, timeoutMs: 1000, metrics: noMetrics });
   const answers: string[] = [];

@@ -1,4 +1,4 @@
-// Reads that wait until they may be answered: which answers count for them, and which never.
+// Batching, retries and timeouts of linearizable reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics } from "../../../server/lib/metrics.ts";
@@ -90,7 +90,7 @@ test("a confirmed read waits until what it must see is applied", async () => {
   assert.equal(read.state(), "read");
 });
 
-test("what is not answered is asked again under a new number, and an answer to the old one counts for nobody", async () => {
+test("an unanswered request is retried with a new ID, and responses to the old ID are ignored", async () => {
   const scene = new Scene();
   const read = scene.read();
   await scene.clock.advance(500);
@@ -146,7 +146,7 @@ test("one that is confirmed and never applied fails in time, too", async () => {
   assert.equal(read.state(), "timed-out");
 });
 
-test("who leads alone reads at once; a closed one reads nothing", async () => {
+test("a single member reads immediately, and a closed ReadIndex rejects reads", async () => {
   const scene = new Scene();
   scene.leadsAlone = true;
   assert.equal(scene.reads.barrier(), undefined);

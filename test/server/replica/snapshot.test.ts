@@ -1,4 +1,4 @@
-// A snapshot's life: when the log may forget what it stands for, who waits for it, and what goes on meanwhile.
+// Sending and installing snapshots while the cluster serves requests.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { mutate } from "../../robustness/mutation/mutate.ts";
@@ -20,7 +20,7 @@ async function withStraggler(write: (leader: WorldMember, i: number) => Promise<
 const isInstalled = ({ snapshots }: World, { replica }: WorldMember): boolean =>
   replica.machine.appliedIndex >= (snapshots[0]?.snapshot.index ?? Number.POSITIVE_INFINITY);
 
-test("who watches from the past while a snapshot of the same revision is installed hears what was, and what comes", async () => {
+test("a historical watch gets past and new events across a snapshot of the same revision", async () => {
   // Writes that are refused take their place in the log and leave the revision as it is.
   const { world, leader, third } = await withStraggler((to) => to.put("refused", "x".repeat(400), 99n));
   const { currentRevision } = third.replica.machine.mvcc;

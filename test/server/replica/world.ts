@@ -1,5 +1,4 @@
-// Members without sockets and files: real ones otherwise, on disks in memory, with one clock for all that stands still
-// unless a test lets it go on, and wires that a test can cut.
+// A cluster of real replicas with in-memory disks, a shared fake clock and a partitionable in-memory network.
 import { PutRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { toInitialMember } from "../../../server/datadir/identity.ts";
 import type { Clock, Timer } from "../../../server/lib/clock.ts";
@@ -138,7 +137,7 @@ export class World {
     return this.#cut.has(`${from}>${to}`);
   }
 
-  /** Lets time pass until something holds. */
+  /** Advances the clock until `condition` holds. */
   async until(condition: () => boolean, withinMs = 30_000): Promise<void> {
     const endMs = this.clock.nowMs() + withinMs;
     await this.clock.settle();
@@ -158,14 +157,14 @@ export class World {
     return result as PromiseSettledResult<T>;
   }
 
-  /** The same for one that must be fulfilled. */
+  /** Like `settled`, but returns the value or throws. */
   async value<T>(promise: Promise<T>): Promise<T> {
     const result = await this.settled(promise);
     if (result.status === "rejected") throw result.reason;
     return result.value;
   }
 
-  /** The code of the error that a promise comes to. */
+  /** Returns the error code that the promise rejects with. */
   async failure(promise: Promise<unknown>): Promise<string> {
     const result = await this.settled(promise);
     if (result.status === "fulfilled") throw new Error(`it worked: ${JSON.stringify(result.value)}`);
@@ -397,7 +396,7 @@ export class WorldMember {
     return this.local(key);
   }
 
-  /** Says its name, as members do once they serve. */
+  /** Publishes the member's name, as a starting server does. */
   async publish(): Promise<void> {
     await this.replica.proposeInternal({
       kind: "member-publish",

@@ -1,4 +1,4 @@
-// A frame is whole or it is not, and when it is not it can be told whether it ever was.
+// Classification of frames as valid, torn or corrupt.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -44,7 +44,7 @@ const awkwardValues: readonly Uint8Array[] = [
   Buffer.from("text that is longer than a sector ".repeat(20)),
 ];
 
-test("every flipped bit of a frame is noticed, and taken for damage, wherever the frame lies", () => {
+test("every flipped bit is detected as corruption, at any frame offset", () => {
   for (const data of awkwardValues) {
     for (const at of [512, 512 + 8, 512 + 480, 1024 - 16, 1024 - 8]) {
       const placed = place(data, at, { term: 1, vote: undefined, commit: 1 });
@@ -101,7 +101,7 @@ test("a value that uses up every mask is still stored as it is", () => {
   assert(data.equals(Buffer.from(record.entry.data)));
 });
 
-test("a frame is one of its file alone", () => {
+test("a frame is valid only with its own segment's salt", () => {
   const placed = place(Buffer.from("x"), 512);
   assert.equal(frameAt(placed.file, placed.at, salt + 1).kind, "damaged");
 });

@@ -1,4 +1,4 @@
-// The log against a plain array, on a disk whose every completion, failure and crash is decided here.
+// Model-based tests of the WAL, on a disk with controlled completions, failures and crashes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -341,7 +341,7 @@ test("one sync serves all saves that came while another one ran", async () => {
   await opened.log.close();
 });
 
-test("a failed sync is told once, nothing after it is reported, and nothing is tried again", async () => {
+test("a failed fsync is reported once, is not retried, and no later save is acknowledged", async () => {
   for (let failing = 1; failing <= 12; failing++) {
     const slow = new SlowDisk(createRandom(failing));
     const opened = await openLog(slow.disk, { segmentBytes: 2048 });
@@ -363,7 +363,7 @@ test("a failed sync is told once, nothing after it is reported, and nothing is t
   }
 });
 
-test("on a full disk the log says how much room is left, waits, and goes on when there is some", async () => {
+test("on a full disk the WAL reports its remaining space, waits, and then resumes", async () => {
   const capacityBytes = 3 * segmentBytes;
   const slow = new SlowDisk(createRandom(1), undefined, capacityBytes);
   const opened = await openLog(slow.disk, { segmentBytes });
@@ -464,7 +464,7 @@ test("a frame larger than a file gets a file of its size", async () => {
   await again.log.close();
 });
 
-test("the snapshot that a log began anew with is known after a restart", async () => {
+test("the snapshot of the last reset is recovered after a restart", async () => {
   const disk = diskWithWalDir(createRandom(1));
   const opened = await openLog(disk);
   const confState = { voters: [1n, 2n], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };

@@ -1,4 +1,4 @@
-// What a log makes of its files after every kind of end: it loses nothing that was durable, and says so when it cannot.
+// WAL recovery keeps every durable entry, or reports corruption.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-// Files of the log are given up in the order of their making, so that no crash leaves a gap between those that stay.
+// Segments are deleted oldest first, so that a crash leaves no gap.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -27,7 +27,7 @@ async function releaseTwice(bench: Bench, steps: number): Promise<void> {
   await again.log.close();
 }
 
-test("files that are given up while others still go leave no gap, whenever the machine crashes", async () => {
+test("concurrent releases leave no gap between segments after a crash at any point", async () => {
   const bench = await benchOf(mutate([]));
   for (let steps = 0; steps < 20; steps++) await releaseTwice(bench, steps);
   const broken = await benchOf(mutate(["log/releases-overtake"]));
@@ -39,7 +39,7 @@ test("files that are given up while others still go leave no gap, whenever the m
   );
 });
 
-test("a save that lies in several files is known by what is left of it: term, vote and commit", async () => {
+test("the hard state of a save that spans segments survives deleting the earlier ones", async () => {
   const { contentOf, entryOf, openLog, SlowDisk, saveNow, saveOf } = await benchOf(mutate([]));
   const slow = new SlowDisk(createRandom(1));
   const sizes = { segmentBytes: 2048, frameBytes: 500 };
