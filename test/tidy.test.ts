@@ -49,6 +49,7 @@ const rules: readonly Rule[] = [
     may: ["server/replica/", "server/state/", "server/storage/", "server/bbolt/", "server/lib/", "node:"],
   },
   { prefix: "server/transport/", may: ["server/lib/", "node:", "package:nice-grpc-common", "package:nice-grpc"] },
+  { prefix: "server/services/debug/pprof-format.ts", may: ["node:", "package:pprof-format"] },
   { prefix: "server/services/metrics.ts", may: ["server/lib/", "node:", "package:prom-client"] },
   {
     prefix: "server/services/grpc/",

@@ -1,5 +1,5 @@
-// Names and passwords of HTTP's basic authentication, which the old API's clients, and `curl -u`, send with every request. Checking one
-// costs a tenth of a second by design, so the token that it gives is remembered for a while.
+// Exchanges HTTP Basic credentials for an auth token. v2 clients and `curl -u` send credentials with every request, and
+// bcrypt is slow, so the token is cached.
 import { createHash } from "node:crypto";
 import { Metadata, ServerError, Status } from "nice-grpc-common";
 import { AuthDefinition, AuthenticateRequest, AuthenticateResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
@@ -12,13 +12,13 @@ interface CachedToken {
 }
 
 const maxCachedTokens = 1000;
-/** Less than a token lives without being used. */
+/** Shorter than the default idle TTL of a token. */
 const cacheTtlMs = 60_000;
 
 export class BasicAuth {
   readonly #calls: LocalCalls;
   readonly #clock: Clock;
-  /** By a digest of the header: no password stays in memory. The oldest first. */
+  /** Keyed by a digest of the credentials, so that passwords are not retained. In insertion order. */
   readonly #tokens = new Map<string, CachedToken>();
 
   constructor(calls: LocalCalls, clock: Clock) {
@@ -27,8 +27,9 @@ export class BasicAuth {
   }
 
   /**
-   * The same caller with a token in place of its name and password.
-   * @throws ServerError when they are wrong.
+   * Returns `caller` with a token for the Basic credentials in `authorization`, or unchanged if there are none.
+   *
+   * @throws ServerError if the credentials are invalid.
    */
   async resolve(caller: LocalCaller, authorization: string | undefined): Promise<LocalCaller> {
     const credentials = /^Basic +(.+)$/i.exec(authorization ?? "")?.[1];
@@ -40,7 +41,7 @@ export class BasicAuth {
     return { ...caller, metadata };
   }
 
-  /** After a token was refused: the next request asks for another one. */
+  /** Evicts the cached token after it was rejected, so that the next request authenticates again. */
   invalidate(authorization: string | undefined): void {
     const credentials = /^Basic +(.+)$/i.exec(authorization ?? "")?.[1];
     if (credentials !== undefined) this.#tokens.delete(digestOf(credentials));
@@ -68,13 +69,13 @@ export class BasicAuth {
       name: text.slice(0, colon),
       password: text.slice(colon + 1),
     }).finish();
-    // Others may wait for the same token: it does not end with this caller.
+    // Other requests may share this token, so this caller's signal must not abort the login.
     const detached = { ...caller, metadata: Metadata(), signal: new AbortController().signal };
     try {
       const response = await this.#calls.unary(`/${AuthDefinition.fullName}/Authenticate`, request, detached);
       return AuthenticateResponse.decode(response).token;
     } catch (error) {
-      // Names do not matter where there are no accounts.
+      // Credentials are ignored while auth is disabled.
       const isAuthDisabled =
         error instanceof ServerError && error.details === "etcdserver: authentication is not enabled";
       if (isAuthDisabled) return undefined;
@@ -83,10 +84,10 @@ export class BasicAuth {
   }
 }
 
-/** Asks for a name and a password; browsers show a form for them. */
+/** The response header that makes browsers prompt for a user name and password. */
 export const challenge = { "www-authenticate": 'Basic realm="etcd"' } as const;
 
-/** Whether the member does not know who asks: a name, a password or both are missing or wrong. */
+/** Returns whether the error means that the credentials are missing or invalid. */
 export function isUnknownCaller({ code, details }: Pick<ServerError, "code" | "details">): boolean {
   return code === Status.UNAUTHENTICATED || unknownCallerTexts.has(details);
 }

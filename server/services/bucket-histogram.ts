@@ -1,5 +1,5 @@
-// A histogram that costs a few comparisons an observation: every call makes one. The library's own costs a microsecond,
-// most of it for finding the series by its labels.
+// A low-overhead histogram for the per-call hot path. prom-client's takes about a microsecond per observation, mostly
+// to look up the series by its labels.
 import type { Histogram, MetricLabels } from "../lib/metrics.ts";
 
 interface Value {
@@ -10,7 +10,7 @@ interface Value {
 
 class Series implements Histogram {
   readonly labels: MetricLabels;
-  /** Observations in each bucket alone, and behind the last bound. */
+  /** Non-cumulative count of each bucket. The last element counts values above the highest bound. */
   readonly counts: Float64Array;
   sum = 0;
   readonly #bounds: readonly number[];
@@ -30,21 +30,21 @@ class Series implements Histogram {
   }
 }
 
-/** One name with all its series, in the form in which the library's registry reads metrics. */
+/** A histogram metric with all its series. Implements the interface that prom-client's registry collects. */
 export class BucketHistogram {
   readonly name: string;
   readonly #help: string;
   readonly #bounds: readonly number[];
   readonly #series = new Map<string, Series>();
 
-  /** @param bounds Upper bounds of the buckets, ascending; each belongs to its bucket. */
+  /** @param bounds Inclusive upper bounds of the buckets, in ascending order. */
   constructor(name: string, help: string, bounds: readonly number[]) {
     this.name = name;
     this.#help = help;
     this.#bounds = bounds;
   }
 
-  /** The series with these labels. Asking twice gives the same one. */
+  /** Returns the series with these labels, creating it on first use. */
   series(labels: MetricLabels = {}): Histogram {
     const id = JSON.stringify(Object.entries(labels).sort());
     let series = this.#series.get(id);

@@ -1,4 +1,4 @@
-// Who is behind a request of plain HTTP, for calls that are made on its behalf.
+// Derives the credentials and send quota for local calls made on behalf of an HTTP request.
 import { Metadata, ServerError } from "nice-grpc-common";
 import type { ConnectionInfo } from "../transport/call-context.ts";
 import type { HttpRequest } from "../transport/http/http-handler.ts";
@@ -8,12 +8,12 @@ import type { Access } from "./auth/access.ts";
 import { wireStatusOf } from "./grpc/errors.ts";
 import type { LocalCaller } from "./local-calls.ts";
 
-/** A caller whose large answers count, so that it is not given more than it takes. */
+/** A caller with a per-connection send quota, which applies backpressure to its large reads. */
 export interface HttpCaller extends LocalCaller {
   readonly sendQuota: SendQuota;
 }
 
-/** What services look at beside the token, and the headers that etcd's gateway takes it from. */
+/** Maps gRPC metadata keys to the HTTP headers that etcd's gateway reads them from. */
 const forwardedHeaders = {
   hasleader: "grpc-metadata-hasleader",
   "client-api-version": "grpc-metadata-client-api-version",
@@ -34,8 +34,8 @@ export class HttpCallers {
   }
 
   /**
-   * The same request, with a body that throws a ServerError once if it is large, auth is enabled and `caller` is not a user.
-   * Parsing megabytes of text takes too long to do it for anonymous clients.
+   * Wraps the request body so that it authenticates the caller once it exceeds 64 KiB, and throws a ServerError if that
+   * fails. This keeps anonymous clients from making the member parse megabytes of JSON while auth is enabled.
    */
   withGuardedBody(request: HttpRequest, caller: LocalCaller): HttpRequest {
     const chunks = request.body[Symbol.asyncIterator]();
@@ -61,11 +61,11 @@ export class HttpCallers {
     }
   }
 
-  /** The token is what `Authorization` has, with or without `Bearer`. */
+  /** Returns the caller of a request. The token is the `Authorization` header, with or without the `Bearer` prefix. */
   callerOf({ headers, connection, signal }: HttpRequest): HttpCaller {
     const metadata = Metadata();
     const set = (name: string, value: string | undefined): void => {
-      // Metadata is ASCII. What is not can be no token, and must not count as having none.
+      // Metadata must be ASCII. Replace other characters, so that such a token is invalid instead of missing.
       if (value !== undefined) metadata.set(name, value.replace(/[^ -~]/g, "?"));
     };
     for (const [name, header] of Object.entries(forwardedHeaders)) set(name, headers.get(header));
@@ -75,7 +75,7 @@ export class HttpCallers {
       sendQuota = new SendQuota(this.#limits, this.#server);
       this.#sendQuotas.set(connection, sendQuota);
     }
-    // As in etcd, a certificate's name is nobody's here: a proxy or a browser may hold one for many.
+    // As in etcd, HTTP requests are not authenticated by client certificate, since a proxy may use one for many users.
     return { metadata, connection: { ...connection, clientCertificate: undefined }, sendQuota, signal };
   }
 }

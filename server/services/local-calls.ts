@@ -1,5 +1,5 @@
-// Calls to this member's services from inside the process. They take a client's way, with the metadata and the certificate
-// of whoever is behind them: what guards a service guards it here too.
+// In-process calls to this member's gRPC services. They carry the original client's metadata and certificate, and pass
+// through the same interceptor and authorization as remote calls.
 import type { CallContext } from "nice-grpc-common";
 import { Metadata, ServerError } from "nice-grpc-common";
 import type { Clock } from "../lib/clock.ts";
@@ -12,19 +12,19 @@ import { undecodableRequest } from "../transport/grpc/request-errors.ts";
 import type { ClientSendQuota } from "../transport/send-quota.ts";
 import type { BoundService } from "./grpc/bound-service.ts";
 
-/** On whose behalf a call is made. */
+/** The client on whose behalf a local call is made. */
 export interface LocalCaller {
-  /** What a gRPC client would send: `token`, `hasleader`. */
+  /** gRPC metadata, such as `token` and `hasleader`. */
   readonly metadata: Metadata;
   readonly connection: ConnectionInfo;
-  /** What waits for the client already. Default: whoever is called need not look. */
+  /** The client's send quota. Default: no backpressure. */
   readonly sendQuota?: ClientSendQuota;
-  /** Ends the call. */
+  /** Cancels the call. */
   readonly signal: AbortSignal;
 }
 
 export interface LocalCallsOptions {
-  /** Sees these calls as it sees those of gRPC clients, but for `beforeCall`. Default: nobody does. */
+  /** Observes local calls like remote ones, except that `beforeCall` is not called. Default: none. */
   readonly observer?: CallObserver;
   readonly clock: Clock;
 }
@@ -41,7 +41,7 @@ export class LocalCalls {
     this.#methods = new Map(methods.map((method) => [method.path, method]));
   }
 
-  /** Whether the method takes one message and answers with one. @throws Error for an unknown path. */
+  /** Returns whether the method is unary. Throws if `path` is unknown. */
   isUnary(path: string): boolean {
     const { requestStream, responseStream } = this.#methodAt(path);
     return !requestStream && !responseStream;
@@ -49,10 +49,11 @@ export class LocalCalls {
 
   /**
    * Calls a unary method.
-   * @param path `/package.Service/Method`
-   * @param request The message in wire form. It must not change any more: the log may keep it.
-   * @returns The answer in wire form.
-   * @throws ServerError what the client would get.
+   *
+   * @param path The full method name, `/package.Service/Method`.
+   * @param request The encoded request. It must not be modified afterwards, because the Raft log may retain it.
+   * @returns The encoded response.
+   * @throws ServerError with the status that a remote client would receive.
    */
   async unary(path: string, request: Uint8Array, caller: LocalCaller): Promise<Uint8Array> {
     const method = this.#methodAt(path);
@@ -69,9 +70,10 @@ export class LocalCalls {
   }
 
   /**
-   * Calls a streaming method. The call ends when its answers are no longer asked for.
-   * @param requests The message, or the messages where the method takes several.
-   * @throws ServerError from the iteration.
+   * Calls a streaming method. Ending the iteration cancels the call.
+   *
+   * @param requests The encoded request, or a stream of them for a client-streaming method.
+   * @throws ServerError during iteration.
    */
   async *stream(
     path: string,
@@ -96,7 +98,7 @@ export class LocalCalls {
     }
   }
 
-  /** The call is under way. Returns what is to be called when it is over, of which the first time counts. */
+  /** Reports the start of a call to the observer. Returns an idempotent function that reports its end. */
   #begin(method: GrpcMethod, { signal }: LocalCaller): (error?: unknown) => void {
     this.#observer.onStart?.(method);
     const startMs = this.#clock.nowMs();
@@ -133,7 +135,7 @@ export class LocalCalls {
 
   #methodAt(path: string): GrpcMethod {
     const method = this.#methods.get(path);
-    if (method === undefined) throw new Error(`there is no ${path}`);
+    if (method === undefined) throw new Error(`unknown method ${path}`);
     return method;
   }
 }

@@ -1,5 +1,5 @@
-// The store as a client sees it, for services that are built on the KV, Watch and Lease services: typed calls that take a
-// client's way (local-calls.ts), so that nothing is allowed here that the caller could not do by itself.
+// A typed client of the KV, Watch and Lease services, built on LocalCalls. Every call is authorized as the original
+// caller.
 import {
   DeleteRangeRequest,
   DeleteRangeResponse,
@@ -32,10 +32,10 @@ import type { LocalCaller, LocalCalls } from "./local-calls.ts";
 const kv = `/${KVDefinition.fullName}`;
 const lease = `/${LeaseDefinition.fullName}`;
 
-/** What a request leaves out has proto's default. */
+/** A partial request. Omitted fields have their protobuf defaults. */
 type Parts<Request> = { readonly [Field in keyof Request]?: Request[Field] };
 
-/** Operations of a txn. */
+/** Builders for txn operations. */
 export const operation = {
   put: (parts: Parts<PutRequest>): RequestOp => ({
     request: { $case: "requestPut", value: PutRequest.create(parts) },
@@ -48,24 +48,24 @@ export const operation = {
   }),
 } as const;
 
-/** The answer of a txn's range. */
+/** Returns the range response at `index` of a txn's responses. */
 export function rangeIn(responses: readonly ResponseOp[], index: number): RangeResponse {
   const response = responses[index]?.response;
-  if (response?.$case !== "responseRange") throw new Error(`answer ${index} of the txn is no range`);
+  if (response?.$case !== "responseRange") throw new Error(`txn response ${index} is not a range response`);
   return response.value;
 }
 
-/** The key-value of a txn's read of one key; undefined where there is none. */
+/** Returns the first key-value of the range response at `index`, or undefined if it is empty. */
 export const keyValueIn = (responses: readonly ResponseOp[], index: number): KeyValue | undefined =>
   rangeIn(responses, index).kvs[0];
 
-/** Answers of the KV and Lease services always have a header. */
+/** KV and Lease responses always have a header. */
 type WithHeader<Response> = Response & { readonly header: ResponseHeader };
 
 function withHeader<Response extends { readonly header: ResponseHeader | undefined }>(
   response: Response,
 ): WithHeader<Response> {
-  if (response.header === undefined) throw new Error("an answer without a header");
+  if (response.header === undefined) throw new Error("response has no header");
   return response as WithHeader<Response>;
 }
 
@@ -74,7 +74,9 @@ export interface LeaseTime {
   readonly grantedSeconds: number;
 }
 
-/** All methods throw what a client would get, as ServerError, and an AbortError when the caller's signal ends them. */
+/**
+ * All methods throw the ServerError that a remote client would receive, or an AbortError if the caller's signal aborts.
+ */
 export class LocalStore {
   readonly #calls: LocalCalls;
 
@@ -97,7 +99,7 @@ export class LocalStore {
     return withHeader(DeleteRangeResponse.decode(await this.#calls.unary(`${kv}/DeleteRange`, bytes, caller)));
   }
 
-  /** The answer of a range in parts, so that not all of it is in memory at once. */
+  /** Streams a range in chunks, so that the whole result is never in memory. */
   async *rangeInParts(
     request: Parts<RangeRequest>,
     caller: LocalCaller,
@@ -109,7 +111,7 @@ export class LocalStore {
     }
   }
 
-  /** Grants a lease. @param id Default: the server draws one. */
+  /** Grants a lease. If `id` is 0, the server generates one. */
   async grantLease(ttlSeconds: number, caller: LocalCaller, id = 0n): Promise<WithHeader<LeaseGrantResponse>> {
     const bytes = LeaseGrantRequest.encode({ TTL: BigInt(ttlSeconds), ID: id }).finish();
     return withHeader(LeaseGrantResponse.decode(await this.#calls.unary(`${lease}/LeaseGrant`, bytes, caller)));
@@ -119,7 +121,7 @@ export class LocalStore {
     await this.#calls.unary(`${lease}/LeaseRevoke`, LeaseRevokeRequest.encode({ ID: id }).finish(), caller);
   }
 
-  /** What is left of a lease, in seconds, and what it was granted for; undefined where it is not there. */
+  /** Returns the remaining and granted TTL of a lease, or undefined if it does not exist. */
   async leaseTime(id: bigint, caller: LocalCaller): Promise<LeaseTime | undefined> {
     const request = LeaseTimeToLiveRequest.encode(LeaseTimeToLiveRequest.create({ ID: id })).finish();
     const bytes = await this.#calls.unary(`${lease}/LeaseTimeToLive`, request, caller);
@@ -127,7 +129,7 @@ export class LocalStore {
     return TTL < 0n ? undefined : { leftSeconds: Number(TTL), grantedSeconds: Number(grantedTTL) };
   }
 
-  /** Gives a lease its full time again. False where it is not there any more. */
+  /** Renews a lease. Returns false if it does not exist. */
   async renewLease(id: bigint, caller: LocalCaller): Promise<boolean> {
     const requests = each([LeaseKeepAliveRequest.encode({ ID: id }).finish()]);
     for await (const bytes of this.#calls.stream(`${lease}/LeaseKeepAlive`, requests, caller)) {
@@ -136,7 +138,9 @@ export class LocalStore {
     return false;
   }
 
-  /** One stream with a watch for each of `creations`. It ends when it is no longer asked, or with the caller's signal. */
+  /**
+   * Opens a watch stream with one watcher for each of `creations`. It ends when iteration stops or the signal aborts.
+   */
   async *watch(
     creations: readonly Parts<WatchCreateRequest>[],
     caller: LocalCaller,

@@ -1,5 +1,5 @@
-// Prometheus metrics. The names are etcd's where it has a counterpart, so that dashboards and alerts made for it work.
-// Lower floors ask for metrics by name; what each of them is stands in metric-descriptions.ts.
+// The Prometheus implementation of the Metrics interface. Metrics use etcd's names where it has an equivalent, so that
+// etcd dashboards and alerts work. Every metric must be declared in metric-descriptions.ts.
 import { type IntervalHistogram, monitorEventLoopDelay } from "node:perf_hooks";
 import prometheus from "prom-client";
 import type { Counter, Gauge, Histogram, MetricLabels, Metrics } from "../lib/metrics.ts";
@@ -8,7 +8,8 @@ import { type Description, descriptions } from "./metric-descriptions.ts";
 
 const loopDelayResolutionMs = 10;
 
-// Calls count in plain numbers; the library, whose counters cost a hash of their labels, sees them when it is scraped.
+// Counts in a plain number and publishes to prom-client only on scrape, because prom-client hashes labels on every
+// update.
 
 class PlainCounter implements Counter {
   #value = 0;
@@ -46,7 +47,7 @@ class PlainGauge implements Gauge {
   }
 }
 
-/** Series of one name, of which some have labels that come from outside. Further ones are counted together. */
+/** Cardinality limit per metric. Further label combinations are aggregated into one series labelled "other". */
 const maxSeries = 1000;
 
 type PlainMetric = PlainCounter | PlainGauge;
@@ -62,14 +63,15 @@ export class PrometheusMetrics implements Metrics {
   readonly #metrics = new Map<string, AnyMetric>();
   readonly #histograms = new Map<string, BucketHistogram>();
   readonly #numbers = new Map<string, PlainMetric>();
-  /** How many of them there are, by name. */
+  /** Number of series of each metric. */
   readonly #series = new Map<string, number>();
   readonly #refreshers: (() => void)[] = [];
   readonly #loopDelay: IntervalHistogram | undefined;
 
   /**
-   * @param options.hasOwnProcess Show what the process uses, too. Once looked at, it is so for as long as it runs.
-   * @param options.described What there is to count. Default: what a member counts.
+   * @param options.hasOwnProcess Also export process and Node.js metrics. Their collectors cannot be stopped. Default:
+   *   true.
+   * @param options.described The metrics to declare. Default: those of a member.
    */
   constructor({ hasOwnProcess = true, described = descriptions }: PrometheusMetricsOptions = {}) {
     for (const [name, description] of Object.entries(described)) {
@@ -92,12 +94,13 @@ export class PrometheusMetrics implements Metrics {
     const base = { name, help, labelNames: [...labels], registers: [this.#registry] };
     if (kind === "counter") return new prometheus.Counter(base);
     if (kind === "gauge") return new prometheus.Gauge(base);
-    throw new Error(`${name} is a ${kind}`);
+    throw new Error(`unsupported type ${kind} of metric ${name}`);
   }
 
   #find(name: string): AnyMetric {
     const metric = this.#metrics.get(name);
-    if (metric === undefined) throw new Error(`no metric is described under the name ${name}`);
+    if (metric === undefined)
+      throw new Error(`unknown metric ${name}; declare it in server/services/metric-descriptions.ts`);
     return metric;
   }
 
@@ -129,7 +132,7 @@ export class PrometheusMetrics implements Metrics {
     }
     this.#series.set(name, series);
     const number = create(this.#find(name) as Metric, labels);
-    // Seen as zero from the start, so that a rate over the first event is right.
+    // Export 0 from the start, so that `rate()` detects the first increment.
     if (number instanceof PlainCounter) number.publish();
     this.#numbers.set(id, number);
     return number;
@@ -137,11 +140,12 @@ export class PrometheusMetrics implements Metrics {
 
   histogram(name: string, labels?: MetricLabels): Histogram {
     const histogram = this.#histograms.get(name);
-    if (histogram === undefined) throw new Error(`no histogram is described under the name ${name}`);
+    if (histogram === undefined)
+      throw new Error(`unknown histogram ${name}; declare it in server/services/metric-descriptions.ts`);
     return histogram.series(labels);
   }
 
-  /** Has `refresh` set gauges whenever somebody asks, for what is cheaper to look up than to follow. */
+  /** Registers a callback that runs before each scrape, for gauges that are cheaper to compute than to keep updated. */
   beforeScrape(refresh: () => void): void {
     this.#refreshers.push(refresh);
   }
@@ -153,7 +157,7 @@ export class PrometheusMetrics implements Metrics {
       ["1", 100],
     ] as const) {
       const nanoseconds = percentile === 100 ? loopDelay.max : loopDelay.percentile(percentile);
-      // What is measured is the time between two looks; what comes on top of the interval is delay.
+      // The histogram records the time between samples, so subtract the sampling interval to get the delay.
       const delayMs = Math.max(0, nanoseconds / 1e6 - loopDelayResolutionMs);
       this.gauge("quorate_event_loop_delay_seconds", { quantile }).set(delayMs / 1e3);
     }

@@ -1,4 +1,4 @@
-// Gives the watch hub its turns: as long as watchers are behind, each turn of the event loop lets them read a piece.
+// Drives the WatchHub's catch-up: while there are unsynced watchers, it runs one batch per event loop iteration.
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { CorruptRecordError } from "../state/errors.ts";
@@ -12,7 +12,7 @@ export class WatchDriver {
   #isScheduled = false;
   #isClosed = false;
 
-  /** @param hub Asked for only once there is work, since the hub itself is made with {@link WatchDriver.schedule}. */
+  /** @param hub A getter, because the hub is constructed with a reference to {@link WatchDriver.schedule}. */
   constructor(hub: () => WatchHub, clock: Clock, logger: Logger, onCorruption: (error: CorruptRecordError) => void) {
     this.#hub = hub;
     this.#clock = clock;
@@ -33,8 +33,8 @@ export class WatchDriver {
     try {
       hasMore = this.#hub().catchUp();
     } catch (error) {
-      // History that cannot be read must not be passed over: whoever needs it is told, and nobody else is disturbed.
-      this.#logger.log("error", "history cannot be read; watchers that need it are cancelled", {
+      // Unreadable history must not be skipped. Cancel the unsynced watchers; synced ones are not affected.
+      this.#logger.log("error", "failed to read history; cancelling unsynced watchers", {
         error: String(error),
       });
       this.#hub().cancelUnsynced("etcdserver: corrupt cluster");

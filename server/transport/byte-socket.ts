@@ -1,15 +1,15 @@
-// What the transport needs of a socket. net.Socket and tls.TLSSocket have it; tests that need no network bring their own.
+// The subset of net.Socket and tls.TLSSocket that the transport uses. Tests implement it in memory.
 
 export interface ByteSocket {
-  /** Bytes that were written and that the kernel has not taken. At 0, nothing that was written is looked at any more. */
+  /** Bytes written but not yet accepted by the kernel. At 0, the socket no longer references any written buffer. */
   readonly writableLength: number;
   write(bytes: Uint8Array): boolean;
-  /** Between these two, writes are gathered into one system call. */
+  /** Batches the writes between `cork` and `uncork` into one system call. */
   cork(): void;
   uncork(): void;
-  /** Closes once everything written has gone out. */
+  /** Closes the socket after pending writes have been flushed. */
   end(): unknown;
-  /** Closes at once. */
+  /** Closes the socket immediately. */
   destroy(): unknown;
   pause(): unknown;
   resume(): unknown;

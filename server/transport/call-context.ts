@@ -1,46 +1,42 @@
-// What a handler sees of its call: nice-grpc's CallContext and a few members more, which services may use where they
-// are there. Also who called, as far as the connection knows.
+// The context passed to gRPC handlers: nice-grpc's CallContext, extended with connection details and a callback API.
 import type { CallContext } from "nice-grpc-common";
 import type { ClientSendQuota } from "./send-quota.ts";
 
-/** Whose certificate the client showed, if the listener asked for one and it was trusted. */
+/** The names in a verified TLS client certificate. */
 export interface ClientCertificate {
-  /** Subject common name; empty where the subject has none. */
+  /** Subject common name, or the empty string if there is none. */
   readonly commonName: string;
   readonly dnsNames: readonly string[];
   readonly ipAddresses: readonly string[];
 }
 
 export interface ConnectionInfo {
-  /** `address:port`, or `unknown` on a unix socket. */
+  /** The remote `address:port`, or `unknown` on a Unix socket. */
   readonly peer: string;
   readonly isTls: boolean;
   readonly clientCertificate: ClientCertificate | undefined;
 }
 
 /**
- * What a unary handler may return instead of an answer, on this transport only: it will call
- * {@link TransportCallContext.respond} or {@link TransportCallContext.fail} later. Spares the promise.
+ * Returned by a unary handler that will call {@link TransportCallContext.respond} or {@link TransportCallContext.fail}
+ * later. Avoids allocating a promise. Only this transport supports it.
  */
 export const respondsLater: unique symbol = Symbol("respondsLater");
 
-/** Whether a call is served by this transport and not by another carrier of the same services. */
+/** Returns whether the call is served by this transport, as opposed to a nice-grpc server or an in-process call. */
 export function isTransportContext(context: CallContext): context is TransportCallContext {
   return "connection" in context && "respond" in context;
 }
 
-/**
- * Members are computed when they are first asked for, on the object itself: keep the object whole (no spreading, no
- * taking methods off it).
- */
+/** The properties are lazy getters on the call object. Do not spread the context or detach its methods. */
 export interface TransportCallContext extends CallContext {
   readonly connection: ConnectionInfo;
-  /** To be looked at before a response is made that may be large. */
+  /** The connection's send quota. Check it before building a response that may be large. */
   readonly sendQuota: ClientSendQuota;
-  /** When the client's deadline comes, on the transport's clock; undefined without one. */
+  /** The call's deadline on the transport's clock, or undefined if the client set none. */
   readonly deadlineMs: number | undefined;
-  /** Answers a call whose handler returned {@link respondsLater}. Later calls, and calls after an abort, do nothing. */
+  /** Sends the response after the handler returned {@link respondsLater}. Does nothing if the call has finished. */
   respond(response: unknown): void;
-  /** Ends such a call with an error, as throwing would have. */
+  /** Fails the call as if the handler had thrown `error`. */
   fail(error: unknown): void;
 }

@@ -1,5 +1,5 @@
-// Where clients come in: listens on URLs, speaks TLS where they say so, finds out what each client speaks and hands the
-// connection to the gRPC server or to HTTP/1.1. It knows no service and no route.
+// Listens on the client URLs, terminates TLS, detects each connection's protocol, and passes the connection to the gRPC
+// server (HTTP/2) or to the HTTP/1.1 adapter.
 import { rm } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
@@ -22,62 +22,62 @@ import type { TlsContext } from "./tls/tls-context.ts";
 
 export interface ConnectionMuxOptions {
   readonly grpc: GrpcServer;
-  /** Serves HTTP/1.1. Give the same handler to the gRPC server for HTTP/2. Default: HTTP/1.1 is turned away. */
+  /** Handles HTTP/1.1 requests. Pass the same handler to the gRPC server for HTTP/2. Default: HTTP/1.1 is rejected. */
   readonly http?: HttpHandler;
   readonly onUpgrade?: UpgradeHandler;
-  /** Needed for `https` and `unixs`. */
+  /** Required for `https` and `unixs` URLs. */
   readonly tls?: TlsContext;
-  /** Listen on ports that other processes listen on too. Default: no. */
+  /** Sets SO_REUSEPORT, so that other processes can listen on the same ports. Default: false. */
   readonly reusePort?: boolean;
   /**
-   * Serve only HTTP/1.1 until {@link ConnectionMux.onStarted}. HTTP/2 connections are closed before their handshake completes, so
-   * gRPC clients use another endpoint instead of sending requests that would fail. Default: no.
+   * Serves only HTTP/1.1 until {@link ConnectionMux.onStarted}. HTTP/2 connections are closed before their handshake
+   * completes, so gRPC clients use another endpoint instead of sending requests that would fail. Default: false.
    */
   readonly isStarting?: boolean;
   readonly logger?: Logger;
   readonly clock?: Clock;
   readonly onError?: (error: unknown, path: string) => void;
-  /** A connection was turned away; for counting. The log has the details. */
+  /** Called for each rejected connection, for metrics. The details are logged. */
   readonly onRejected?: (kind: RejectionKind) => void;
 }
 
-/** Why a connection is turned away. */
+/** The reason why a connection was rejected. */
 export type RejectionKind =
-  /** There are too many, of connections or of unfinished handshakes. */
+  /** Too many connections or pending TLS handshakes. */
   | "limit"
-  /** The TLS handshake failed or was not finished. */
+  /** The TLS handshake failed or timed out. */
   | "handshake"
-  /** The client's certificate is missing, not trusted, revoked or of a name that is not allowed. */
+  /** The client certificate is missing, untrusted or revoked, or its name is not allowed. */
   | "certificate"
-  /** It speaks something that is not served here, or nothing. */
+  /** The client used a protocol that this listener does not serve, or sent no data. */
   | "protocol";
 
-/** What may come in through a listener: etcd's --listen-client-http-urls keeps the two apart. */
+/** The protocols that a listener serves. --listen-client-http-urls separates HTTP from gRPC. */
 export type ServedProtocols = "all" | "grpc" | "http";
 
 export interface Listener {
-  /** The URL with the port that was taken. */
+  /** The listen URL, with the port that was actually bound. */
   readonly url: string;
-  /** Undefined on a unix socket. */
+  /** Undefined for a Unix socket. */
   readonly port: number | undefined;
 }
 
 /** A bound address. A plaintext URL and a TLS URL may share it. */
 interface Binding {
   readonly server: Server;
-  /** What plaintext connections may speak; undefined if there are none. */
+  /** The protocols served without TLS. Undefined if the address accepts only TLS. */
   plain: ServedProtocols | undefined;
   startTls: ((socket: Socket) => void) | undefined;
 }
 
 type BindOptions = Awaited<ReturnType<typeof listenOptionsOf>>;
 
-// etcd's words: tools wait for them.
+// These messages match etcd's, because tools wait for them in the log.
 const secureText = "serving client traffic securely";
 const plainText = "serving client traffic insecurely; this is strongly discouraged!";
 const trafficNames: { readonly [S in ServedProtocols]: string } = { all: "grpc+http", grpc: "grpc", http: "http" };
 
-/** Connections that the kernel keeps for us until they are accepted. */
+/** Maximum length of the kernel's accept queue. */
 const listenBacklog = 1024;
 
 export function createConnectionMux(options: ConnectionMuxOptions): ConnectionMux {
@@ -91,10 +91,10 @@ export class ConnectionMux {
   readonly #http: Http1Adapter | undefined;
   readonly #handshakes: HandshakeLimiter;
   readonly #servers: Server[] = [];
-  /** By `host:port` or socket path. */
+  /** Keyed by `host:port` or socket path. */
   readonly #bindings = new Map<string, Binding>();
   readonly #sockets = new Set<Socket>();
-  /** Those of them of which it is not known yet what they speak. */
+  /** Connections whose protocol has not been detected yet. */
   readonly #undecided = new Set<Socket>();
   /** Logs the listeners that were opened while starting; undefined once gRPC is served. */
   #announcements: (() => void)[] | undefined;
@@ -113,24 +113,28 @@ export class ConnectionMux {
       limits,
       isCongested: () => options.grpc.isCongested,
       clock: this.#clock,
-      onError: options.onError ?? ((error, path) => this.#logger.log("error", "a request failed", { path, error })),
+      onError:
+        options.onError ??
+        ((error, path) => this.#logger.log("error", "failed to handle HTTP request", { path, error })),
       ...(options.onUpgrade === undefined ? {} : { onUpgrade: options.onUpgrade }),
     });
   }
 
-  /** Connections that are open, whatever they speak. */
+  /** Number of open connections, of any protocol. */
   get connectionCount(): number {
     return this.#sockets.size;
   }
 
-  /** TLS handshakes that have begun and not ended. */
+  /** Number of TLS handshakes in progress. */
   get handshakeCount(): number {
     return this.#handshakes.total;
   }
 
   /**
-   * Starts to listen. Rejects where the URL is none of ours, needs TLS that is not configured, or is taken. As in etcd, a
-   * plaintext URL and a TLS URL may have the same address; the first byte of a connection tells them apart.
+   * Starts listening on `url`. As in etcd, a plaintext URL and a TLS URL may share an address; the first byte of each
+   * connection selects between them.
+   *
+   * @throws Error if the URL is invalid, requires TLS that is not configured, or its address is in use.
    */
   async listen(url: string, serves: ServedProtocols = "all"): Promise<Listener> {
     const address = parseListenUrl(url);
@@ -158,23 +162,23 @@ export class ConnectionMux {
     await bind(server, target);
     if (this.#isClosed) {
       server.close();
-      throw new Error("the front door was closed");
+      throw new Error(`failed to listen on ${url}: the server is closed`);
     }
     this.#servers.push(server);
     this.#bindings.set(bindingKey("path" in target ? target : { ...target, port: portOf(server)! }), binding);
-    server.on("error", (error) => this.#logger.log("error", "listening failed", { url, error }));
+    server.on("error", (error) => this.#logger.log("error", "failed to accept connections", { url, error }));
     return binding;
   }
 
-  /** Ends {@link ConnectionMuxOptions.isStarting}. */
+  /** Starts serving HTTP/2. See {@link ConnectionMuxOptions.isStarting}. */
   onStarted(): void {
     for (const announce of this.#announcements ?? []) announce();
     this.#announcements = undefined;
   }
 
   /**
-   * Stops listening, lets calls under way finish for `timeoutMs` and closes what is left; HTTP/2 connections that have had
-   * no call for one to two `idleMs` (default: `timeoutMs`) are closed before.
+   * Shuts down gracefully: stops listening, waits up to `timeoutMs` for in-flight calls, then closes the remaining
+   * connections. Idle HTTP/2 connections are closed earlier, after one to two `idleMs` periods (default: `timeoutMs`).
    */
   async drain(timeoutMs: number, idleMs: number = timeoutMs): Promise<void> {
     this.#isClosed = true;
@@ -189,7 +193,7 @@ export class ConnectionMux {
     await this.close();
   }
 
-  /** Closes everything at once. */
+  /** Closes all listeners and connections immediately. */
   async close(): Promise<void> {
     this.#isClosed = true;
     const closed = this.#stopListening();
@@ -220,7 +224,7 @@ export class ConnectionMux {
     else this.#sniff(socket, infoOf(socket, false, undefined), plain, startTls);
   }
 
-  /** Counts the connection in, if there is room for it. */
+  /** Registers the connection, or rejects it and returns false if the connection limit is reached. */
   #admit(socket: Socket): boolean {
     if (this.#isClosed || this.#sockets.size >= this.#options.grpc.limits.maxConnections) {
       this.#reject(socket, "limit", "too many connections");
@@ -228,14 +232,14 @@ export class ConnectionMux {
     }
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
-    // An error is followed by close, which whoever holds the socket then hears.
+    // Every error is followed by a "close" event, which the socket's owner handles.
     socket.on("error", () => undefined);
     return true;
   }
 
   #tlsStarter(serves: ServedProtocols): (socket: Socket) => void {
     const { tls, grpc } = this.#options;
-    if (tls === undefined) throw new Error("an https or unixs URL needs a certificate and a key");
+    if (tls === undefined) throw new Error("https and unixs listen URLs require a TLS certificate and key");
     const createAcceptor = (protocols: string[]) =>
       createTlsAcceptor({
         tls,
@@ -251,7 +255,7 @@ export class ConnectionMux {
     const startEarlyTls = this.#announcements === undefined ? startTls : createAcceptor(protocols.toReversed());
     return (socket) => {
       if (this.#handshakes.enter(socket)) (this.#announcements === undefined ? startTls : startEarlyTls)(socket);
-      else this.#reject(socket, "limit", "too many unfinished TLS handshakes");
+      else this.#reject(socket, "limit", "too many pending TLS handshakes");
     };
   }
 
@@ -300,9 +304,9 @@ export class ConnectionMux {
       if (received !== undefined) socket.unshift(received);
       this.#http.accept(socket, info);
       socket.resume();
-    } else if (protocol === "tls") this.#reject(socket, "protocol", "a TLS handshake on a port without TLS");
-    else if (protocol === "unknown") this.#reject(socket, "protocol", "neither HTTP/2 nor HTTP/1.1");
-    else this.#reject(socket, "protocol", `${protocol} is not served here`);
+    } else if (protocol === "tls") this.#reject(socket, "protocol", "received a TLS handshake on a plaintext port");
+    else if (protocol === "unknown") this.#reject(socket, "protocol", "unknown protocol: expected HTTP/2 or HTTP/1.1");
+    else this.#reject(socket, "protocol", `${protocol} is not enabled on this listener`);
   }
 
   #reject(socket: Socket, kind: RejectionKind, reason: string): void {
@@ -323,7 +327,7 @@ export class ConnectionMux {
       error,
       reason,
     });
-    // A socket may fail while it is being closed; that is the end of it all the same.
+    // Ignore errors that occur while the socket is closing.
     socket.on("error", () => undefined);
   }
 }
@@ -331,7 +335,7 @@ export class ConnectionMux {
 const bindingKey = (target: BindOptions): string =>
   "path" in target ? `unix:${target.path}` : hostPort(target.host, target.port);
 
-/** Undefined on a unix socket. */
+/** Returns the bound port, or undefined for a Unix socket. */
 function portOf(server: Server): number | undefined {
   const bound = server.address();
   return typeof bound === "object" && bound !== null ? bound.port : undefined;
@@ -342,7 +346,7 @@ async function bind(server: Server, target: BindOptions): Promise<void> {
   try {
     await listening(server, options);
   } catch (error) {
-    // A file left by a process that is gone does not keep us out; one that somebody listens on does.
+    // Remove a stale Unix socket file left by a dead process, but not one that is still in use.
     const mayBeStale = "path" in options && (error as NodeJS.ErrnoException).code === "EADDRINUSE";
     if (!mayBeStale || (await isListening(options.path))) throw error;
     await rm(options.path);
@@ -363,7 +367,7 @@ function listening(
   });
 }
 
-/** Whether anybody accepts connections on a unix socket. */
+/** Returns whether a process is listening on the Unix socket. */
 function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path, () => {

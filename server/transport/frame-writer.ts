@@ -1,10 +1,10 @@
-// Writes HTTP/2 frames (RFC 9113 section 6) into a connection's output. Header blocks are hpack-encoder.ts's work, DATA
-// is h2-stream.ts's.
+// Writes HTTP/2 control frames (RFC 9113 section 6) to a connection's output buffer. HEADERS frames are written by
+// hpack-encoder.ts, DATA frames by h2-stream.ts.
 import { putUint32 } from "../lib/wire-put.ts";
 import { type ErrorCode, frameFlag, frameHeaderBytes, frameType } from "./http2-constants.ts";
 import type { OutputBuffer } from "./output-buffer.ts";
 
-/** Writes the nine bytes of a frame header at `at`. `length` is the payload's. */
+/** Writes the 9-byte frame header at offset `at`. `length` is the payload length. */
 export function putFrameHeader(
   bytes: Buffer,
   at: number,
@@ -41,13 +41,13 @@ export function writeSettingsAck(output: OutputBuffer): void {
   reserveFrame(output, 0, frameType.settings, frameFlag.ack, 0);
 }
 
-/** `opaque` are the eight bytes that the other end sends back. */
+/** Writes a PING frame. `opaque` is the 8-byte payload that the peer echoes. */
 export function writePing(output: OutputBuffer, opaque: Uint8Array, isAck: boolean): void {
   const at = reserveFrame(output, 8, frameType.ping, isAck ? frameFlag.ack : 0, 0);
   output.bytes.set(opaque, at);
 }
 
-/** `debugText` is for people who read a packet capture or a client's log; ASCII. */
+/** Writes a GOAWAY frame. `debugText` is sent as debug data and must be ASCII. */
 export function writeGoaway(output: OutputBuffer, lastStreamId: number, code: ErrorCode, debugText: string): void {
   const at = reserveFrame(output, 8 + debugText.length, frameType.goaway, 0, 0);
   putUint32(output.bytes, at, lastStreamId);
@@ -60,7 +60,7 @@ export function writeRstStream(output: OutputBuffer, streamId: number, code: Err
   putUint32(output.bytes, at, code);
 }
 
-/** `streamId` zero is the connection's window. */
+/** Writes a WINDOW_UPDATE frame. Stream ID 0 refers to the connection's flow-control window. */
 export function writeWindowUpdate(output: OutputBuffer, streamId: number, increment: number): void {
   const at = reserveFrame(output, 4, frameType.windowUpdate, 0, streamId);
   putUint32(output.bytes, at, increment);

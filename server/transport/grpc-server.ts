@@ -1,5 +1,5 @@
-// The gRPC server: knows the methods, gives each connection a session, each request an owner, and ends them all when it
-// is told to. Sockets come from the front door (or a test); services come as nice-grpc knows them.
+// The gRPC server. It creates an HTTP/2 session for each connection, dispatches requests to the registered nice-grpc
+// services, and handles graceful shutdown. It does not listen; ConnectionMux passes sockets to it.
 import type { CompatServiceDefinition, ServiceImplementation } from "nice-grpc";
 import type { ServerMiddleware } from "nice-grpc-common";
 import type { Clock, Timer } from "../lib/clock.ts";
@@ -32,28 +32,30 @@ import { createPools, type TransportPools } from "./pools.ts";
 import { SendQuota } from "./send-quota.ts";
 
 export interface GrpcServerOptions {
-  /** Those that differ from the defaults of limits.ts. */
+  /** Overrides for the default limits in limits.ts. */
   readonly limits?: Partial<TransportLimits>;
-  /** Memory shared with other servers or with the rest of a member. Replaces the server-wide byte limits. */
+  /**
+   * Memory pools shared with other servers or with the rest of the member. They replace the server-wide byte limits.
+   */
   readonly pools?: TransportPools;
   readonly keepalive?: Partial<KeepaliveOptions>;
   readonly observer?: CallObserver;
-  /** Compress responses with gzip for clients that accept it. Default: no, as etcd. */
+  /** Compresses responses with gzip if the client accepts it. Default: false, as in etcd. */
   readonly compressesResponses?: boolean;
-  /** Serves requests over HTTP/2 that are not gRPC. Default: they are answered with 415. */
+  /** Handles non-gRPC requests over HTTP/2. Default: they are rejected with 415. */
   readonly http?: HttpHandler;
-  /** A handler failed with something that is no status. Default: a log line. */
+  /** Called when a handler throws an error that has no gRPC status. Default: logs the error. */
   readonly onError?: (error: unknown, path: string) => void;
-  /** Bytes on the wire, called once per read and once per write. */
+  /** Called with the byte count after each socket read and write. */
   readonly onBytes?: (received: number, sent: number) => void;
   readonly logger?: Logger;
   readonly clock?: Clock;
 }
 
-/** How often connections are looked after: timeouts, stalls and keepalive are that much late at most. */
+/** Interval between checks for timeouts, stalled streams and keepalive. These can fire late by up to one interval. */
 const sweepIntervalMs = 1_000;
 
-/** Owner of a stream that was answered at once. */
+/** Owner of a stream whose response was sent immediately. */
 const noopOwner: StreamOwner = {
   onData: () => undefined,
   onEnd: () => undefined,
@@ -84,7 +86,7 @@ export class GrpcServer {
   #isSweeping = false;
   #isDraining = false;
   #isClosed = false;
-  /** Resolved once the last connection is gone. */
+  /** Resolves when the last connection has closed. */
   #empty: Deferred<void> | undefined;
 
   constructor(options: GrpcServerOptions) {
@@ -98,7 +100,7 @@ export class GrpcServer {
     this.#pools = options.pools ?? createPools(this.#limits);
   }
 
-  /** Whether waiting responses fill half of one of their pools. */
+  /** Whether buffered responses fill at least half of either server-wide response pool. */
   get isCongested(): boolean {
     const { small, large } = this.#pools.sendQuota;
     return small.isUnderPressure || large.isUnderPressure;
@@ -112,7 +114,7 @@ export class GrpcServer {
     return this.#connections.size;
   }
 
-  /** Bytes in memory, over all connections: requests and responses that wait, requests being worked on, headers. */
+  /** Memory held by all connections: buffered requests, buffered responses, requests being handled, and headers. */
   get heldBytes(): {
     readonly received: number;
     readonly sending: number;
@@ -127,20 +129,20 @@ export class GrpcServer {
     };
   }
 
-  /** Serves a service, as nice-grpc's server would. Throws where one of its methods is served already. */
+  /** Registers a service, like nice-grpc's `Server.add`. Throws if one of its methods is already registered. */
   add<Service extends CompatServiceDefinition>(
     definition: Service,
     implementation: ServiceImplementation<Service>,
   ): this;
-  /** The same, with unary methods that may answer without a promise. */
+  /** Overload for implementations whose unary methods may return synchronously. */
   add<Service extends CompatServiceDefinition>(definition: Service, implementation: GrpcImplementation<Service>): this;
   add(definition: CompatServiceDefinition, implementation: object): this {
     return this.#add(definition, implementation, []);
   }
 
   /**
-   * Attaches nice-grpc middleware to the service added through the result. Its calls then take the generators' way,
-   * which costs a few microseconds each.
+   * Applies nice-grpc middleware to the service added through the returned object. Middleware runs as async generators,
+   * which adds a few microseconds per call.
    */
   with(...middleware: readonly ServerMiddleware[]): {
     add<Service extends CompatServiceDefinition>(
@@ -152,8 +154,8 @@ export class GrpcServer {
   }
 
   /**
-   * Serves a connection on which the client speaks HTTP/2. `received` is what was read from it already, to find that
-   * out; the preface is part of it or still to come.
+   * Serves an HTTP/2 connection. `received` holds the bytes already read during protocol detection, which may include
+   * all or part of the client preface.
    */
   accept(socket: ByteSocket, connection: ConnectionInfo, received?: Buffer): void {
     if (this.#isClosed) {
@@ -202,19 +204,20 @@ export class GrpcServer {
   }
 
   /**
-   * Shuts down gracefully: clients are told to go elsewhere, unary calls under way finish, streaming calls hear it
-   * through their signal and may end in order. Resolves when all connections are gone. A client that does not leave is
-   * closed when it has had no call for one to two `idleMs` (default: `timeoutMs`), and with its calls after `timeoutMs`.
+   * Shuts down gracefully and resolves when all connections have closed. Clients receive GOAWAY, in-flight unary calls
+   * finish, and the signals of streaming calls are aborted. Idle connections are closed after one to two `idleMs`
+   * periods (default: `timeoutMs`), and all others after `timeoutMs`.
    */
   async drain(timeoutMs: number, idleMs: number = timeoutMs): Promise<void> {
     this.#isDraining = true;
     for (const connection of [...this.#connections]) connection.drain();
-    const timer = this.#clock.setTimer(timeoutMs, () => this.#destroyAll("the time to drain is over"));
+    const timer = this.#clock.setTimer(timeoutMs, () => this.#destroyAll("graceful shutdown timed out"));
     let idleTimer: Timer | undefined;
-    // Closed are those that had no call the last time either: who has just been answered must get the answer.
+    // Close only connections that were also idle at the previous check, so that a response sent just now is not lost.
     const closeIdle = (idleBefore: ReadonlySet<H2Connection>): void => {
       const idle = [...this.#connections].filter(({ session }) => session.streams.openCount === 0);
-      for (const connection of idle) if (idleBefore.has(connection)) connection.destroy("the client did not leave");
+      for (const connection of idle)
+        if (idleBefore.has(connection)) connection.destroy("idle during graceful shutdown");
       idleTimer = this.#clock.setTimer(idleMs, () => closeIdle(new Set(idle)));
     };
     closeIdle(new Set());
@@ -224,10 +227,10 @@ export class GrpcServer {
     await this.close();
   }
 
-  /** Closes every connection at once; calls under way are aborted. */
+  /** Closes all connections immediately and aborts in-flight calls. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#destroyAll("the server was closed");
+    this.#destroyAll("server closed");
     await this.#untilEmpty();
     this.#deadlines.close();
   }
@@ -238,7 +241,7 @@ export class GrpcServer {
 
   #add(definition: CompatServiceDefinition, implementation: object, middleware: readonly ServerMiddleware[]): this {
     for (const method of methodsOf(definition, implementation)) {
-      if (this.#methods.has(method.path)) throw new Error(`${method.path} is served already`);
+      if (this.#methods.has(method.path)) throw new Error(`method ${method.path} is already registered`);
       const wrapped = withMiddleware(method, middleware);
       this.#methods.set(method.path, wrapped);
       this.#services.add(method.service);
@@ -278,7 +281,7 @@ export class GrpcServer {
     return exchange;
   }
 
-  /** The texts are grpc-go's. */
+  /** Responds with UNIMPLEMENTED. The messages match grpc-go's. */
   #rejectUnknownMethod(stream: H2Stream, path: string): StreamOwner {
     const slash = path.lastIndexOf("/");
     const service = path.slice(1, slash);
@@ -297,7 +300,7 @@ export class GrpcServer {
 
   #onError(error: unknown, path: string): void {
     if (this.#options.onError !== undefined) this.#options.onError(error, path);
-    else this.#logger.log("error", "a handler failed with something that is no status", { path, error });
+    else this.#logger.log("error", "unexpected error in request handler", { path, error });
   }
 
   #onClosed(h2: H2Connection, connection: ConnectionInfo, reason: string): void {

@@ -1,6 +1,6 @@
-// The numbers of HTTP/2 as RFC 9113 fixes them: frame types, flags, error codes, settings. Nothing is decided here.
+// HTTP/2 constants from RFC 9113: frame types, flags, error codes and settings.
 
-/** RFC 9113 section 6. */
+/** Frame types (RFC 9113 section 6). */
 export const frameType = {
   data: 0,
   headers: 1,
@@ -14,10 +14,10 @@ export const frameType = {
   continuation: 9,
 } as const;
 
-/** Flags of a frame header. `endStream` and `ack` share a bit and never meet in one frame type. */
+/** Frame flags. `endStream` and `ack` share a bit, but no frame type uses both. */
 export const frameFlag = { endStream: 0x1, ack: 0x1, endHeaders: 0x4, padded: 0x8, priority: 0x20 } as const;
 
-/** RFC 9113 section 7. */
+/** Error codes (RFC 9113 section 7). */
 export const errorCode = {
   noError: 0,
   protocolError: 1,
@@ -37,7 +37,7 @@ export const errorCode = {
 
 export type ErrorCode = (typeof errorCode)[keyof typeof errorCode];
 
-/** RFC 9113 section 6.5.2. */
+/** Setting identifiers (RFC 9113 section 6.5.2). */
 export const settingId = {
   headerTableSize: 1,
   enablePush: 2,
@@ -47,17 +47,17 @@ export const settingId = {
   maxHeaderListSize: 6,
 } as const;
 
-/** Every frame starts with this many bytes: length (3), type, flags, stream id (4). */
+/** Size of a frame header: length (3), type (1), flags (1) and stream ID (4). */
 export const frameHeaderBytes = 9;
-/** SETTINGS_MAX_FRAME_SIZE before a peer says otherwise, and what this server always asks for. */
+/** The initial value of SETTINGS_MAX_FRAME_SIZE. This server never changes it. */
 export const frameBytesDefault = 16_384;
 export const frameBytesLimit = 16_777_215;
-/** Both windows of a new connection, and of a new stream unless SETTINGS_INITIAL_WINDOW_SIZE says otherwise. */
+/** The initial flow-control window of a connection, and the initial value of SETTINGS_INITIAL_WINDOW_SIZE. */
 export const windowBytesDefault = 65_535;
 export const windowBytesLimit = 0x7fff_ffff;
 export const streamIdLimit = 0x7fff_ffff;
-/** SETTINGS_HEADER_TABLE_SIZE before a peer says otherwise. */
+/** The initial value of SETTINGS_HEADER_TABLE_SIZE. */
 export const headerTableBytesDefault = 4_096;
 
-/** What a client sends before its first frame (RFC 9113 section 3.4). */
+/** The client connection preface (RFC 9113 section 3.4). */
 export const clientPreface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "latin1");

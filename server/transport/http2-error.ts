@@ -1,13 +1,13 @@
-// The one error that ends an HTTP/2 connection. Faults of a single stream are not thrown: the connection answers them
-// with RST_STREAM where it finds them, because a hostile peer can cause thousands of them and a stack trace is dear.
+// HTTP/2 connection errors. Stream errors are not thrown but reported directly with RST_STREAM, because a malicious
+// peer can cause thousands of them and capturing stack traces is expensive.
 import type { ErrorCode } from "./http2-constants.ts";
 
-/** The peer broke a rule that leaves the connection without a common state. Answered with GOAWAY and `code`. */
+/** A connection error (RFC 9113 section 5.4.1). The session sends GOAWAY with `code` and closes. */
 export class ConnectionError extends Error {
   override readonly name = "ConnectionError";
   readonly code: ErrorCode;
 
-  /** `message` says which rule was broken, for our log and for GOAWAY's debug data: no content of the request in it. */
+  /** @param message Logged and sent as GOAWAY debug data, so it must not contain request data. */
   constructor(code: ErrorCode, message: string) {
     super(message);
     this.code = code;

@@ -1,74 +1,78 @@
-// Every limit of the transport in one place, with what happens at it. DESIGN.md has the same table with the attack
-// that each limit answers. All of them are per connection unless their text says otherwise.
+// Transport limits and their defaults. Limits are per connection unless stated otherwise. DESIGN.md lists the attack
+// that each one mitigates.
 
 export interface TransportLimits {
-  /** Connections at once on one front door. One more is closed as soon as it is accepted. */
+  /** Maximum open connections per ConnectionMux. Further connections are closed on accept. */
   readonly maxConnections: number;
-  /** TLS handshakes that may be unfinished at once, in total and from one address. One more is closed. */
+  /** Maximum concurrent TLS handshakes, in total and per remote address. Further connections are closed. */
   readonly maxHandshakes: number;
   readonly maxHandshakesPerAddress: number;
-  /** Time from accepting to the end of the TLS handshake, and again to the client preface or the first HTTP/1.1 byte. */
+  /** Timeout for the TLS handshake, and separately for the first bytes of HTTP/2 or HTTP/1.1. */
   readonly handshakeTimeoutMs: number;
 
   /**
-   * Streams at once (announced as SETTINGS_MAX_CONCURRENT_STREAMS), counting those that the peer has reset while their
-   * handlers still run. One more is refused with REFUSED_STREAM.
+   * SETTINGS_MAX_CONCURRENT_STREAMS. Reset streams count until their handlers finish. Further streams get
+   * REFUSED_STREAM.
    */
   readonly maxStreams: number;
-  /** Request message after decompression. Larger: RESOURCE_EXHAUSTED, as soon as its length is known. */
+  /** Maximum size of a request message after decompression. Larger messages fail with RESOURCE_EXHAUSTED. */
   readonly maxReceiveMessageBytes: number;
-  /** Response message. Larger: RESOURCE_EXHAUSTED. */
+  /** Maximum size of a response message. Larger messages fail with RESOURCE_EXHAUSTED. */
   readonly maxSendMessageBytes: number;
 
-  /** Decoded header list, as RFC 9113 section 6.5.2 counts it (announced). Larger: the request is answered with 431. */
+  /** SETTINGS_MAX_HEADER_LIST_SIZE (RFC 9113 section 6.5.2). Larger requests are rejected with 431. */
   readonly maxHeaderListBytes: number;
-  /** Encoded header block over HEADERS and CONTINUATION. Larger: GOAWAY ENHANCE_YOUR_CALM. */
+  /** Maximum size of an encoded header block. Exceeding it closes the connection with ENHANCE_YOUR_CALM. */
   readonly maxHeaderBlockBytes: number;
-  /** CONTINUATION frames of one block. More: GOAWAY ENHANCE_YOUR_CALM. */
+  /** Maximum CONTINUATION frames per header block. Exceeding it closes the connection with ENHANCE_YOUR_CALM. */
   readonly maxContinuationFrames: number;
 
-  /** What a client may send on one stream before a handler has taken it (announced as the initial window). */
+  /** The receive window of each stream (SETTINGS_INITIAL_WINDOW_SIZE). */
   readonly streamWindowBytes: number;
-  /** What a client may have under way on the whole connection. */
+  /** The receive window of the connection. */
   readonly connectionWindowBytes: number;
   /**
-   * Request bytes held for the connection: parts of messages, and messages that no handler has taken yet. The call
-   * whose bytes would go over it ends with RESOURCE_EXHAUSTED.
+   * Maximum buffered request bytes: incomplete messages, and messages that a handler has not read yet. A call that
+   * would exceed it fails with RESOURCE_EXHAUSTED.
    */
   readonly maxReceiveBufferBytes: number;
   /**
-   * Response bytes that wait for the client's flow control, and as much again for responses above 1 MiB. While more than
-   * half of this waits, no further read is begun for the client; while more than all of it waits, any other response ends
-   * with RESOURCE_EXHAUSTED instead. Streaming handlers are held back long before. A single response may be larger.
+   * Maximum buffered response bytes, applied separately to responses up to 1 MiB and to larger ones. Above half of the
+   * limit, the client's range reads are delayed. Above the limit, further responses fail with RESOURCE_EXHAUSTED.
+   * Streaming handlers see backpressure much earlier. A single response may exceed the limit.
    */
   readonly maxSendBufferBytes: number;
-  /** The sums of the two above over all connections of a server. */
+  /** Server-wide totals for the two buffer limits above. */
   readonly maxServerReceiveBufferBytes: number;
   readonly maxServerSendBufferBytes: number;
-  /** Requests that handlers are at work on, over all connections. One more ends with RESOURCE_EXHAUSTED. */
+  /** Server-wide memory for requests whose handlers are running. Further calls fail with RESOURCE_EXHAUSTED. */
   readonly maxServerRequestBytes: number;
-  /** Decoded headers of the streams of a connection, and all streams with their headers. One more is refused with REFUSED_STREAM. */
+  /**
+   * Maximum memory for the headers of open streams, per connection and server-wide. Further streams get REFUSED_STREAM.
+   */
   readonly maxHeadersHeldBytes: number;
   readonly maxServerHeadersHeldBytes: number;
-  /** Bytes handed to a socket that the kernel has not taken: above it nothing more is read or sent until it drains. */
+  /** High-water mark of the socket's write buffer. Above it, the connection stops reading and sending DATA. */
   readonly maxSocketBacklogBytes: number;
-  /** Bytes read from one connection before others get their turn; each request counts as some hundred bytes more. */
+  /** Bytes read from one connection before yielding to the event loop. Each request adds a few hundred bytes. */
   readonly maxReadBytesPerTurn: number;
 
-  /** A frame, or a header block, that was begun must be complete within this time. Else: GOAWAY, close. */
+  /** Timeout for receiving the rest of a frame or header block. On expiry, the connection is closed with GOAWAY. */
   readonly incompleteFrameTimeoutMs: number;
-  /** A call that needs one request message must have it within this time. Else: DEADLINE_EXCEEDED. */
+  /** Timeout for receiving the request message of a unary or server-streaming call (DEADLINE_EXCEEDED). */
   readonly requestTimeoutMs: number;
-  /** Response bytes wait, and the client has taken none for this time: the stream is reset, or the connection closed. */
+  /**
+   * Time that a buffered response may make no progress before its stream is reset (HTTP/1.1: its connection closed).
+   */
   readonly sendStallTimeoutMs: number;
-  /** The same while the responses of all clients, above or below 1 MiB, take half of what the server has for them. */
+  /** Replaces `sendStallTimeoutMs` while the server-wide response pool is at least half full. */
   readonly congestedStallTimeoutMs: number;
 
   /**
-   * Events that cost us and bring an honest client little: resets, malformed requests, SETTINGS, PRIORITY, pings, empty
-   * DATA, window updates beyond what our data and the client's streams explain. Resets of streams that have been open
-   * for a while, or are closed already, count a tenth. `abuseBurst` may come at once, `abusePerSecond` are
-   * forgiven. More: GOAWAY ENHANCE_YOUR_CALM, close.
+   * Rate limit for frames that a well-behaved client rarely sends: resets, malformed requests, SETTINGS, PRIORITY,
+   * PING, empty DATA and unsolicited WINDOW_UPDATE. A reset of a long-lived or already closed stream counts as 0.1. The
+   * token bucket holds `abuseBurst` tokens and refills at `abusePerSecond`. Exceeding it closes the connection with
+   * ENHANCE_YOUR_CALM.
    */
   readonly abuseBurst: number;
   readonly abusePerSecond: number;
@@ -77,12 +81,12 @@ export interface TransportLimits {
 const kibibyte = 1024;
 const mebibyte = 1024 * kibibyte;
 
-/** What each connection may take from each pool while other clients have filled it. */
+/** Memory that each connection may use from a pool even when other clients have exhausted it. */
 export const guaranteedConnectionBytes = 64 * kibibyte;
 /** Approximate memory of an open stream and its call, without headers and messages. */
 export const streamOverheadBytes = 2 * kibibyte;
 
-/** `limits` over the defaults, with budgets that hold at least a few of the largest messages allowed. */
+/** Applies the defaults. The default receive buffers grow to hold several messages of the maximum size. */
 export function completeLimits(limits: Partial<TransportLimits>): TransportLimits {
   const complete = { ...defaultLimits, ...limits };
   const receivable = 4 * complete.maxReceiveMessageBytes;
@@ -100,7 +104,7 @@ export const defaultLimits: TransportLimits = {
   maxHandshakesPerAddress: 500,
   handshakeTimeoutMs: 10_000,
   maxStreams: 10_000,
-  // etcd: --max-request-bytes (1.5 MiB) and 512 KiB for what surrounds a request.
+  // As in etcd: --max-request-bytes (1.5 MiB) plus 512 KiB of gRPC overhead.
   maxReceiveMessageBytes: 2 * mebibyte,
   maxSendMessageBytes: 0x7fff_ffff,
   maxHeaderListBytes: 64 * kibibyte,

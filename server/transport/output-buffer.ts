@@ -1,28 +1,28 @@
-// What one connection will send, gathered over a turn of the event loop and handed to the socket in one write. Small
-// frames are written straight into slabs of memory, large payloads are passed on by reference. Bytes that were handed
-// over are written again only where the socket has said that it needs them no more.
+// Buffers a connection's output for one event loop iteration, so that it is sent in a single write. Small frames are
+// written directly into pooled slabs, and large payloads are passed by reference. Slab memory is reused only after the
+// socket has released it.
 import { assert } from "../lib/assert.ts";
 
-/** Connections that send little get a small slab, so that an event that goes to thousands of them costs little memory. */
+/** Low-traffic connections use small slabs, so that broadcasting an event to thousands of them takes little memory. */
 const slabBytes = { small: 4 * 1024, large: 32 * 1024 } as const;
-/** Who sent no more than this in the latest flush is expected to send as little in the next. */
+/** A connection whose last flush was at most this size starts with a small slab. */
 const maxSmallFlushBytes = 2 * 1024;
-/** Slabs that are kept for later. */
+/** Maximum number of pooled slabs. */
 const maxSlabsKept = { small: 1024, large: 128 } as const;
-/** A slab with less room than this is left to the garbage collector instead of being handed on. */
+/** A slab with less free space than this is not returned to the pool. */
 const minReusableSlabBytes = 1024;
-/** Payloads from this size on are cheaper to pass by reference than to copy. */
+/** Payloads of at least this size are passed by reference instead of being copied. */
 export const referenceBytesMin = 4096;
 
 interface Slab {
   readonly bytes: Buffer;
-  /** Where there is room: what stands before may still be read by sockets. */
+  /** Start of the free space. A socket may still reference the bytes before it. */
   readonly position: number;
 }
 
 /**
- * Slabs with room left, shared by the connections of a server: a connection holds one only between its first write of
- * a turn and the flush, so that idle connections cost nothing.
+ * A pool of slabs shared by all connections of a server. A connection holds a slab only from its first write until the
+ * next flush, so idle connections hold none.
  */
 export class SlabPool {
   readonly #small: Slab[] = [];
@@ -42,22 +42,22 @@ export class SlabPool {
   }
 }
 
-/** Hands chunks to a socket, in order. True where the socket needs none of them any more when it returns. */
+/** Writes chunks to a socket in order. Returns true if the socket no longer references any of them. */
 export type WriteChunks = (chunks: readonly Uint8Array[]) => boolean;
 
 const noBytes = Buffer.alloc(0);
 
 export class OutputBuffer {
-  /** Write here, but only into what {@link reserve} returned, and not after the next call of any method. */
+  /** The current slab. Write only to the range returned by {@link reserve}, and only until the next method call. */
   bytes: Buffer = noBytes;
   readonly #pool: SlabPool;
-  /** The slabs in use as they were when they were taken; the last one is current. */
+  /** The slabs in use, with their positions when they were acquired. The last one is the current slab. */
   #slabs: Slab[] = [];
-  /** The current slab: bytes from #start to #position wait to be handed over. */
+  /** The pending bytes of the current slab are `[#start, #position)`. */
   #start = 0;
   #position = 0;
   #isSmall = true;
-  /** Pieces that come before the current slab's. */
+  /** Pending chunks that precede the pending bytes of the current slab. */
   #chunks: Uint8Array[] = [];
   #chunkBytes = 0;
 
@@ -65,12 +65,12 @@ export class OutputBuffer {
     this.#pool = pool;
   }
 
-  /** Bytes that wait for the next flush. */
+  /** Number of bytes pending for the next flush. */
   get waitingBytes(): number {
     return this.#chunkBytes + this.#position - this.#start;
   }
 
-  /** Makes room for `sizeBytes` bytes in one chunk and returns where in {@link bytes} they begin. */
+  /** Reserves `sizeBytes` contiguous bytes and returns their offset in {@link bytes}. */
   reserve(sizeBytes: number): number {
     if (this.#position + sizeBytes > this.bytes.length) this.#nextSlab(sizeBytes);
     const start = this.#position;
@@ -78,13 +78,13 @@ export class OutputBuffer {
     return start;
   }
 
-  /** Ends the latest reservation at `end`: less was written than had been reserved. */
+  /** Shrinks the last reservation so that it ends at `end`. */
   endAt(end: number): void {
-    assert(end >= this.#start && end <= this.#position, "output: the end lies outside what was reserved");
+    assert(end >= this.#start && end <= this.#position, "output buffer: end offset is outside the reservation");
     this.#position = end;
   }
 
-  /** Adds bytes that will not change any more. Large ones are not copied. */
+  /** Appends `bytes`, which must not be modified afterwards. Large buffers are not copied. */
   append(bytes: Uint8Array): void {
     if (bytes.length < referenceBytesMin) {
       const at = this.reserve(bytes.length);
@@ -96,7 +96,7 @@ export class OutputBuffer {
     this.#chunkBytes += bytes.length;
   }
 
-  /** Hands everything to `write`, in order, and keeps nothing. `write` gets one chunk unless there were large ones. */
+  /** Passes all pending output to `write` and empties the buffer. Small output is passed as a single chunk. */
   flush(write: WriteChunks): void {
     this.#isSmall = this.waitingBytes <= maxSmallFlushBytes;
     this.#endChunk();
@@ -111,7 +111,7 @@ export class OutputBuffer {
     this.#start = 0;
     this.#position = 0;
     if (chunks.length === 0 || write(chunks)) for (const slab of slabs) this.#pool.release(slab);
-    // Bytes that a socket still reads are never rewritten: what comes behind them is handed on.
+    // The socket still references the written bytes, so only the free space after them is reused.
     else if (current !== noBytes) this.#pool.release({ bytes: current, position });
   }
 
@@ -134,12 +134,12 @@ export class OutputBuffer {
     this.#start = slab.position;
     this.#position = slab.position;
     if (small === undefined) return;
-    // Copying the little that a small slab holds is cheaper than sending two chunks.
+    // Copying the contents of a small slab is cheaper than writing two chunks.
     this.#position += small.bytes.copy(slab.bytes, slab.position, from, to);
     this.#pool.release(small);
   }
 
-  /** A small slab is all that was used, and nothing in it is a chunk yet. */
+  /** Returns whether all pending output is in a single small slab. */
   #hasOutgrownSmall(): boolean {
     return this.#chunks.length === 0 && this.#slabs.length === 1 && this.bytes.length === slabBytes.small;
   }

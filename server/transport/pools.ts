@@ -1,20 +1,20 @@
-// The memory that all connections of a server share.
+// Memory pools shared by all connections of a server.
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import type { TransportLimits } from "./limits.ts";
 import { ServerSendQuota } from "./send-quota.ts";
 
 export interface TransportPools {
-  /** Parts of messages, and messages that no handler has taken yet. */
+  /** Incomplete messages, and messages that a handler has not read yet. */
   readonly receive: MemoryBudget;
   /** Requests whose handlers are running. */
   readonly requests: MemoryBudget;
   /** Open streams and their headers. */
   readonly headers: MemoryBudget;
-  /** Responses that wait for their client. */
+  /** Responses buffered for sending. */
   readonly sendQuota: ServerSendQuota;
 }
 
-/** Independent pools, for a server that is not part of a member. */
+/** Creates independent pools, for a server that is not part of a member. */
 export function createPools(limits: TransportLimits): TransportPools {
   const responses = (): MemoryBudget => new MemoryBudget(limits.maxServerSendBufferBytes);
   return {

@@ -1,29 +1,29 @@
-// How much one client has still to take, large responses apart from all others: a list of a gigabyte on its way must
-// neither cost a small answer its place nor let the next list begin before it is nearly through. So whoever makes large
-// responses asks first and waits, and nobody is refused for asking for many.
+// Accounts for the responses buffered for one connection. Large and small responses have separate budgets, so a huge
+// range response does not block small ones, but does delay the next large one. Producers of large responses check the
+// quota and wait, so a client that requests many of them is slowed down instead of rejected.
 
 import { MemoryBudget } from "../lib/memory-budget.ts";
 import { guaranteedConnectionBytes, type TransportLimits } from "./limits.ts";
 
-/** Responses above this size are large. */
+/** Responses above this size are charged to the large budget. */
 const minLargeBytes = 1024 * 1024;
 
-/** Streams never hold back messages up to this size. */
+/** Stream messages up to this size are never delayed. */
 const maxSmallMessageBytes = 16 * 1024;
 
-/** What handlers see of it. */
+/** The handler's view of a connection's send quota. */
 export interface ClientSendQuota {
-  /** So much waits for the client that no large response should be begun for it now. */
+  /** Whether so much is buffered that no large response should be started for this client. */
   readonly isCongested: boolean;
-  /** The same for any response: many small ones wait. */
+  /** Whether so many small responses are buffered that no response at all should be started. */
   readonly isSaturated: boolean;
-  /** Calls back once it is time to look again. */
+  /** Calls `callback` once, when the congestion may have cleared. */
   onceUncongested(callback: () => void): void;
-  /** Whether a stream should hold back a message of this size. If so, `callback` is called once when to ask again. */
+  /** Returns whether a stream should delay a message of this size. If so, calls `callback` once when it can retry. */
   shouldDelay(bytes: number, callback: () => void): boolean;
 }
 
-/** The same for all clients of a server together. */
+/** The server-wide pools for small and large responses. */
 export class ServerSendQuota {
   readonly small: MemoryBudget;
   readonly large: MemoryBudget;
@@ -73,7 +73,7 @@ export class SendQuota implements ClientSendQuota {
     return congested !== undefined;
   }
 
-  /** Whether the responses of all clients in the pool of `budget` take so much that no client may stall. */
+  /** Returns whether the server-wide pool behind `budget` is at least half full. */
   isServerCongested(budget: MemoryBudget): boolean {
     return this.#poolOf(budget).isUnderPressure;
   }
@@ -86,14 +86,14 @@ export class SendQuota implements ClientSendQuota {
     return budget === this.#large;
   }
 
-  /** Where a response of this size counts. */
+  /** Returns the budget to charge for a response of this size. */
   budgetFor(bytes: number): MemoryBudget {
     return bytes > minLargeBytes ? this.#large : this.#small;
   }
 
-  /** Counts a response that waits. False where too much waits already. A single one may be larger than the limit. */
+  /** Charges a buffered response. Returns false if the quota is exhausted. A single response may exceed the limit. */
   take(budget: MemoryBudget, bytes: number): boolean {
-    // How large a response becomes is known only once it is there. It was begun while there was room.
+    // A response's size is known only after it has been built, so it may overshoot a budget that was not yet full.
     if (!this.isLarge(budget) && budget.tryReserve(bytes)) return true;
     const isExceeded = this.isLarge(budget) ? budget.isFull : budget.usedBytes > 0;
     const pool = this.#poolOf(budget);

@@ -1,12 +1,13 @@
-// Why somebody is not let in, before anything is known of what it wants.
+// Authentication failures, and invalid arguments to the Auth service.
 
 /**
- * - `invalid-token`: it is none of ours, or has ended.
- * - `authentication-failed`: there is no such user, or it has another password. Which of the two is nobody's business.
- * - `no-password`: the user has no password to log in with.
- * - `password-too-long`: bcrypt would leave its end out.
- * - `name-too-long`: of a user or a role.
- * - `role-empty`, `permission-missing`: a request lacks what it is about.
+ * - `invalid-token`: the token is unknown, malformed or expired.
+ * - `authentication-failed`: the user does not exist or the password is wrong. The two cases are deliberately not
+ *   distinguished.
+ * - `no-password`: the user was created without a password.
+ * - `password-too-long`: bcrypt would truncate the password.
+ * - `name-too-long`: a user or role name exceeds the limit.
+ * - `role-empty`, `permission-missing`: a required request field is missing.
  */
 export type AccessErrorCode =
   | "invalid-token"

@@ -1,5 +1,5 @@
-// Who may call what while accounts are on: a row for every RPC. One without a row does not compile, and a service whose
-// path is not here does not start.
+// The authorization rule of every RPC, applied while auth is enabled. The table is typed from the generated service
+// definitions, so an RPC without a rule does not compile.
 import {
   type AlarmRequest,
   AlarmRequest_AlarmAction,
@@ -13,12 +13,12 @@ import { nameOfText } from "../../state/auth/user-role-codec.ts";
 import type { RpcPath } from "./rpc-path.ts";
 
 /**
- * - `anyone`: no login is needed.
- * - `user`: every user, whatever it may do.
- * - `root`: who has the role root.
- * - `own-calls`: all that it does are calls to other services in its caller's name, where they are judged.
- * - `each-message`: the stream may be opened by anyone; the service asks for every message on it.
- * - a function: what the request wants to do, to be judged by the caller's rights.
+ * - `anyone`: no authentication is required.
+ * - `user`: any authenticated user.
+ * - `root`: users with the root role.
+ * - `delegated`: the RPC only calls other services on the caller's behalf, and those calls are authorized.
+ * - `per-message`: anyone may open the stream, and the service authorizes each message.
+ * - A function: maps the request to the operation that is checked against the caller's permissions.
  */
 export type AccessRule =
   | "anyone"
@@ -28,7 +28,7 @@ export type AccessRule =
   | "per-message"
   | ((request: never) => AccessRequest | "user" | "root");
 
-/** What a request of the KV service wants to do is what it was decoded to. */
+/** A decoded KV request already contains the operation to authorize. */
 const operationOf = ({ operation }: { readonly operation: AccessRequest }): AccessRequest => operation;
 
 const accessTable: { readonly [P in RpcPath]: AccessRule } = {
@@ -50,7 +50,7 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/etcdserverpb.Lease/LeaseKeepAlive": "per-message",
   "/etcdserverpb.Lease/LeaseTimeToLive": ({ ID, keys }: LeaseTimeToLiveRequest) =>
     keys ? { kind: "lease-keys", id: ID } : "user",
-  // And only who may read the keys of all of them: the service looks.
+  // The service also requires read access to the keys of every lease.
   "/etcdserverpb.Lease/LeaseLeases": "user",
 
   "/etcdserverpb.Cluster/MemberAdd": "root",
@@ -100,12 +100,12 @@ const accessTable: { readonly [P in RpcPath]: AccessRule } = {
   "/grpc.health.v1.Health/Watch": "anyone",
 };
 
-/** Every path that has a row. */
+/** The paths of all RPCs in the table. */
 export const guardedPaths = Object.keys(accessTable) as readonly RpcPath[];
 
-/** @throws Error for a path that has no row. */
+/** @throws Error if `path` has no rule. */
 export function accessRuleOf(path: string): AccessRule {
   const rule = accessTable[path as RpcPath] as AccessRule | undefined;
-  if (rule === undefined) throw new Error(`nothing says who may call ${path}`);
+  if (rule === undefined) throw new Error(`no access rule is defined for ${path}`);
   return rule;
 }

@@ -1,4 +1,4 @@
-// Who calls, and whether it is let in: asked by the guard around every RPC. With accounts off that is one look at a boolean.
+// Authenticates and authorizes RPCs for the interceptor. While auth is disabled, this costs one boolean check.
 import type { CallContext } from "nice-grpc-common";
 import type { Clock } from "../../lib/clock.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
@@ -26,7 +26,7 @@ export class Access {
   readonly #tokens: TokenProvider;
   readonly #anonymous: AnonymousUser;
   readonly #readBarrier: AccessOptions["readBarrier"];
-  /** Users that are known by their connection's certificate. */
+  /** Caches the users that are identified by their connection's client certificate. */
   readonly #byConnection = new WeakMap<ConnectionInfo, Caller>();
 
   constructor({ state, tokens, clock, readBarrier }: AccessOptions) {
@@ -37,14 +37,17 @@ export class Access {
     this.#readBarrier = readBarrier;
   }
 
-  /** Accounts are off: whoever asks may do everything. */
+  /** Whether auth is disabled, in which case every request is allowed. */
   get isAuthDisabled(): boolean {
     return !this.#state.auth.isEnabled;
   }
 
   /**
-   * Lets a call in, by its row in the table. A promise only where it takes a moment to find out who calls.
-   * @throws AccessError StateError
+   * Authenticates the caller and applies `rule`. Returns a promise only if it has to wait for token verification or a
+   * read barrier.
+   *
+   * @throws AccessError if the token is invalid.
+   * @throws StateError if the caller is anonymous or lacks permission.
    */
   admit(rule: AccessRule, request: unknown, context: CallContext): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#anonymous;
@@ -56,8 +59,8 @@ export class Access {
   }
 
   /**
-   * Asks again before anyone is denied something, with all that any member has acknowledged: this one may not have heard
-   * yet of a right that was just given.
+   * Runs `decide`, and if it denies permission, runs it again after a linearizable read barrier. This member may not
+   * have applied a recently granted permission yet.
    */
   retryIfDenied<T>(decide: () => T): T | Promise<T> {
     try {
@@ -71,8 +74,9 @@ export class Access {
   }
 
   /**
-   * Who calls, by its token or else by its certificate.
-   * @throws AccessError `invalid-token`, at once or later.
+   * Identifies the caller by its token or, without one, by its client certificate.
+   *
+   * @throws AccessError `invalid-token`, synchronously or as a rejection.
    */
   callerOf(context: Pick<CallContext, "metadata">): Caller | Promise<Caller> {
     if (!this.#state.auth.isEnabled) return this.#anonymous;
@@ -82,7 +86,7 @@ export class Access {
     return this.#callerByCertificate((context as Partial<{ readonly connection: ConnectionInfo }>).connection);
   }
 
-  /** Who calls, for what is done in its name when the call is over; undefined where nobody is known. */
+  /** Returns the caller's user name, for cleanup after the call ends. Undefined if the caller is not authenticated. */
   async principalOf(context: CallContext): Promise<Principal> {
     try {
       return (await this.callerOf(context)).principal;

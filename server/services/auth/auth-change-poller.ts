@@ -1,13 +1,13 @@
-// Tells whoever holds something open that accounts were changed, so that it looks again whether it still may.
+// Polls for auth changes, so that long-lived streams can be authorized again.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { AuthStore } from "../../state/auth/auth-store.ts";
 
-/** Looks at all that it holds open, and yields after each. */
+/** Reauthorizes everything that a subscriber has open, yielding after each item. */
 export type Recheck = () => Iterable<void>;
 
 /** Poll interval. It only bounds when an idle watcher is cancelled: events are authorized again when they are sent. */
 const pollIntervalMs = 250;
-/** Looks in one turn of the event loop. */
+/** Maximum number of checks per event loop iteration. */
 const maxChecksPerTurn = 2000;
 
 export class AuthChangePoller {
@@ -15,7 +15,7 @@ export class AuthChangePoller {
   readonly #clock: Clock;
   readonly #subscribers = new Set<Recheck>();
   #timer: Timer | undefined;
-  /** All who hold something are looked at, over several turns. */
+  /** Whether a pass over the subscribers is in progress. A pass can span several event loop iterations. */
   #isWalking = false;
   #seen: string;
 
@@ -25,7 +25,7 @@ export class AuthChangePoller {
     this.#seen = this.#authState();
   }
 
-  /** Calls `recheck` after every change of accounts, until the function that it returns is called. */
+  /** Calls `recheck` after auth changes. Returns a function that unsubscribes. */
   subscribe(recheck: Recheck): () => void {
     if (this.#subscribers.size === 0) this.#seen = this.#authState();
     this.#subscribers.add(recheck);

@@ -1,4 +1,4 @@
-// What a member needs to let users in: who calls, tokens, passwords.
+// Creates a member's authorizer, token provider and password hasher.
 import type { Clock } from "../../lib/clock.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { Access } from "./access.ts";
@@ -16,12 +16,12 @@ export interface AuthComponentsOptions {
   readonly replica: Replica;
   readonly clock: Clock;
   readonly authToken: TokenSettings;
-  /** Rounds of bcrypt for new passwords, as a power of two. */
+  /** The bcrypt cost factor for new passwords (log2 of the number of rounds). */
   readonly bcryptCost: number;
   readonly electionTimeoutMs: number;
 }
 
-/** @throws Error when the tokens' keys cannot be used. */
+/** @throws Error if the JWT keys cannot be loaded. */
 export async function createAuthComponents(options: AuthComponentsOptions): Promise<AuthComponents> {
   const { replica, clock, authToken, bcryptCost: cost, electionTimeoutMs } = options;
   const tokens = await createTokenProvider(authToken, replica, clock);

@@ -1,5 +1,5 @@
-// Who calls, as far as the member knows, and whether it may do what it wants. Asked anew whenever a request has waited:
-// rights may have been taken back meanwhile.
+// The identity behind a request, and its permission checks. Handlers check again after waiting, because permissions may
+// have been revoked in the meantime.
 import type { ByteString } from "../../lib/byte-string.ts";
 import type { Principal } from "../../state/auth/auth-command.ts";
 import { type AccessRequest, type AuthState, authorize } from "../../state/auth/authorize.ts";
@@ -7,18 +7,18 @@ import { StateError } from "../../state/errors.ts";
 import { AccessError } from "./access-error.ts";
 
 export interface Caller {
-  /** Who is named as the author of what it writes. */
+  /** The user name recorded with the caller's proposals. Undefined for an anonymous caller. */
   readonly principal: Principal;
   /**
    * @throws StateError `permission-denied`, `auth-changed`, `user-empty`
    * @throws AccessError `invalid-token` if the user's password has changed since the login.
    */
   check(request: AccessRequest | "user" | "root"): void;
-  /** Like `check`, for a stream that was already authorized: the expiry of the caller's token does not end it. */
+  /** Like `check`, for a stream that was already authorized. The expiry of the caller's token does not end it. */
   recheck(request: AccessRequest): void;
 }
 
-/** Somebody that did not say who it is. It may do everything while accounts are off, and nothing while they are on. */
+/** A caller without credentials. It is allowed everything while auth is disabled, and nothing while it is enabled. */
 export class AnonymousUser implements Caller {
   readonly principal = undefined;
   readonly #state: AuthState;
@@ -36,14 +36,17 @@ export class AnonymousUser implements Caller {
   }
 }
 
-/** What a token says about its login: a simple token names the password hash, a JWT the auth revision. */
+/** The auth state that a token was issued for: the password hash for a simple token, or the auth revision for a JWT. */
 export type TokenOrigin = { readonly passwordHash: string } | { readonly authRevision: number };
 
-/** A user that has shown who it is. */
+/** A user identified by a token or a client certificate. */
 export class AuthenticatedUser implements Caller {
   readonly principal: ByteString;
   readonly #state: AuthState;
-  /** Later auth changes invalidate the caller's access to keys. Infinite if they do not. */
+  /**
+   * The auth revision of the caller's JWT. A later auth change invalidates its access to keys. Infinity for other
+   * callers.
+   */
   readonly #authRevision: number = Number.POSITIVE_INFINITY;
   /** The password hash at the time of the login, if known. */
   #passwordHash: string | undefined;
@@ -79,8 +82,8 @@ export class AuthenticatedUser implements Caller {
   #checkPassword(): void {
     const { auth } = this.#state;
     const current = auth.permissionsOf(this.principal)?.user.passwordHash;
-    // While no auth change is newer than a JWT, the stored password is the one it was issued for. Access to keys is
-    // only granted in that state, so the hash is known for every watch.
+    // If the JWT is as new as the auth store, it was issued for the stored password. Keys can be accessed only in that
+    // state, so the hash is known for every watch.
     if (Number.isFinite(this.#authRevision) && this.#authRevision >= auth.revision) this.#passwordHash = current;
     if (this.#passwordHash !== undefined && this.#passwordHash !== current) throw new AccessError("invalid-token");
   }

@@ -1,4 +1,4 @@
-// How JSON web tokens may be signed. Apart from what signs them, so that naming a method does not load a library.
+// The supported JWT signing algorithms. They are in their own file so that flag parsing does not load the JWT library.
 
 export const jwtSignMethods = [
   "RS256",

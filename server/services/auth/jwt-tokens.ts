@@ -1,5 +1,5 @@
-// JSON web tokens: any member that has the key knows them, and so may programs outside. They carry the auth revision of
-// their time; after a change of accounts they are to be had anew.
+// JWT auth tokens. Any member or external program with the key can verify them. A token contains the auth revision at
+// which it was issued, so clients must authenticate again after an auth change.
 import { createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
 import { jwtVerify, SignJWT } from "jose";
 import type { Clock } from "../../lib/clock.ts";
@@ -12,9 +12,9 @@ import { TokenCache, type TokenProvider } from "./tokens.ts";
 
 export interface JwtKeys {
   readonly signMethod: JwtSignMethod;
-  /** PEM, or the shared secret for HS methods. Without it tokens are recognised and none are given. */
+  /** A PEM private key, or the shared secret for HS algorithms. Without it, tokens can be verified but not issued. */
   readonly privateKey: Uint8Array | undefined;
-  /** PEM. Without it, it is the private key's. */
+  /** A PEM public key. Default: derived from the private key. */
   readonly publicKey: Uint8Array | undefined;
   readonly ttlMs: number;
 }
@@ -34,7 +34,7 @@ export class JwtTokens implements TokenProvider {
   readonly #verifyingKey: Key;
   readonly #known = new TokenCache<KnownToken>();
 
-  /** @throws Error when the keys are none, or not for this method. */
+  /** @throws Error if a key is missing, malformed or of the wrong type for the algorithm. */
   constructor(state: AuthState, clock: Clock, keys: JwtKeys) {
     this.#state = state;
     this.#clock = clock;
@@ -56,7 +56,7 @@ export class JwtTokens implements TokenProvider {
     const currentDate = new Date(this.#clock.wallMs());
     const { signMethod } = this.#keys;
     const verified = await jwtVerify(token, this.#verifyingKey, { algorithms: [signMethod], currentDate }).catch(() => {
-      // What is wrong with it helps nobody but who tries to make one.
+      // Do not reveal why verification failed, since that would help an attacker.
       throw new AccessError("invalid-token");
     });
     const { username, revision, exp } = verified.payload;
@@ -79,7 +79,7 @@ export class JwtTokens implements TokenProvider {
   }
 }
 
-/** What `asymmetricKeyType` a method's keys have. */
+/** The `asymmetricKeyType` values that each algorithm family accepts. */
 const keyTypes: { readonly [prefix: string]: readonly string[] } = {
   RS: ["rsa"],
   PS: ["rsa", "rsa-pss"],
@@ -89,17 +89,16 @@ const keyTypes: { readonly [prefix: string]: readonly string[] } = {
 
 function readKeys({ signMethod, privateKey, publicKey }: JwtKeys): { signing: Key | undefined; verifying: Key } {
   if (signMethod.startsWith("HS")) {
-    if (privateKey === undefined || privateKey.length === 0) throw new Error(`${signMethod} needs a priv-key`);
+    if (privateKey === undefined || privateKey.length === 0) throw new Error(`${signMethod} requires priv-key`);
     return { signing: privateKey, verifying: privateKey };
   }
   const signing = privateKey && createPrivateKey(Buffer.from(privateKey));
   const derived = signing && createPublicKey(signing);
   const verifying = publicKey === undefined ? derived : createPublicKey(Buffer.from(publicKey));
-  if (verifying === undefined) throw new Error(`${signMethod} needs a pub-key or a priv-key`);
-  if (derived !== undefined && !derived.equals(verifying))
-    throw new Error("pub-key and priv-key do not belong together");
+  if (verifying === undefined) throw new Error(`${signMethod} requires pub-key or priv-key`);
+  if (derived !== undefined && !derived.equals(verifying)) throw new Error("pub-key does not match priv-key");
   const types = keyTypes[signMethod.slice(0, 2)] ?? [];
   const { asymmetricKeyType: type = "unknown" } = verifying;
-  if (!types.includes(type)) throw new Error(`${signMethod} needs a key of type ${types.join(" or ")}, not ${type}`);
+  if (!types.includes(type)) throw new Error(`${signMethod} requires a key of type ${types.join(" or ")}, got ${type}`);
   return { signing, verifying };
 }

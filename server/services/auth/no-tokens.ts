@@ -1,4 +1,4 @@
-// `--auth-token=''`: nobody logs in with a password. Users are known by their certificates.
+// The token provider for `--auth-token=''`. Password login is disabled, so users need client certificates.
 import { AccessError } from "./access-error.ts";
 import type { TokenProvider } from "./tokens.ts";
 

@@ -1,45 +1,45 @@
-// Who waits to have a password looked at, each of which costs a tenth of a second by design. Addresses take turns, and at one
-// address its users do, so that somebody who guesses does not keep the others out. The same job is worked on once: a
-// hundred clients that come back with one account wait for one answer.
+// A fair queue of bcrypt jobs, each of which takes about 100 ms. Jobs are scheduled round-robin by client address and
+// then by user, so a brute-force attack cannot starve other logins. Identical jobs are coalesced: many clients that
+// reconnect with the same credentials wait for a single result.
 import type { Deferred } from "../../lib/deferred.ts";
 import { ReplicaError } from "../../replica/errors.ts";
 import type { PasswordRequest, PasswordResult } from "./password-worker.ts";
 
-/** One that waits for the answer to a job. */
+/** A call that is waiting for a job's result. */
 export interface PasswordWaiter {
   readonly result: Deferred<PasswordResult>;
   readonly signal: AbortSignal;
-  /** On the process's clock. After it the client has given up. */
+  /** The time after which the caller is assumed to have given up, on the monotonic clock. */
   readonly deadlineMs: number;
 }
 
 export interface PasswordJob {
   readonly request: PasswordRequest;
-  /** Where the first asker's connection comes from, without a port. */
+  /** The remote address of the first waiter, without the port. */
   readonly address: string;
-  /** Whose password it is. */
+  /** The user whom the password belongs to. */
   readonly user: string;
   readonly waiters: PasswordWaiter[];
 }
 
 interface Address {
   waiting: number;
-  /** By user, the next one first. */
+  /** Jobs by user, in round-robin order. */
   readonly users: Map<string, PasswordJob[]>;
 }
 
 export class PasswordQueue {
   readonly #maxJobs: number;
   readonly #jobs = new Map<string, PasswordJob>();
-  /** The next one first. */
+  /** In round-robin order. */
   readonly #addresses = new Map<string, Address>();
 
-  /** @param maxJobs With more, the address that asks the most has its latest one refused. */
+  /** @param maxJobs Queue capacity. On overflow, the newest job of the busiest address and user is rejected. */
   constructor(maxJobs: number) {
     this.#maxJobs = maxJobs;
   }
 
-  /** Who asks what somebody waits for already shares the answer. */
+  /** Queues a job, or adds its waiters to an identical queued job. */
   add(job: PasswordJob): void {
     const key = keyOf(job);
     const same = this.#jobs.get(key);
@@ -60,7 +60,7 @@ export class PasswordQueue {
     if (this.#jobs.size > this.#maxJobs) this.#rejectOne();
   }
 
-  /** The next job; its address and its user go to the end of their rows. */
+  /** Removes and returns the next job, and moves its address and user to the back of the rotation. */
   shift(): PasswordJob | undefined {
     for (const [name, address] of this.#addresses) {
       this.#addresses.delete(name);
@@ -89,7 +89,7 @@ export class PasswordQueue {
   }
 }
 
-/** The first of those with the most. There is one. */
+/** Returns the first entry of maximum size. `entries` must not be empty. */
 function largest<Value>(entries: ReadonlyMap<string, Value>, sizeOf: (value: Value) => number): [string, Value] {
   let found: [string, Value] | undefined;
   for (const entry of entries) if (found === undefined || sizeOf(entry[1]) > sizeOf(found[1])) found = entry;
@@ -97,8 +97,8 @@ function largest<Value>(entries: ReadonlyMap<string, Value>, sizeOf: (value: Val
 }
 
 /**
- * Questions are the same for the same user alone: otherwise two names that share an answer would show that neither has an
- * account.
+ * Includes the user in the key. Otherwise jobs of two unknown users would be coalesced, and the timing would reveal
+ * that neither exists.
  */
 function keyOf({ request, user }: PasswordJob): string {
   return JSON.stringify([user, request]);

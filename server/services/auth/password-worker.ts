@@ -1,5 +1,4 @@
-// The far side of passwords.ts: a thread that makes bcrypt's texts and compares with them, one after the other. Either takes
-// as long as it is meant to, which nobody else may wait for.
+// The worker thread of passwords.ts. It runs bcrypt, which is deliberately slow and must not block the main thread.
 import { parentPort } from "node:worker_threads";
 import { compareSync, genSaltSync, hashSync } from "bcryptjs";
 
@@ -7,12 +6,12 @@ export type PasswordRequest =
   | { readonly kind: "hash"; readonly password: string; readonly cost: number }
   | { readonly kind: "compare"; readonly password: string; readonly passwordHash: string };
 
-/** Bcrypt's text, or whether the password is the one. */
+/** The bcrypt hash for a `hash` request, or whether the password matches for a `compare` request. */
 export type PasswordResult = string | boolean;
 
 function run(request: PasswordRequest): PasswordResult {
   if (request.kind === "compare") return compareSync(request.password, request.passwordHash);
-  // The same algorithm under the name that etcd's snapshots have for it.
+  // Use the `$2a$` prefix, as etcd does. The algorithm is the same.
   return hashSync(request.password, genSaltSync(request.cost).replace("$2b$", "$2a$"));
 }
 

@@ -1,5 +1,5 @@
-// Passwords to bcrypt's texts and back, in a thread of their own: it starts when it is first needed, works on one at a time,
-// and shares nothing with the pool that the log's syncs go through.
+// Hashes and verifies passwords with bcrypt, one at a time, in a worker thread that starts on first use. The libuv
+// thread pool is not used, because WAL fsyncs depend on it.
 import type { Worker } from "node:worker_threads";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
@@ -11,21 +11,21 @@ import type { PasswordRequest, PasswordResult } from "./password-worker.ts";
 
 export interface PasswordsOptions {
   readonly clock: Clock;
-  /** How long one takes: each step doubles it. */
+  /** The bcrypt cost factor. Each increment doubles the time. */
   readonly cost: number;
-  /** Who has waited longer is told so: its client has given up. */
+  /** A job that has been queued for longer than this fails with `timed-out`. */
   readonly timeoutMs: number;
 }
 
-/** For whom a password is looked at: the context of its call will do. */
+/** The caller of a password operation. A gRPC call context satisfies this interface. */
 export interface PasswordCaller {
-  /** Its address and port. */
+  /** The remote `address:port`. */
   readonly peer: string;
   readonly signal: AbortSignal;
 }
 
 const maxJobs = 1000;
-/** Bcrypt looks at no more. */
+/** bcrypt ignores input beyond this length. */
 const maxPasswordBytes = 72;
 
 export class Passwords {
@@ -34,7 +34,7 @@ export class Passwords {
   #current: PasswordJob | undefined;
   #worker: Worker | undefined;
   #isClosed = false;
-  /** A text of the usual cost that no password fits. */
+  /** A hash with the configured cost that no password matches. Used for unknown users. */
   readonly #dummyHash: string;
 
   constructor(options: PasswordsOptions) {
@@ -43,7 +43,8 @@ export class Passwords {
   }
 
   /**
-   * Bcrypt's text for a user's password.
+   * Returns the bcrypt hash of a password.
+   *
    * @throws AccessError `password-too-long`
    * @throws ReplicaError `too-many-requests`, `timed-out`, `stopped`
    */
@@ -53,8 +54,10 @@ export class Passwords {
   }
 
   /**
-   * Whether the text was made of this password. Takes as long where there is no text: nobody learns whether there is one.
-   * @throws ReplicaError as {@link Passwords.hash}
+   * Returns whether `password` matches `passwordHash`. Takes the same time without a hash, so that timing does not
+   * reveal whether the user exists.
+   *
+   * @throws ReplicaError `too-many-requests`, `timed-out`, `stopped`
    */
   async verify(
     user: string,
@@ -115,7 +118,7 @@ export class Passwords {
     return worker;
   }
 
-  /** Ends the thread. Whoever waits is told. */
+  /** Stops the worker thread and rejects all pending jobs. */
   async close(): Promise<void> {
     this.#isClosed = true;
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) reject(next, "stopped");

@@ -1,5 +1,5 @@
-// The paths of all RPCs, as types: from the generated definitions, so that one that is added to them is missing elsewhere
-// until somebody has thought about it.
+// A union type of all RPC paths, derived from the generated definitions. Tables keyed by it fail to compile until a new
+// RPC has been added to them.
 import type {
   AuthDefinition,
   ClusterDefinition,
@@ -19,7 +19,7 @@ interface Definition {
 
 type PathsOf<D extends Definition> = `/${D["fullName"]}/${D["methods"][keyof D["methods"]]["name"]}`;
 
-/** `/package.Service/Method` of every RPC that a member knows. */
+/** The full name, `/package.Service/Method`, of every RPC that a member serves. */
 export type RpcPath =
   | PathsOf<typeof KVDefinition>
   | PathsOf<typeof WatchDefinition>

@@ -1,5 +1,5 @@
-// Simple tokens, as etcd has them: sixteen letters, a dot, and where the login stands in the log. Every member knows them,
-// by the digest of the letters.
+// Simple tokens in etcd's format: 16 random letters, a dot, and the Raft index of the login. Only the SHA-256 digest of
+// the letters is replicated.
 import { createHash, randomInt } from "node:crypto";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Replica } from "../../replica/replica.ts";
@@ -52,7 +52,7 @@ export class SimpleTokens implements TokenProvider {
       this.#known.set(token, { login, caller });
       return caller;
     };
-    // Another member gave it, and this one has not come to that place in the log yet.
+    // Another member issued the token, and this member has not applied the login yet.
     if (index > machine.appliedIndex) return Promise.resolve(this.#replica.readBarrier()).then(find);
     return find();
   }

@@ -1,4 +1,4 @@
-// The kind of tokens that a member was told to give.
+// Creates the token provider that --auth-token selects.
 import { readFileSync } from "node:fs";
 import type { Clock } from "../../lib/clock.ts";
 import type { Replica } from "../../replica/replica.ts";
@@ -8,22 +8,22 @@ import { SimpleTokens } from "./simple-tokens.ts";
 import type { TokenProvider } from "./tokens.ts";
 
 export type TokenSettings =
-  /** Letters that every member keeps in memory. */
+  /** Random tokens that every member keeps in memory. */
   | { readonly kind: "simple" }
   | JwtSettings
-  /** Nobody logs in with a password. */
+  /** Password login is disabled. */
   | { readonly kind: "none" };
 
 export interface JwtSettings {
   readonly kind: "jwt";
   readonly signMethod: JwtSignMethod;
-  /** PEM files; for HS methods the private one holds the shared secret. */
+  /** Paths to PEM files. For HS algorithms, the private key file contains the shared secret. */
   readonly publicKeyFile: string | undefined;
   readonly privateKeyFile: string | undefined;
   readonly ttlMs: number;
 }
 
-/** @throws Error when a key cannot be read or used; the text says which. */
+/** @throws Error if a key cannot be read or is invalid. */
 export async function createTokenProvider(
   settings: TokenSettings,
   replica: Replica,
@@ -34,7 +34,7 @@ export async function createTokenProvider(
   const { signMethod, ttlMs, privateKeyFile, publicKeyFile } = settings;
   const read = (file: string | undefined): Uint8Array | undefined =>
     file === undefined ? undefined : readFileSync(file);
-  // Its library takes longer to load than many a member to start, and few members use it.
+  // Load the JWT library lazily: it is slow to import and rarely used.
   const { JwtTokens } = await import("./jwt-tokens.ts");
   return new JwtTokens(replica.machine, clock, {
     signMethod,

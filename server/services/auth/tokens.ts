@@ -1,22 +1,24 @@
-// What a user gets for its password, and shows with every call.
+// The interface of auth token providers, and a cache of verified tokens.
 import type { User } from "../../state/auth/user-role-codec.ts";
 import type { Caller } from "./caller.ts";
 
 export interface TokenProvider {
   /**
-   * Who shows this token. At once where it was shown before.
-   * @throws AccessError `invalid-token`, at once or later.
+   * Returns the user that a token identifies. Synchronous if the token is cached.
+   *
+   * @throws AccessError `invalid-token`, synchronously or as a rejection.
    */
   callerOf(token: string): Caller | Promise<Caller>;
   /**
-   * A token for a user that has shown its password; undefined where the user was changed meanwhile, so that the password
-   * is to be looked at again.
-   * @throws AccessError `authentication-failed` where no tokens are given.
+   * Issues a token for a user whose password has been verified. Returns undefined if the user has changed since, in
+   * which case the password must be verified again.
+   *
+   * @throws AccessError `authentication-failed` if this provider cannot issue tokens.
    */
   issue(user: User): Promise<string | undefined>;
 }
 
-/** Tokens that were found to be good, by their text; the oldest go when there are too many. */
+/** A bounded cache of verified tokens with FIFO eviction. */
 export class TokenCache<Known> {
   readonly #byToken = new Map<string, Known>();
 

@@ -1,11 +1,11 @@
-// How the Lock and Election services fail. In etcd they are clients of their own server, and what that answers them leaves
-// as code UNKNOWN with its text; clients know it so.
+// Error mapping for the Lock and Election services. etcd implements them as clients of its own server, so their errors
+// reach the caller as UNKNOWN with the original message. Clients depend on that.
 import { ServerError, Status } from "nice-grpc-common";
 
-/** What a client does something about by itself, it needs to know: try again elsewhere, or get another token. */
+/** These codes are preserved, because clients act on them by retrying or by refreshing their token. */
 const keptCodes: ReadonlySet<Status> = new Set([Status.UNAVAILABLE, Status.UNAUTHENTICATED]);
 
-/** Passes a call's result on, and its errors as a client knows them from these services. */
+/** Awaits `result` and maps its error with {@link toConcurrencyError}. */
 export async function withConcurrencyErrors<T>(result: Promise<T>): Promise<T> {
   try {
     return await result;

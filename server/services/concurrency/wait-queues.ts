@@ -1,13 +1,15 @@
-// The queues behind the Lock and Election services. Their keys are those of etcd's clients and of our recipes, so that all
-// of them stand in one queue: `<name>/<lease id in hex>` under that lease, and whoever's key was created first owns the
-// name.
+// The wait queues of the Lock and Election services. They use the same keys as etcd's concurrency package and the
+// recipes, so all of these interoperate. Each waiter writes `<name>/<lease ID in hex>` with its lease, and the key with
+// the lowest create revision owns the name.
 //
-// - One waits for the key right before one's own: a release wakes one call, however many wait. To find that key in a long
-//   queue takes a look at all of it; who came last to this member is a good guess, and only costs a look when it is gone.
-// - Every call writes the key, whether it makes it or finds it: the key's last write tells whose it is. A client that
-//   lost its connection asks again under the same lease, at another member perhaps, and gets the place that it had; what
-//   the first call does about it when it gives up at last, must not take that place away.
-// - A call that gives up takes its key away, unless a later one relies on it.
+// - A waiter watches only its predecessor, so a release wakes one call. Finding the predecessor scans the whole queue,
+//   so the last waiter that joined on this member is used as a guess, and the scan is deferred until that key is
+//   deleted.
+// - Every call writes the key, even if it exists, and the last write determines which call owns it. A client that
+//   reconnects, possibly to another member, keeps its position, and the cleanup of its first call does not delete the
+//   key.
+// - A call that fails deletes its key, unless a later call depends on it.
+
 import { type CallContext, ServerError, Status } from "nice-grpc-common";
 import {
   Compare,
@@ -19,6 +21,7 @@ import {
   WatchCreateRequest_FilterType,
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
+import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { type ByteString, byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
@@ -32,86 +35,87 @@ export interface WaitQueuesOptions {
   readonly store: LocalStore;
   readonly calls: WaitingCalls;
   readonly clock: Clock;
-  /** The user who makes a call; undefined where nobody is known. */
+  /** Returns the caller's user name, or undefined if it is not authenticated. */
   readonly principalOf: (context: CallContext) => Promise<Principal>;
-  /** Of this member's state; it may lag behind. */
+  /** Returns this member's revision, which may lag behind the leader's. */
   readonly currentRevision: () => number;
 }
 
 export interface Claim {
   readonly name: Uint8Array;
-  /** 0 for one of the service's own: {@link ownTtlSeconds}, never renewed. */
+  /** If 0, the service grants a lease of {@link ownTtlSeconds} that is never renewed. */
   readonly leaseId: bigint;
-  /** Stored with the key; undefined leaves what is there as it is. */
+  /** The key's value. Undefined keeps the existing value. */
   readonly value: Uint8Array | undefined;
-  /** What a caller is told whose key went while it waited. */
+  /** The error message if the caller's key is deleted while it waits. */
   readonly lostText: string;
 }
 
 export interface Owned {
   readonly header: ResponseHeader;
   readonly key: Uint8Array;
-  /** The key's create revision: greater than that of every owner before. */
+  /** The fencing token: the key's create revision, which is greater than that of any previous owner. */
   readonly token: bigint;
   readonly leaseId: bigint;
 }
 
 const ownTtlSeconds = 60;
 
-/** A queue of up to this many is read along with joining it. */
+/** Queues of up to this many keys are read in the same txn that joins them. */
 const shortQueueKeys = 8;
 
-/** Between tries to read a queue; all of them take some three seconds. */
-const pauseMs = { first: 50, last: 1600 } as const;
+/** Backoff for retrying a queue read. All retries together take about three seconds. */
+const backoff = { initialMs: 50, maxMs: 1600 } as const;
+const maxReadAttempts = 7;
 
-/** A call's place in a queue, from the moment on that its key may exist. */
+/** The state of one call in a queue. */
 interface Waiter {
   readonly claim: Claim;
   readonly prefix: ByteString;
   readonly range: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array };
   readonly key: Uint8Array;
   readonly leaseId: bigint;
-  /** Whose call it is. */
+  /** The user who made the call. */
   readonly principal: Principal;
-  /** Of this member when the call began. */
+  /** This member's revision when the call started. */
   readonly startRevision: number;
-  /** Create revision of the key, and the revision of this call's write; 0 until they are known. */
+  /** The key's create revision. `claimedAt` is the revision of this call's write. Both are 0 until known. */
   token: bigint;
   claimedAt: bigint;
-  /** Another call may have been told that it owns the name by this key. */
+  /** Whether another call may have been granted ownership through this key. */
   isHeldByOther: boolean;
 }
 
-/** A queue as one place sees it, at the header's revision. */
+/** A waiter's position in its queue at the header's revision. */
 interface Position {
   readonly header: ResponseHeader;
-  /** A key that was created before, the last of them as far as is known; undefined for the owner of the name. */
+  /** The closest known key that was created earlier. Undefined if the waiter owns the name. */
   readonly predecessor: Predecessor | undefined;
 }
 
-/** This member's calls in one queue. */
+/** The calls on this member that wait in one queue. */
 interface LocalWaiters {
   size: number;
-  /** Whoever joined last, if it still waits. */
+  /** The waiter that joined last, if it is still waiting. */
   last: Waiter | undefined;
 }
 
 interface Predecessor {
   readonly key: Uint8Array;
-  /** It was there at this revision. */
+  /** A revision at which the key existed. */
   readonly seenAt: bigint;
 }
 
 export class WaitQueues {
   readonly #options: WaitQueuesOptions;
-  /** By the prefix of the queue's keys, as long as calls here wait in it. */
+  /** Keyed by the queue's key prefix. An entry is removed when its last call ends. */
   readonly #localWaiters = new Map<ByteString, LocalWaiters>();
 
   constructor(options: WaitQueuesOptions) {
     this.#options = options;
   }
 
-  /** Waits until the caller owns the name. When it rejects, the key is gone or will be. */
+  /** Waits until the caller owns the name. On failure, the caller's key is deleted in the background. */
   own(claim: Claim, context: CallContext): Promise<Owned> {
     return this.#options.calls.run(context, async (caller) => {
       const waiter = await this.#createWaiter(claim, caller, await this.#options.principalOf(context));
@@ -124,7 +128,7 @@ export class WaitQueues {
           await this.#waitForDelete(waiter, position.header, position.predecessor, caller);
           position = await this.#readPositionWithRetry(waiter, caller);
         }
-        // Nobody would know of what is owned now.
+        // If the caller is gone, fail so that the key is deleted instead of staying owned.
         caller.signal.throwIfAborted();
         const { key, token, leaseId } = waiter;
         return { header: position.header, key, token, leaseId };
@@ -170,36 +174,40 @@ export class WaitQueues {
       caller,
     );
     const own = keyValueIn(responses, 1);
-    if (own === undefined) throw new Error("a key that was put is not there");
+    if (own === undefined) throw new Error("key not found in the txn that put it");
     waiter.token = own.createRevision;
     waiter.claimedAt = own.modRevision;
-    // Until it is known that somebody stands before it.
+    // Assume so until a predecessor is found.
     waiter.isHeldByOther = !succeeded;
     const { last } = local;
     const isAfterLast = last !== undefined && last.token < waiter.token;
     if (last === undefined || isAfterLast) local.last = waiter;
-    // Not for a key that was there already: it may own the name, and that has to be known.
+    // Guess the predecessor only for a new key. An existing key may already own the name.
     if (succeeded && isAfterLast) return { header, predecessor: { key: last.key, seenAt: last.token } };
     const queue = isAlone ? rangeIn(responses, 2) : undefined;
     if (queue === undefined || queue.more) return this.#readPosition(waiter, caller);
     return positionOf(waiter, header, lastBefore(queue.kvs, waiter.token));
   }
 
-  /** A change of leaders just when it is one's turn is no reason to lose the place. */
+  /** Retries while the cluster is unavailable, so that a leader change does not cost the waiter its position. */
   async #readPositionWithRetry(waiter: Waiter, caller: LocalCaller): Promise<Position> {
-    for (let delayMs: number = pauseMs.first; ; delayMs *= 2) {
+    for (let attempt = 1; ; attempt++) {
       try {
         return await this.#readPosition(waiter, caller);
       } catch (error) {
         const isRetryable = error instanceof ServerError && error.code === Status.UNAVAILABLE;
-        if (!isRetryable || delayMs > pauseMs.last) throw error;
+        if (!isRetryable || attempt === maxReadAttempts) throw error;
       }
-      await sleep(this.#options.clock, delayMs, caller.signal);
+      await sleep(
+        this.#options.clock,
+        backoffMs(backoff, attempt, () => 1),
+        caller.signal,
+      );
       caller.signal.throwIfAborted();
     }
   }
 
-  /** Reads, at one revision, whether the own key is still there and which one comes right before it. */
+  /** Reads the waiter's key and its predecessor at one revision. Throws if the waiter's key was deleted. */
   async #readPosition(waiter: Waiter, caller: LocalCaller): Promise<Position> {
     const before = {
       ...waiter.range,
@@ -219,8 +227,8 @@ export class WaitQueues {
   }
 
   /**
-   * Another call under the same lease has written the key since. It may still give up and take the key away, as long as
-   * the last write is its own.
+   * Writes the key again before granting ownership. Another call with the same lease has written it since, and that
+   * call would delete it on failure as long as the last write is its own.
    */
   async #confirm(waiter: Waiter, caller: LocalCaller): Promise<Position> {
     const { key, token } = waiter;
@@ -236,7 +244,7 @@ export class WaitQueues {
     return { header, predecessor: undefined };
   }
 
-  /** Waits until the key before is gone. Rejects as soon as the own one is. */
+  /** Waits until the predecessor is deleted. Rejects if the waiter's own key is deleted. */
   async #waitForDelete(
     waiter: Waiter,
     { revision }: ResponseHeader,
@@ -253,7 +261,7 @@ export class WaitQueues {
       watches,
       caller,
     )) {
-      // What happened since is forgotten; to look again tells where things stand.
+      // The history was compacted. The caller reads the queue again.
       if (compactRevision > 0n) return;
       if (canceled) throw new ServerError(Status.UNKNOWN, cancelReason);
       const deleted = events.filter(({ type }) => type === Event_EventType.DELETE);
@@ -263,7 +271,7 @@ export class WaitQueues {
     throw new ServerError(Status.UNAVAILABLE, "lost watcher waiting for delete");
   }
 
-  /** Takes the key away, if it is this call's. */
+  /** Deletes the waiter's key in the background, unless another call has claimed it. */
   #cleanUp({ claim, principal, key, leaseId, token, claimedAt, startRevision, isHeldByOther }: Waiter): void {
     const { cleanup: departures } = this.#options.calls;
     if (claim.leaseId === 0n) {
@@ -271,8 +279,8 @@ export class WaitQueues {
       return;
     }
     if (isHeldByOther) return;
-    // Where the answer of the write was lost, the key is this call's if nobody has written it since it was made, and it
-    // was made after the call began.
+    // If the write's response was lost, the key belongs to this call only if it was created after the call started and
+    // has not been written since.
     const isOurs =
       token === 0n
         ? [
@@ -309,14 +317,14 @@ export function createdAt(key: Uint8Array, revision: bigint): Compare {
 
 const lost = ({ claim }: Waiter): ServerError => new ServerError(Status.UNKNOWN, claim.lostText);
 
-/** What a read at `header` says, where `before` is the key that was created right before the place's. */
+/** Returns the waiter's position, given the key `before` it that was read at `header`. */
 function positionOf(waiter: Waiter, header: ResponseHeader, before: KeyValue | undefined): Position {
   if (before === undefined) return { header, predecessor: undefined };
   waiter.isHeldByOther = false;
   return { header, predecessor: { key: before.key, seenAt: header.revision } };
 }
 
-/** The key that was created last before `token`. */
+/** Returns the key with the highest create revision below `token`. */
 function lastBefore(kvs: readonly KeyValue[], token: bigint): KeyValue | undefined {
   let last: KeyValue | undefined;
   for (const kv of kvs) {

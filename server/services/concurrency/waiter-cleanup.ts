@@ -1,7 +1,9 @@
-// Takes away what calls leave behind in the store when they give up. Nobody waits for it, but others may wait behind it,
-// so it is tried until it is done. It is done in the caller's name, whose token may have run out meanwhile: what the caller may
-// not write does not go for its sake.
+// Deletes the keys and leases of failed Lock and Campaign calls in the background. Other waiters may be blocked behind
+// them, so each deletion is retried until it is applied. It is proposed as the caller's user, so permissions still
+// apply, but without its token, which may have expired.
+
 import { TxnRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
+import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -18,7 +20,7 @@ export interface WaiterCleanupOptions {
   readonly logger: Logger;
 }
 
-const pauseMs = { first: 50, most: 2000 } as const;
+const backoff = { initialMs: 50, maxMs: 2000 } as const;
 
 export class WaiterCleanup {
   readonly #options: WaiterCleanupOptions;
@@ -29,20 +31,21 @@ export class WaiterCleanup {
     this.#options = options;
   }
 
-  /** Carries out `request` in the name of its author. It must be safe to repeat. */
+  /** Applies `request` as `principal`. It must be idempotent. */
   commit(request: Partial<TxnRequest>, principal: Principal): void {
     const bytes = TxnRequest.encode(TxnRequest.create(request)).finish();
     this.#add(() => this.#options.replica.propose(decodeTxn(new WireReader(bytes)), bytes, principal));
   }
 
-  /** Ends a lease, and what is attached to it. */
+  /** Revokes a lease, which deletes its keys. */
   revokeLease(id: bigint, principal: Principal): void {
     this.#add(() => this.#options.replica.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, principal));
   }
 
   /**
-   * Resolves when `isLast` has and nothing is under way any more, or after `timeoutMs`: what is left then is given up.
-   * @param isLast Resolves when there will be no further departure.
+   * Waits up to `timeoutMs` for pending cleanups, then stops retrying the rest.
+   *
+   * @param isLast Resolves when no more cleanups will be added.
    */
   async settle(timeoutMs: number, isLast: Promise<void>): Promise<void> {
     const timeout = createDeferred<void>();
@@ -61,23 +64,23 @@ export class WaiterCleanup {
     this.#pending.add(done);
   }
 
-  /** An outcome is an outcome: what is refused by the state is not there to be taken away. */
+  /** Retries until the proposal is applied. A rejection by the state machine is final. */
   async #retry(work: () => Promise<unknown>): Promise<void> {
     const { clock, logger } = this.#options;
     const { signal } = this.#stop;
-    for (let delayMs: number = pauseMs.first; !signal.aborted; delayMs = Math.min(delayMs * 2, pauseMs.most)) {
+    for (let attempt = 1; !signal.aborted; attempt++) {
       try {
         await work();
         return;
       } catch (error) {
         if (!(error instanceof ReplicaError)) {
-          logger.log("error", "cannot leave a queue", { error: String(error) });
+          logger.log("error", "failed to clean up lock or election waiter", { error: String(error) });
           return;
         }
-        // The member has ended, and what it leaves behind goes with its lease.
+        // The member has stopped. The key is deleted when its lease expires.
         if (error.code === "stopped") return;
       }
-      await sleep(clock, delayMs, signal);
+      await sleep(clock, backoffMs(backoff, attempt), signal);
     }
   }
 }

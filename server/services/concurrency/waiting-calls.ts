@@ -1,5 +1,5 @@
-// Calls that wait for others by their nature. The transport leaves unary calls alone when the member stops, so these are
-// told by us, early enough to leave their queues in order.
+// Tracks blocking Lock and Campaign calls. The transport lets unary calls finish during a graceful shutdown, but these
+// may block indefinitely, so they are cancelled first, while there is still time to delete their keys.
 import type { CallContext } from "nice-grpc-common";
 import { Metadata } from "nice-grpc-common";
 import { AbortError } from "../../lib/abort.ts";
@@ -9,7 +9,6 @@ import type { LocalCaller } from "../local-calls.ts";
 import type { WaiterCleanup } from "./waiter-cleanup.ts";
 
 export class WaitingCalls {
-  /** For what a call leaves behind. */
   readonly cleanup: WaiterCleanup;
   readonly #cancels = new Set<() => void>();
   #isStopped = false;
@@ -20,12 +19,13 @@ export class WaitingCalls {
   }
 
   /**
-   * Runs `work` on behalf of a call, until its client is gone or the member stops.
-   * @throws ReplicaError `stopped`, and whatever `work` throws.
+   * Runs `work` with a signal that is aborted when the client cancels or the member stops.
+   *
+   * @throws ReplicaError `stopped`, or any error from `work`.
    */
   async run<T>(context: CallContext, work: (caller: LocalCaller) => Promise<T>): Promise<T> {
     if (this.#isStopped) throw new ReplicaError("stopped");
-    // Not AbortSignal.any with a signal that lives as long as the member: it would remember every call.
+    // Avoid AbortSignal.any with a member-wide signal, which would retain a reference for every call.
     const controller = new AbortController();
     const cancel = (): void => controller.abort(new AbortError());
     const { signal } = context;
@@ -43,10 +43,7 @@ export class WaitingCalls {
     }
   }
 
-  /**
-   * Ends all calls that wait, lets no further one begin, and resolves when they have left their queues, or after
-   * `timeoutMs`.
-   */
+  /** Cancels all waiting calls and rejects new ones. Resolves when their keys are deleted, or after `timeoutMs`. */
   async stop(timeoutMs: number): Promise<void> {
     this.#isStopped = true;
     const isEmpty = new Promise<void>((resolve) => {
@@ -58,12 +55,12 @@ export class WaitingCalls {
   }
 }
 
-/** Whoever made a call, as the caller of further ones. */
+/** Returns a LocalCaller with the credentials and signal of a gRPC call. */
 export function callerOf(context: CallContext): LocalCaller {
   const { connection } = context as CallContext & { readonly connection?: ConnectionInfo };
   return {
     metadata: Metadata(context.metadata),
-    // Other carriers than our transport know no more than this.
+    // A nice-grpc server provides only the peer address.
     connection: connection ?? { peer: context.peer, isTls: false, clientCertificate: undefined },
     signal: context.signal,
   };

@@ -1,11 +1,10 @@
-// What a member shows of its insides below /debug/: numbers always, profiles with --enable-pprof, and the log's level,
-// which can be changed from the machine that the member runs on.
+// The /debug/ endpoints: /debug/vars, /debug/pprof (with --enable-pprof) and /debug/log-level.
 import type { MutableLogLevel } from "../../lib/logger.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, readBody } from "../../transport/http/http-handler.ts";
 import type { Profiles } from "./profiles.ts";
 
 export interface DebugHandlerOptions {
-  /** By name, what /debug/vars shows. Asked for anew each time. */
+  /** Returns the variables for /debug/vars. Called for each request. */
   readonly variables: () => { readonly [name: string]: unknown };
   readonly profiles: Profiles | undefined;
   readonly logLevel: MutableLogLevel;
@@ -29,10 +28,10 @@ export function createDebugHandler({ variables, profiles, logLevel }: DebugHandl
     if (name !== "profile" && name !== "heap" && name !== "allocs") return notFound;
     const seconds = Number(searchParams.get("seconds") ?? 30);
     if (!(seconds > 0 && seconds <= maxProfileSeconds)) {
-      return text(400, `seconds: expected a number up to ${maxProfileSeconds}\n`);
+      return text(400, `invalid seconds: expected a positive number up to ${maxProfileSeconds}\n`);
     }
     const profile = await (name === "profile" ? profiles.cpu(seconds, request.signal) : profiles.heap());
-    if (profile === undefined) return text(409, "a profile is being made already; ask again when it is done\n");
+    if (profile === undefined) return text(409, "CPU profiling is already in progress; retry when it has finished\n");
     const headers = {
       "content-type": "application/octet-stream",
       "content-disposition": `attachment; filename="${name}"`,
@@ -41,17 +40,17 @@ export function createDebugHandler({ variables, profiles, logLevel }: DebugHandl
   };
 }
 
-/** GET shows the level, PUT sets it, both as `{"level":"debug"}`, the form that zap's users know. */
+/** GET returns the log level and PUT sets it. The body is `{"level":"debug"}`, as in zap's AtomicLevel handler. */
 function handleLogLevel(request: HttpRequest, body: Buffer, dial: MutableLogLevel): HttpResponse {
   if (request.method === "GET") return json({ level: dial.level });
   if (request.method !== "PUT") return text(405, "Method Not Allowed\n", { allow: "GET, PUT" });
-  // A page in a browser on this machine may send requests here, too, and says where it comes from.
+  // Also reject requests with an Origin header, since any web page in a local browser can reach localhost.
   if (!isLoopback(request.connection.peer) || request.headers.has("origin")) {
-    return text(403, "the log's level can be changed from the member's own machine only\n");
+    return text(403, "the log level can only be changed from localhost\n");
   }
   const level = levelIn(body.toString("utf8"));
   if (level !== undefined && dial.set(level)) return json({ level: dial.level });
-  return text(400, 'expected {"level":"debug"}, or info, warn, error, fatal\n');
+  return text(400, 'invalid request body: expected {"level":"debug"} with one of debug, info, warn, error or fatal\n');
 }
 
 function levelIn(text: string): string | undefined {
@@ -63,12 +62,12 @@ function levelIn(text: string): string | undefined {
   }
 }
 
-/** Loopback addresses, and unix sockets, whose callers have no address. */
+/** Matches loopback addresses and Unix sockets, whose peer is `unknown`. */
 const isLoopback = (peer: string): boolean => /^(127\.|\[::1\]:|\[::ffff:127\.|unknown$)/.test(peer);
 
 const secretFlag = /^(--?discovery-(?:password|user)|--?discovery)(=|$)/;
 
-/** How the process was started, without what is nobody's business. */
+/** Returns the command line with secrets redacted. */
 export function redactedArguments(args: readonly string[] = process.argv): readonly string[] {
   return args.map((arg, at) => {
     const own = secretFlag.exec(arg);
@@ -80,9 +79,9 @@ export function redactedArguments(args: readonly string[] = process.argv): reado
 
 const index = `<html><head><title>/debug/pprof/</title></head><body>/debug/pprof/
 <ul>
-<li><a href="profile?seconds=10">profile</a>: where the processor's time goes, for ?seconds=30</li>
-<li><a href="heap">heap</a>: where objects that are alive were made</li>
-<li><a href="cmdline">cmdline</a>: how the process was started</li>
+<li><a href="profile?seconds=10">profile</a>: CPU profile; set its duration with ?seconds=N (default: 30)</li>
+<li><a href="heap">heap</a>: allocation sites of live objects</li>
+<li><a href="cmdline">cmdline</a>: command line of this process</li>
 </ul>
 Read them with "go tool pprof".
 </body></html>

@@ -1,12 +1,12 @@
-// Profiles of this process, by V8's own profiler, in the form that pprof reads.
+// CPU and heap profiles of this process, collected by V8 and encoded for pprof.
 import { type HeapProfiler, type Profiler, Session } from "node:inspector";
 import type { Clock } from "../../lib/clock.ts";
 import { sleep } from "../../lib/sleep.ts";
 import { encodeProfile, type Frame, type Sample } from "./pprof-format.ts";
 
-/** Time between two looks at the stack: a hundred a second, as Go does. */
+/** CPU sampling interval: 100 Hz, as in Go. */
 const sampleMicroseconds = 10_000;
-/** Bytes between two allocations that are looked at, as in Go. */
+/** Average bytes between heap samples, as in Go. */
 const heapSampleBytes = 512 * 1024;
 
 export class Profiles {
@@ -14,14 +14,14 @@ export class Profiles {
   readonly #clock: Clock;
   #isBusy = false;
 
-  /** Begins to look at allocations: what is alive when somebody asks was made before. */
+  /** Starts heap sampling immediately, because a heap profile includes only allocations made while sampling. */
   constructor(clock: Clock) {
     this.#clock = clock;
     this.#session.connect();
     this.#session.post("HeapProfiler.startSampling", { samplingInterval: heapSampleBytes });
   }
 
-  /** What the processor does for some time, or until the signal; undefined while another one is being made. */
+  /** Collects a CPU profile for `seconds` or until `signal` aborts. Returns undefined if one is already in progress. */
   async cpu(seconds: number, signal: AbortSignal): Promise<Buffer | undefined> {
     if (this.#isBusy) return undefined;
     this.#isBusy = true;
@@ -41,7 +41,7 @@ export class Profiles {
     }
   }
 
-  /** Where objects that are alive were made. */
+  /** Returns a profile of the allocation sites of live objects. */
   async heap(): Promise<Buffer> {
     const { profile } = await new Promise<HeapProfiler.GetSamplingProfileReturnType>((resolve, reject) => {
       this.#session.post("HeapProfiler.getSamplingProfile", (error, result) =>
@@ -62,7 +62,7 @@ const frameOf = ({ functionName, url, lineNumber }: Profiler.ProfileNode["callFr
   line: lineNumber + 1,
 });
 
-function cpuProfile({ nodes, startTime, endTime }: Profiler.Profile): Buffer {
+function cpuProfile({ nodes, startTime, endTime }: Profiler.Profile): Promise<Buffer> {
   const byId = new Map(nodes.map((node) => [node.id, node]));
   const parents = new Map(nodes.flatMap(({ id, children = [] }) => children.map((child) => [child, id] as const)));
   const samples = nodes.flatMap((node): Sample[] => {
@@ -85,7 +85,7 @@ function cpuProfile({ nodes, startTime, endTime }: Profiler.Profile): Buffer {
   });
 }
 
-function heapProfile({ head }: HeapProfiler.SamplingHeapProfile): Buffer {
+function heapProfile({ head }: HeapProfiler.SamplingHeapProfile): Promise<Buffer> {
   const samples: Sample[] = [];
   const open: { readonly node: HeapProfiler.SamplingHeapProfileNode; readonly above: readonly Frame[] }[] = [
     { node: head, above: [] },

@@ -1,4 +1,4 @@
-// The numbers of /debug/vars, under the names that Go's expvar and etcd give them, as far as there is such a thing here.
+// The variables of /debug/vars. The names follow Go's expvar and etcd where Node.js has an equivalent.
 import { getHeapStatistics } from "node:v8";
 import { descriptorsMax } from "../../lib/system-descriptors.ts";
 import type { Replica } from "../../replica/replica.ts";

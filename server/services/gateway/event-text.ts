@@ -1,20 +1,20 @@
-// Keys and changes in the text form of server-sent events. A change is a nameless event, which `onmessage` gets; what is
-// about the stream itself has a name.
+// Formats keys and changes as server-sent events. Changes are unnamed events, so `onmessage` receives them. Events
+// about the stream itself are named.
 import { isUtf8 } from "node:buffer";
 import { type Event, Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 
-/** Told up to here. */
+/** Formats the event ID, which means that everything up to `revision` has been sent. */
 export const idText = (revision: bigint): string => `id: ${revision}\n`;
 
-/** An event about the stream: `synced`, `compacted`, `ended`. */
+/** Formats a stream event: `synced`, `compacted` or `ended`. */
 export const noticeText = (name: string, data: object): string => `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
 
 export const keysText = (kvs: readonly KeyValue[]): string =>
   kvs.map((kv) => `data: ${JSON.stringify({ type: "put", ...toData(kv) })}\n\n`).join("");
 
 /**
- * Changes in their order. Of several in one revision the last has the id: whoever was cut off among them is told all of
- * them again.
+ * Formats watch events. Only the last event of a revision carries the ID, so a client that disconnects in the middle of
+ * a revision receives all of it again.
  */
 export function changesText(events: readonly Event[]): string {
   return events
@@ -37,12 +37,12 @@ function toData({ key, value, createRevision, modRevision, version, lease }: Key
     create_revision: Number(createRevision),
     mod_revision: Number(modRevision),
     version: Number(version),
-    // An id of 63 bits, which no number in JavaScript holds.
+    // A lease ID has 63 bits, which a JavaScript number cannot represent.
     ...(lease === 0n ? {} : { lease: String(lease) }),
   };
 }
 
-/** Bytes as text where they are text, in base64 and under another name where they are not. */
+/** Returns `{ [name]: string }` for valid UTF-8, and otherwise base64 under `<name>_base64`. */
 function textOf(name: string, bytes: Uint8Array): object {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}_base64`]: buffer.toString("base64") };

@@ -1,6 +1,6 @@
-// Which path of the JSON gateway calls which method. All are called by POST.
+// Maps the JSON gateway's HTTP paths to gRPC methods. All of them use POST.
 
-/** gRPC methods by path, as it goes on behind `/v3/`. */
+/** gRPC methods, keyed by the path after `/v3/`. */
 export const gatewayMethods: { readonly [path: string]: string } = {
   "kv/range": "/etcdserverpb.KV/Range",
   "kv/put": "/etcdserverpb.KV/Put",
@@ -55,10 +55,10 @@ export const gatewayMethods: { readonly [path: string]: string } = {
   "election/resign": "/v3electionpb.Election/Resign",
 };
 
-/** The names that the paths begin with; the second is an old one that clients still use. */
+/** The gateway's path prefixes. `v3beta` is deprecated, but clients still use it. */
 export const gatewayRoots = ["v3", "v3beta"] as const;
 
-/** The method's path in gRPC, for `/v3/kv/range` and the like; undefined where there is none. */
+/** Returns the gRPC method for a path such as `/v3/kv/range`, or undefined if there is none. */
 export function methodAt(path: string): string | undefined {
   const [, , ...below] = path.split("/");
   const name = below.join("/");

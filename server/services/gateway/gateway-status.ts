@@ -1,14 +1,14 @@
-// How a call's failure looks over HTTP: grpc-gateway's mapping, which etcd's clients know.
+// Maps gRPC statuses to HTTP responses as grpc-gateway does.
 import { abortKindOf, type GrpcStatus, statusCode, statusOfError } from "../../transport/grpc/grpc-status.ts";
 
-/** By gRPC code. */
+/** HTTP statuses, indexed by gRPC status code. */
 const httpStatuses = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401];
 
 export const httpStatusOf = ({ code }: GrpcStatus): number => httpStatuses[code] ?? 500;
 
 export const errorJson = ({ code, details }: GrpcStatus): string => JSON.stringify({ code, message: details });
 
-/** What the client gets to see of an error. One that is a fault of ours is thrown on: it has no status. */
+/** Returns the status to send to the client. Rethrows internal errors, which have none. */
 export function clientStatusOf(error: unknown, signal: AbortSignal): GrpcStatus {
   const status = statusOfError(error, abortKindOf(signal));
   if (status === undefined) throw error;

@@ -1,5 +1,5 @@
-// The JSON gateway: etcd's API for whoever has nothing but HTTP. It translates and decides nothing; calls go through the
-// services as a gRPC client's do.
+// The JSON gateway, compatible with etcd's grpc-gateway. It only translates: requests go through the same services as
+// gRPC calls.
 import { type MethodShape, methodShapes } from "../../../proto/gen/descriptors.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
@@ -22,14 +22,14 @@ import { JsonError } from "./json-values.ts";
 export interface GatewayOptions {
   readonly calls: LocalCalls;
   readonly callers: HttpCallers;
-  /** Largest message in wire form. */
+  /** Maximum size of a request message, once encoded as protobuf. */
   readonly messageBytesMax: number;
-  /** Holds the text of requests that are being read or served. */
+  /** The memory pool for request bodies that are being read or handled. */
   readonly bodyPool: MemoryBudget;
   readonly clock: Clock;
 }
 
-/** A request whose path is known. */
+/** A request that has been matched to a gRPC method. */
 interface Call {
   readonly method: string;
   readonly isRequestStream: boolean;
@@ -40,7 +40,7 @@ interface Call {
 
 const headers = { "content-type": "application/json" };
 
-/** Serves `/v3/` and whatever else the same paths lie below. */
+/** Creates the handler for `/v3/` and `/v3beta/`. */
 export function createGateway({ calls, callers, messageBytesMax, bodyPool, clock }: GatewayOptions): HttpHandler {
   return async (request) => {
     const method = methodAt(pathOf(request));
@@ -63,7 +63,7 @@ export function createGateway({ calls, callers, messageBytesMax, bodyPool, clock
       return shape.responseStream ? await handleStream(calls, call) : await handleUnary(calls, call);
     } catch (error) {
       body.release();
-      // One that goes on and on is cut off instead.
+      // Drain the body so that the connection can be reused. A streaming body may never end, so skip it.
       if (!shape.requestStream) await body.finish().catch(() => undefined);
       if (error instanceof JsonError) return failure({ code: statusCode.invalidArgument, details: error.message });
       if (error instanceof RequestTooLargeError) return failure(error.status);
@@ -74,7 +74,7 @@ export function createGateway({ calls, callers, messageBytesMax, bodyPool, clock
 
 async function handleUnary(calls: LocalCalls, { method, body, caller, encoding }: Call): Promise<HttpResponse> {
   const message = await body.next();
-  // What follows the message is nobody's.
+  // Discard anything after the first message.
   await body.finish();
   const response = await calls.unary(method, message ?? new Uint8Array(), caller);
   body.release();
@@ -89,7 +89,7 @@ async function handleStream(calls: LocalCalls, call: Call): Promise<HttpResponse
   const requests = isRequestStream ? remaining(first, body) : (first ?? new Uint8Array());
   const responses = calls.stream(method, requests, caller);
   try {
-    // Until there is an answer it may still be a failure, and have a status.
+    // Wait for the first response, so that an early failure can still set the HTTP status.
     const response = await responses.next();
     return { status: 200, headers, body: toLines(response, responses, call) };
   } catch (error) {
@@ -99,7 +99,7 @@ async function handleStream(calls: LocalCalls, call: Call): Promise<HttpResponse
   }
 }
 
-/** All messages of the request. One that cannot be read ends them and not the encoding, as in etcd. */
+/** Yields the request messages. As in etcd, a malformed message ends the request stream but not the response stream. */
 async function* remaining(first: Uint8Array | undefined, body: JsonRequest): AsyncGenerator<Uint8Array> {
   try {
     for (let message = first; message !== undefined; message = await body.next()) yield message;

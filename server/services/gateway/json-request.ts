@@ -1,4 +1,4 @@
-// The messages in the body of a gateway's request, one after the other, as they come in.
+// Reads the JSON messages of a gateway request body incrementally.
 import { byteStringFrom } from "../../lib/byte-string.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
@@ -8,16 +8,16 @@ import { JsonValues } from "./json-values.ts";
 import { messageFromJson } from "./message-from-json.ts";
 
 export interface JsonRequestOptions {
-  /** Full name of the messages' type. */
+  /** Full protobuf name of the request type. */
   readonly type: string;
-  /** Largest message in wire form. */
+  /** Maximum size of a message, once encoded as protobuf. */
   readonly messageBytesMax: number;
-  /** For the text that all requests together hold. */
+  /** The budget that buffered request text is charged to. */
   readonly budget: MemoryBudget;
   readonly clock: Clock;
 }
 
-/** The request is refused for its size. */
+/** The request exceeds a size or memory limit. */
 export class RequestTooLargeError extends Error {
   override readonly name = "RequestTooLargeError";
   readonly status: GrpcStatus;
@@ -30,7 +30,7 @@ export class RequestTooLargeError extends Error {
 
 export class JsonRequest {
   readonly #options: JsonRequestOptions;
-  /** Never told to return: that would close the connection before it had its answer. */
+  /** Never call `return()` on this iterator: it would close the connection before the response is sent. */
   readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #values = new JsonValues();
   readonly #textBytesMax: number;
@@ -40,13 +40,15 @@ export class JsonRequest {
   constructor(request: HttpRequest, options: JsonRequestOptions) {
     this.#options = options;
     this.#chunks = request.body[Symbol.asyncIterator]();
-    // Base64 takes four characters for three bytes; names and spaces take some more.
+    // Base64 takes four characters per three bytes. The rest allows for field names and whitespace.
     this.#textBytesMax = Math.ceil((options.messageBytesMax * 4) / 3) + 64 * 1024;
   }
 
   /**
-   * The next message in wire form; undefined when there are no more. Only one at a time may be asked for.
-   * @throws JsonError RequestTooLargeError
+   * Returns the next message encoded as protobuf, or undefined at the end of the body. Calls must not overlap.
+   *
+   * @throws JsonError if the message is malformed.
+   * @throws RequestTooLargeError if it exceeds a limit.
    */
   async next(): Promise<Uint8Array | undefined> {
     const json = await this.#nextValue();
@@ -67,7 +69,7 @@ export class JsonRequest {
     return message;
   }
 
-  /** Reads on to the end of the body, whatever it is: the connection can be used again only then. */
+  /** Discards the rest of the body, so that the connection can be reused. */
   async finish(): Promise<void> {
     let passedBytes = 0;
     for (let chunk = await this.#chunks.next(); chunk.done !== true; chunk = await this.#chunks.next()) {
@@ -76,7 +78,7 @@ export class JsonRequest {
     }
   }
 
-  /** Nothing of the request is needed any more. */
+  /** Releases the request's memory. */
   release(): void {
     this.#options.budget.release(this.#heldBytes);
     this.#heldBytes = 0;
@@ -96,7 +98,7 @@ export class JsonRequest {
   #hold(bytes: number): void {
     if (this.#heldBytes + bytes > this.#textBytesMax) throw this.#tooLarge();
     if (!this.#options.budget.tryReserve(bytes))
-      throw new RequestTooLargeError("too many request bytes wait to be served");
+      throw new RequestTooLargeError("too many request bytes waiting to be processed");
     this.#heldBytes += bytes;
   }
 

@@ -1,25 +1,25 @@
-// Answers on their way out as JSON: what is short goes as it is, what is long in chunks, each when the client has taken the
-// one before and others have had their turn.
+// Encodes responses as JSON. Large responses are streamed in chunks, with backpressure, yielding to the event loop
+// between chunks.
 import type { Clock } from "../../lib/clock.ts";
 import type { SendQuota } from "../../transport/send-quota.ts";
 import { JsonWriter } from "./message-to-json.ts";
 
 export interface JsonResponseOptions {
-  /** Full name of the answer's type. */
+  /** Full protobuf name of the response type. */
   readonly type: string;
-  /** Where what waits for the client counts. */
+  /** The quota that a large response is charged to while it is being sent. */
   readonly sendQuota: SendQuota;
   readonly clock: Clock;
 }
 
-/** One message as the whole of a response. */
+/** Encodes a unary response as the HTTP body. */
 export function toBody(message: Uint8Array, options: JsonResponseOptions): string | AsyncIterable<string> {
   const writer = new JsonWriter(options.type, message);
   const firstChunk = writer.next();
   return writer.isDone ? firstChunk : inChunks(message, firstChunk, writer, options);
 }
 
-/** One message of a stream, as a line. */
+/** Encodes one message of a stream as a line of JSON. */
 export async function* toLine(
   message: Uint8Array,
   options: JsonResponseOptions,
@@ -41,7 +41,7 @@ async function* inChunks(
   { sendQuota, clock }: JsonResponseOptions,
 ): AsyncGenerator<string, void, undefined> {
   const budget = sendQuota.budgetFor(message.length);
-  // It is there already. What it does is to keep the next one waiting.
+  // The response already exists, so charge it unconditionally. This delays the client's next large read.
   budget.reserve(message.length);
   try {
     yield firstChunk;

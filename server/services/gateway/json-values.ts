@@ -1,16 +1,15 @@
-// Finds the JSON values in a body that comes in chunks, one after the other, and checks their syntax on the way: what is
-// handed on is well-formed. Faults are told in the words of Go's encoding/json, which etcd's clients see. Text is one
-// character per byte.
+// An incremental JSON scanner that splits a request body into top-level values and validates their syntax. Error
+// messages match Go's encoding/json, as etcd returns them. Input is Latin-1: one character per byte.
 
-/** The text is not JSON, or not what the message wants. Its text is for the client. */
+/** Malformed JSON, or JSON that does not match the message type. The message is sent to the client. */
 export class JsonError extends Error {
   override readonly name = "JsonError";
 }
 
-/** Arrays and objects inside one another. */
+/** Maximum nesting of arrays and objects. */
 const maxDepth = 10_000;
 
-/** What the next character has to be part of. */
+/** The scanner's state. */
 type Expected =
   | "value"
   | "first-element"
@@ -43,24 +42,25 @@ const isExponent = (character: string): boolean => character === "e" || characte
 
 export class JsonValues {
   #expected: Expected = "value";
-  /** Open arrays and objects: whether each is an object. */
+  /** Stack of open containers: true for an object, false for an array. */
   readonly #open: boolean[] = [];
   #isKey = false;
   #literal = "";
-  /** Characters of the literal that were there, or hexadecimal digits that are to come. */
+  /** The number of characters matched in a literal, or of hexadecimal digits remaining in a `\u` escape. */
   #count = 0;
-  /** The value that has begun, without its last chunk; undefined between two values. */
+  /** Earlier chunks of the current value. Undefined between values. */
   #begun: string[] | undefined;
   #fault: JsonError | undefined;
 
-  /** Whether the chunks so far end inside a value. */
+  /** Whether the input so far ends inside a value. */
   get hasBegun(): boolean {
     return this.#begun !== undefined;
   }
 
   /**
-   * Takes the next chunk of the body. Returns the values that end in it, without spaces around them.
-   * @throws JsonError What is wrong behind a value is thrown when more is asked for.
+   * Scans the next chunk and returns the values that it completes, without surrounding whitespace.
+   *
+   * @throws JsonError on a syntax error. If the chunk also completes a value, the error is deferred to the next call.
    */
   push(chunk: string): string[] {
     if (this.#fault !== undefined) throw this.#fault;
@@ -85,7 +85,7 @@ export class JsonValues {
       }
       const next = this.#read(chunk, at);
       if (next > at) at = next;
-      // Nothing of a number's follower belongs to the number, and the state has moved on.
+      // A number ends without consuming the next character, so a value can be complete although `at` did not advance.
       if (this.#isComplete) {
         values.push(this.#take(chunk.slice(start, at)));
         start = at;
@@ -94,7 +94,11 @@ export class JsonValues {
     this.#begun?.push(chunk.slice(start));
   }
 
-  /** The body has ended. Returns the value that ends with it: a number has no end of its own. @throws JsonError */
+  /**
+   * Marks the end of the body, and returns a trailing top-level number, which has no terminator.
+   *
+   * @throws JsonError if the body ends inside a value.
+   */
   end(): string | undefined {
     if (this.#fault !== undefined) throw this.#fault;
     if (this.#begun === undefined) return undefined;
@@ -114,7 +118,7 @@ export class JsonValues {
     return value;
   }
 
-  /** Reads what can be read at once. Returns where it ends, which may be where it began. */
+  /** Consumes input in the current state and returns the new offset, which may be unchanged. */
   #read(chunk: string, at: number): number {
     const character = chunk[at] as string;
     switch (this.#expected) {
@@ -156,7 +160,7 @@ export class JsonValues {
     }
   }
 
-  /** Takes a character that begins, joins or ends values. */
+  /** Handles a structural character or the first character of a value. */
   #begin(character: string): void {
     switch (this.#expected) {
       case "first-element":
@@ -248,7 +252,7 @@ export class JsonValues {
     return at + 1;
   }
 
-  /** How a number goes on with this character; undefined where it has ended before. */
+  /** Returns the next state of a number, or undefined if the number ends before `character`. */
   #afterDigit(character: string): Expected | undefined {
     const isNextDigit = isDigit(character);
     switch (this.#expected) {
@@ -278,7 +282,7 @@ export class JsonValues {
   }
 }
 
-/** Where the longest match from `at` on ends. */
+/** Returns the end of the match of the sticky `pattern` at `at`, or `at` if there is none. */
 function skip(pattern: RegExp, text: string, at: number): number {
   pattern.lastIndex = at;
   return pattern.test(text) ? pattern.lastIndex : at;
@@ -299,7 +303,7 @@ const controls: { readonly [character: string]: string } = {
   "\v": "\\v",
 };
 
-/** As Go's %q writes a single character. */
+/** Quotes a character like Go's %q. */
 function quote(character: string): string {
   const code = character.charCodeAt(0);
   const hexadecimal = code.toString(16);

@@ -1,6 +1,6 @@
-// Keys as server-sent events: `curl -N 'HOST/events?prefix=/app/'` and a browser's EventSource follow a prefix without a
-// client. First the keys that are there, then what changes. An event's id is the revision up to which everything was told,
-// so that whoever comes back with `Last-Event-ID` misses nothing.
+// The /events endpoint: streams a key or prefix as server-sent events, for `curl -N` and EventSource. It sends the
+// current keys and then their changes. Event IDs are revisions, so a client that reconnects with `Last-Event-ID` misses
+// nothing.
 import { ServerError, Status } from "nice-grpc-common";
 import { RangeRequest, RangeStreamResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { byteStringFrom, bytesOf, endOfPrefix } from "../../lib/byte-string.ts";
@@ -18,27 +18,27 @@ export interface KeyEventsOptions {
   readonly callers: HttpCallers;
   readonly basicAuth: BasicAuth;
   readonly clock: Clock;
-  /** Time between two signs of life on a quiet stream. */
+  /** Interval between heartbeats. Default: 15 s. */
   readonly keepAliveMs?: number;
 }
 
 const keepAliveMsDefault = 15_000;
 
-const usage = `This is a stream of keys and their changes. Ask for /events?prefix=/app/ or /events?key=/app/a,
-with &revision=N for the changes from revision N on in place of the keys that are there.`;
+const usage = `Usage: GET /events?prefix=/app/ or /events?key=/app/a streams the current keys and then their changes.
+Add &revision=N to skip the current keys and stream the changes from revision N.`;
 
 const headers = {
   "content-type": "text/event-stream",
   "cache-control": "no-store",
-  // Some proxies keep answers back until they are long enough.
+  // Disable response buffering in reverse proxies such as nginx.
   "x-accel-buffering": "no",
 };
 
-/** What is followed. */
+/** The key range that a request subscribes to. */
 interface Subscription {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
-  /** Tell changes from here on; undefined: begin with the keys that are there. */
+  /** The first revision to send. If undefined, the stream starts with the current keys. */
   readonly fromRevision: bigint | undefined;
 }
 
@@ -53,15 +53,15 @@ export function createKeyEvents(options: KeyEventsOptions): HttpHandler {
     try {
       const caller = await options.basicAuth.resolve(options.callers.callerOf(request), authorization);
       const events = streamEvents(options, subscription, caller);
-      // Until there is an event, a refusal can still have its status.
+      // Wait for the first event, so that an early failure can still set the HTTP status.
       const first = await events.next();
       return { status: 200, headers, body: rest(first, events, signal) };
     } catch (error) {
       const status = clientStatusOf(error, signal);
-      // The next request asks for another token.
+      // Make the next request authenticate again.
       if (status.code === Status.UNAUTHENTICATED) options.basicAuth.invalidate(authorization);
       const json = { "content-type": "application/json" };
-      // A browser asks for a name and a password when it is told so.
+      // The challenge header makes browsers prompt for credentials.
       if (isUnknownCaller(status)) return { status: 401, headers: { ...json, ...challenge }, body: errorJson(status) };
       return { status: httpStatusOf(status), headers: json, body: errorJson(status) };
     }
@@ -91,7 +91,7 @@ async function* rest(
   try {
     for (let event = first; event.done !== true; event = await events.next()) yield event.value;
   } catch (error) {
-    // The client comes back by itself, and is then told with a status.
+    // The headers have been sent. The client reconnects and then receives the HTTP status.
     const { details } = clientStatusOf(error, signal);
     yield noticeText("ended", { reason: details });
   } finally {
@@ -109,13 +109,13 @@ async function* streamEvents(
     fromRevision ??= (yield* streamKeys(options, subscription, caller)) + 1n;
     const compactRevision = yield* streamChanges(options, { ...subscription, fromRevision }, caller);
     if (compactRevision === undefined) return;
-    // What was deleted since then nobody can tell: the client forgets what it has and is told everything anew.
+    // Deletions may have been compacted away. The client must discard its state, and all keys are sent again.
     yield noticeText("compacted", { compact_revision: Number(compactRevision) });
     fromRevision = undefined;
   }
 }
 
-/** The keys that are there. Returns the revision that they were read at. */
+/** Yields the current keys. Returns the revision at which they were read. */
 async function* streamKeys(
   { calls }: KeyEventsOptions,
   { key, rangeEnd }: Subscription,
@@ -131,12 +131,14 @@ async function* streamKeys(
     count += kvs.length;
     if (kvs.length > 0) yield keysText(kvs);
   }
-  // Only now is there an id: whoever was cut off before has to be told all of them again.
+  // Send the first ID only now, so that a client that disconnects earlier receives all keys again.
   yield idText(revision) + noticeText("synced", { revision: Number(revision), count });
   return revision;
 }
 
-/** What changes from a revision on. Returns the compact revision where that is too long ago, undefined at the end. */
+/**
+ * Yields changes from `fromRevision`. Returns the compact revision if it was compacted, or undefined if the watch ends.
+ */
 async function* streamChanges(
   options: KeyEventsOptions,
   subscription: Subscription,
@@ -151,7 +153,7 @@ async function* streamChanges(
       if (canceled && compactRevision > 0n) return compactRevision;
       if (canceled) throw new ServerError(Status.PERMISSION_DENIED, cancelReason);
       if (events.length > 0) yield changesText(events);
-      // A comment, so that the headers leave and the client knows that it is heard.
+      // Send an SSE comment, which flushes the headers and tells the client that the watch is established.
       else if (created) yield ": following\n\n";
       else yield `: alive\n${idText(header?.revision ?? 0n)}\n`;
     }
@@ -161,7 +163,10 @@ async function* streamChanges(
   }
 }
 
-/** One watch, and from time to time the question how far it is: the answer keeps the connection and the client's id alive. */
+/**
+ * Yields the watch's create request and then periodic progress requests, which act as heartbeats and advance the event
+ * ID.
+ */
 async function* watchRequests(
   { clock, keepAliveMs = keepAliveMsDefault }: KeyEventsOptions,
   { key, rangeEnd, fromRevision = 0n }: Subscription,

@@ -1,22 +1,23 @@
-// A message's JSON form, turned into its wire form in one pass. The rules, and the words for what breaks them, are those of Go's
-// protojson, which etcd's clients know: either spelling of a field, numbers as text, unknown fields passed over.
+// Converts a message from JSON to the protobuf wire format in one pass. The rules and error messages follow Go's
+// protojson, as in etcd: both field name spellings and quoted numbers are accepted, and unknown fields are ignored.
 import { isUtf8 } from "node:buffer";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { JsonError } from "./json-values.ts";
 import { type Field, type Message, messageOf } from "./message-shapes.ts";
 import { parseInteger } from "./parse-integer.ts";
 
-/** Messages inside one another: a txn in a txn is two. */
+/** Maximum message nesting. Each nested txn adds two levels. */
 const maxDepth = 1_000;
-/** Values read between two breaks. */
+/** Number of values to read before yielding. */
 const valuesPerStep = 4_096;
 
 /**
- * Reads a message in steps of a millisecond at most: one without a break for all but hostile input.
- * @param type Full name of the message.
- * @param json One well-formed value ({@link JsonValues}), one character per byte.
- * @returns The message in wire form.
- * @throws JsonError
+ * Converts a message, yielding about once a millisecond. Ordinary requests finish without yielding.
+ *
+ * @param type Full protobuf name of the message type.
+ * @param json A syntactically valid value from {@link JsonValues}, one character per byte.
+ * @returns The message in the protobuf wire format.
+ * @throws JsonError if the JSON does not match the message type.
  */
 export function* messageFromJson(type: string, json: string): Generator<undefined, Uint8Array, undefined> {
   const writer = new BinaryWriter();
@@ -101,7 +102,7 @@ class JsonReader {
     throw this.#error(start, `invalid value for ${kind} field ${field.jsonName}: ${this.#tokenAt(start)}`);
   }
 
-  /** False where the value is none of the field's type. */
+  /** Returns false if the value is not valid for the field's type. */
   #writeScalar({ number, scalar }: Field, isText: boolean, text: string): boolean {
     switch (scalar) {
       case "bytes": {
@@ -120,7 +121,7 @@ class JsonReader {
         const value = parseInteger(text, scalar as "int64" | "uint64" | "uint32");
         if (value === undefined) return false;
         this.#writer.tag(number, WireType.Varint);
-        // Signed and unsigned are alike on the wire.
+        // int64 and uint64 have the same varint encoding.
         this.#writer.int64(BigInt.asIntN(64, value));
         return true;
       }
@@ -129,13 +130,13 @@ class JsonReader {
 
   #writeEnum({ number, enumeration }: Field, isText: boolean, text: string): boolean {
     const value = isText ? enumeration?.numbers.get(text) : parseInteger(text, "int32");
-    // A name that nobody knows counts as not given, as everywhere in etcd.
+    // As in etcd, an unknown enum name is ignored.
     if (value === undefined) return isText;
     this.#writer.tag(number, WireType.Varint).int32(Number(value));
     return true;
   }
 
-  /** Steps over spaces, commas and colons. Returns the character that comes then. */
+  /** Skips whitespace, commas and colons, and returns the next character. */
   #next(): string {
     for (;;) {
       const character = this.#json[this.#at] as string;
@@ -144,7 +145,7 @@ class JsonReader {
     }
   }
 
-  /** Reads a string, and leaves its quotes and escapes out. */
+  /** Reads a string and unescapes it. */
   #readText(): string {
     const start = this.#at;
     const raw = this.#json.slice(start + 1, this.#endOfText(start) - 1);
@@ -159,7 +160,7 @@ class JsonReader {
     return text;
   }
 
-  /** Where the string that begins at `start` has ended. */
+  /** Returns the offset after the closing quote of the string at `start`. */
   #endOfText(start: number): number {
     const end = this.#json.indexOf('"', start + 1);
     if (!this.#json.slice(start + 1, end).includes("\\")) return end + 1;
@@ -168,7 +169,7 @@ class JsonReader {
     return at + 1;
   }
 
-  /** Reads a number or a literal; of an array or object, its bracket. */
+  /** Reads up to the next delimiter: a number or literal, or the start of an array or object. */
   #readWord(): string {
     const start = this.#at;
     while (++this.#at < this.#json.length && !delimiters.has(this.#json[this.#at] as string));
@@ -191,7 +192,7 @@ class JsonReader {
     } while (depth > 0);
   }
 
-  /** What begins at `at`, as it was written. */
+  /** Returns the source text of the token at `at`. */
   #tokenAt(at: number): string {
     const first = this.#json[at] as string;
     if (first === "{" || first === "[") return first;
@@ -217,7 +218,7 @@ const delimiters = new Set(" \t\r\n,:{}[]");
 const isAscii = /^[\0-\x7f]*$/;
 const loneSurrogate = /[\ud800-\udbff](?![\udc00-\udfff])|(?<![\ud800-\udbff])[\udc00-\udfff]/;
 
-/** Line and column, in characters of UTF-8. */
+/** Formats an offset as line and column. The column counts UTF-8 characters. */
 function positionOf(json: string, at: number): string {
   const lines = json.slice(0, at).split("\n");
   const column = (lines.at(-1) as string).replace(/[\x80-\xbf]/g, "").length + 1;
@@ -232,10 +233,10 @@ function firstBrokenString(json: string): number {
   return 0;
 }
 
-/** Either alphabet, not both; padded or not. */
+/** Decodes standard or URL-safe base64, with or without padding. Mixing the alphabets is invalid. */
 function decodeBase64(text: string): Buffer | undefined {
   const isPadded = text.length % 4 === 0;
-  // Line breaks count for the padding and for nothing else.
+  // As in Go, line breaks count towards the length that decides whether padding is expected, and are then ignored.
   const digits = (text.includes("\n") || text.includes("\r") ? text.replace(/[\r\n]/g, "") : text).replace(
     isPadded ? /={1,2}$/ : "",
     "",

@@ -1,22 +1,22 @@
-// A message's wire form, turned into its JSON form as etcd's gateway writes it: the .proto files' names, 64-bit numbers as
-// text, bytes in base64, zero values left out. Long ones come in chunks, so that a list of a million keys neither holds up
-// anyone nor lies in memory as text.
+// Converts a message from the protobuf wire format to JSON as etcd's gateway does: proto field names, 64-bit integers
+// as strings, bytes as base64, and zero values omitted. Output is produced in chunks, so a large response neither
+// blocks the event loop nor is held in memory as one string.
 import { WireReader } from "../../lib/wire-reader.ts";
 import { type Field, type Message, messageOf } from "./message-shapes.ts";
 
-/** A chunk ends when it is at least so long. */
+/** A chunk is returned as soon as it reaches this length. */
 const minChunkLength = 64 * 1024;
 
 interface Frame {
   readonly message: Message;
-  /** Where the message around this one ends. */
+  /** End offset of the enclosing message. */
   readonly outerEnd: number;
-  /** The list that is being written. */
+  /** The repeated field that is being written, if any. */
   list: Field | undefined;
   isEmpty: boolean;
 }
 
-/** Writes a message. @param type Its full name. */
+/** Encodes one message, whose full protobuf type name is `type`. */
 export class JsonWriter {
   readonly #reader: WireReader;
   readonly #frames: Frame[] = [];
@@ -30,7 +30,7 @@ export class JsonWriter {
     return this.#frames.length === 0;
   }
 
-  /** The next chunk, from a moment's work. The whole message, if it is not long. */
+  /** Returns the next chunk of JSON. A small message is returned in one chunk. */
   next(): string {
     const reader = this.#reader;
     let json = this.#frames.length === 1 && reader.position === 0 ? "{" : "";
@@ -61,7 +61,7 @@ export class JsonWriter {
     return json;
   }
 
-  /** The JSON form of a value; empty where it is zero. */
+  /** Reads a scalar or enum value and returns its JSON, or the empty string for the zero value. */
   #readValue({ scalar, enumeration }: Field): string {
     const reader = this.#reader;
     switch (scalar) {
@@ -102,7 +102,7 @@ export class JsonWriter {
   }
 }
 
-/** What stands before a field's value: the name, or a comma where its list goes on. */
+/** Returns the text before a field's value: its name, or a comma if it continues an array. */
 function nameOf(frame: Frame, field: Field): string {
   if (frame.list === field) return ",";
   const end = frame.list === undefined ? "" : "]";

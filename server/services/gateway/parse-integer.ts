@@ -1,4 +1,4 @@
-// Whole numbers as JSON writes them, with all their bits: `JSON.parse` would round what is above 2^53, and lease ids are.
+// Parses JSON numbers as exact integers. `JSON.parse` would round values above 2^53, such as lease IDs.
 
 const ranges = {
   int32: [-(2n ** 31n), 2n ** 31n - 1n],
@@ -8,10 +8,10 @@ const ranges = {
 } as const;
 
 const number = /^(-?)(0|[1-9][0-9]*)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]+))?$/;
-/** More digits than any of the types has. */
+/** The number of digits in the largest uint64. */
 const maxDigits = 20;
 
-/** `12`, `1e1` and `10.0` are whole numbers; `1.5`, `0x10` and what the type cannot hold are undefined. */
+/** Parses integers such as `12`, `1e1` and `10.0`. Returns undefined for `1.5`, `0x10` and out-of-range values. */
 export function parseInteger(text: string, type: keyof typeof ranges): bigint | undefined {
   const match = number.exec(text);
   if (match === null) return undefined;

@@ -1,4 +1,4 @@
-// The Auth service: users, roles, what they may do, and logins. Who may call what is said in the table of access.
+// The Auth service: users, roles, permissions and login. Its authorization rules are in access-table.ts.
 import type { ServiceImplementation } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
 import { AuthDefinition, type ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
@@ -31,7 +31,7 @@ export interface AuthServiceOptions {
   readonly passwords: Passwords;
 }
 
-/** Names are keys of a table. */
+/** User and role names are stored as database keys, so their length is limited. */
 const nameBytesMax = 1000;
 /** New passwords have at most 72 bytes, but a user restored from an older etcd may have a longer one. */
 const maxLoginPasswordLength = 4096;
@@ -51,7 +51,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
     return { header: header.fields(expectResult(result, "auth").revision) };
   }
 
-  /** A method that is one change of accounts. */
+  /** Creates a handler that proposes a single auth command. */
   const changing = <Request>(method: string, toCommand: (request: Request) => AuthCommand) =>
     interceptor.unary(path(method), async (request: Request, _context, caller) => change(toCommand(request), caller));
 
@@ -82,7 +82,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
         return { header: header.fields(), token };
       },
       ({ name, password }) => {
-        // Rejected before the call waits for anything, so that anonymous clients cannot make the member hold large requests.
+        // Reject before waiting for anything, so that anonymous clients cannot make the member hold large requests.
         if (name.length <= nameBytesMax && password.length <= maxLoginPasswordLength) return;
         throw auth.isEnabled ? new AccessError("authentication-failed") : new StateError("auth-not-enabled");
       },
@@ -109,7 +109,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
     }),
     userDelete: changing("UserDelete", ({ name }) => ({ kind: "user-delete", name: nameOfText(name) })),
     userChangePassword: interceptor.unary(path("UserChangePassword"), async ({ name, password }, context, caller) => {
-      // As in etcd, an empty password is one that nobody logs in with.
+      // As in etcd, an empty password disables password login.
       const passwordHash = password === "" ? "" : await passwords.hash(name, password, context);
       return change({ kind: "user-change-password", name: nameOfText(name), passwordHash }, caller);
     }),
@@ -158,7 +158,7 @@ export function createAuthService(options: AuthServiceOptions): ServiceImplement
   };
 }
 
-/** What the role root shows: it has no permissions of its own, and may do everything. */
+/** The permission reported for the root role, which has full access without any stored permissions. */
 const everything: Permission = { type: "read-write", range: { kind: "interval", from: "", to: undefined } };
 
 function startOf(range: KeyRange): ByteString {

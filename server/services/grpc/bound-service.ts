@@ -1,4 +1,4 @@
-// A service and what carries it out, as a pair that lists can hold.
+// A service definition paired with its implementation, with the types erased so that services can be put in a list.
 import type { CompatServiceDefinition, ServiceImplementation } from "nice-grpc";
 
 export interface BoundService {
@@ -6,7 +6,7 @@ export interface BoundService {
   readonly implementation: ServiceImplementation<CompatServiceDefinition>;
 }
 
-/** Makes the pair; this is where the compiler checks that the two fit. */
+/** Pairs a definition with its implementation, checking their types at compile time. */
 export function bindService<Definition extends CompatServiceDefinition>(
   definition: Definition,
   implementation: ServiceImplementation<Definition>,

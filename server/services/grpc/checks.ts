@@ -1,5 +1,5 @@
-// What is wrong with a request as such, whatever the state. Checked before anything is proposed, in etcd's order,
-// since the first fault found is the one that is told.
+// Stateless request validation, run before anything is proposed. The checks are in etcd's order, because only the first
+// error is reported.
 import type {
   Compare,
   DeleteRangeOperation,
@@ -25,7 +25,7 @@ export type RequestErrorCode =
   | "downgrade-target-invalid"
   | "downgrade-in-progress";
 
-/** A request that no state could answer. */
+/** A request that is invalid regardless of the store's state. */
 export class RequestError extends Error {
   override readonly name = "RequestError";
   readonly code: RequestErrorCode;
@@ -40,7 +40,7 @@ function checkKey(range: KeyRange): void {
   if ((range.kind === "key" ? range.key : range.from) === "") throw new RequestError("empty-key");
 }
 
-/** @throws RequestError */
+/** @throws RequestError if the key is empty or a sort option is unknown. */
 export function checkRangeRequest(operation: RangeOperation): void {
   checkKey(operation.range);
   if (operation.sortOrder === "unknown" || operation.sortTarget === "unknown") {
@@ -48,22 +48,23 @@ export function checkRangeRequest(operation: RangeOperation): void {
   }
 }
 
-/** @throws RequestError */
+/** @throws RequestError if the key is empty, or an ignored value or lease is also provided. */
 export function checkPutRequest(operation: PutOperation): void {
   if (operation.key === "") throw new RequestError("empty-key");
   if (operation.ignoresValue && operation.value.length > 0) throw new RequestError("value-provided");
   if (operation.ignoresLease && operation.lease !== 0n) throw new RequestError("lease-provided");
 }
 
-/** @throws RequestError */
+/** @throws RequestError if the key is empty. */
 export function checkDeleteRangeRequest(operation: DeleteRangeOperation): void {
   checkKey(operation.range);
 }
 
 /**
- * @param operationsMax How many comparisons or operations a list may have. A nested txn gets what the longest list of
- *   the one around it leaves.
- * @throws RequestError
+ * Validates the compares and operations of a txn, recursively.
+ *
+ * @param operationsMax Maximum length of each list. A nested txn gets this limit minus its parent's longest list.
+ * @throws RequestError if a list is too long or an operation is invalid.
  */
 export function checkTxnLists(txn: TxnOperation, operationsMax: number): void {
   const longest = Math.max(txn.compares.length, txn.success.length, txn.failure.length);

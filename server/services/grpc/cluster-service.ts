@@ -1,4 +1,4 @@
-// The Cluster service: who the members are, and changing that.
+// The Cluster service: lists members and changes the membership.
 import type { ServiceImplementation } from "nice-grpc";
 import { ClusterDefinition, type Member as WireMember } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -18,7 +18,7 @@ export interface ClusterServiceOptions {
   readonly header: Header;
   readonly interceptor: Interceptor;
   readonly clock: Clock;
-  /** Goes into the ids of new members. */
+  /** Used to derive the IDs of new members. */
   readonly initialClusterToken: string;
   readonly maxLearners: number;
 }
@@ -27,7 +27,7 @@ const path = (method: string): string => `/${ClusterDefinition.fullName}/${metho
 
 export function createClusterService(options: ClusterServiceOptions): ServiceImplementation<typeof ClusterDefinition> {
   const { replica, header, interceptor, clock } = options;
-  // The services of the cluster answer without a revision.
+  // As in etcd, Cluster responses have no revision in their header.
   const fields = () => header.fields(0);
   const members = (): WireMember[] => replica.machine.members.list().map(toWireMember);
 
@@ -59,7 +59,7 @@ export function createClusterService(options: ClusterServiceOptions): ServiceImp
     }),
     memberPromote: interceptor.unary(path("MemberPromote"), async ({ ID }) => {
       await replica.leaderForwarder.promoteMember(ID);
-      // The leader has applied it; this member may be a moment behind.
+      // The leader has applied the change, but this member may not have yet.
       await replica.readBarrier()?.catch((error: unknown) => Promise.reject(toErrorAfterWrite(error)));
       return { header: fields(), members: members() };
     }),
@@ -76,7 +76,7 @@ function toWireMember(member: Member): WireMember {
   };
 }
 
-/** etcd's rule: a list of http or https URLs, each with host and port and without a path. */
+/** Validates and sorts peer URLs. As in etcd, each must be http or https, with a host and port and no path. */
 function checkedPeerUrls(urls: readonly string[]): readonly string[] {
   const isValid = (url: string): boolean => /^https?:\/\/[^/?#@\s]+:\d{1,5}$/.test(url) && URL.canParse(url);
   if (urls.length === 0 || !urls.every(isValid)) throw new ReplicaError("member-urls-invalid");

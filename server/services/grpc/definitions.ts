@@ -1,6 +1,5 @@
-// Definitions of the services whose messages we read and write ourselves: requests arrive decoded by our own codec,
-// together with the bytes they came as; responses leave as bytes or write themselves. They are ordinary nice-grpc
-// definitions, so that any server that carries nice-grpc services carries these.
+// Service definitions with hand-written codecs. Requests are decoded by the state machine's codec and keep their raw
+// bytes, and responses are pre-encoded or encode themselves. They remain valid nice-grpc definitions.
 import type { MethodDefinition } from "nice-grpc";
 import {
   KVDefinition,
@@ -16,7 +15,7 @@ import { decodeCompaction, decodeDeleteRange, decodePut, decodeRange, decodeTxn 
 import type { FastMethodHooks } from "../../transport/grpc/grpc-method.ts";
 import { encodeResponse, responseHooks, type ServiceResponse } from "./wire-responses.ts";
 
-/** A request and the bytes it was decoded from. */
+/** A decoded request together with its raw bytes. */
 export interface WireRequest<Operation> {
   readonly operation: Operation;
   readonly bytes: Uint8Array;
@@ -24,7 +23,9 @@ export interface WireRequest<Operation> {
 
 const passBytes = (bytes: Uint8Array): Uint8Array => bytes;
 
-/** Decodes requests with `decode`; the client side of the definition, which is never used, passes bytes through. */
+/**
+ * Defines a method whose requests are decoded by `decode`. The client-side codecs are unused and pass bytes through.
+ */
 function wireMethod<Operation, ResponseStream extends boolean>(
   path: string,
   responseStream: ResponseStream,
@@ -42,7 +43,7 @@ function wireMethod<Operation, ResponseStream extends boolean>(
   };
 }
 
-/** The same for methods that answer with what writes itself. */
+/** Like {@link wireMethod}, for unary methods that return a ServiceResponse. */
 function wireResponseMethod<Operation>(
   path: string,
   decode: (reader: WireReader) => Operation,
@@ -90,7 +91,7 @@ export const watchWireDefinition = {
     typeof responseHooks,
 };
 
-/** The id of the lease that a LeaseKeepAliveRequest names. */
+/** Decodes a LeaseKeepAliveRequest to its lease ID. */
 function decodeKeepAlive(bytes: Uint8Array, start = 0, end: number = bytes.length): bigint {
   const reader = new WireReader(bytes, start, end);
   let id = 0n;
@@ -143,5 +144,5 @@ export const leaseTimeToLiveWireDefinition = {
 
 const { leaseKeepAlive: _, leaseTimeToLive: __, ...otherLeaseMethods } = LeaseDefinition.methods;
 
-/** The Lease service without its keepalives, and the method that may have to list many keys. */
+/** The Lease service without LeaseKeepAlive and LeaseTimeToLive, which are defined above. */
 export const leaseDefinition = { ...LeaseDefinition, methods: otherLeaseMethods };

@@ -1,7 +1,6 @@
-// Maintenance.Downgrade. Etcd's members write another format with each minor version, so a cluster must be prepared before
-// older ones may join. Here there is nothing to prepare: the way to an older etcd is a snapshot, which every version since
-// 3.5 takes. What is left of a downgrade is what clients see: while it is enabled, the cluster says that it is of the target
-// version, so that whoever looks uses nothing newer.
+// Implements Maintenance.Downgrade. In etcd, a downgrade converts the storage format for an older version. Quorate has
+// nothing to convert, because migration to etcd uses a snapshot that 3.5 and later can restore. Only the client-visible
+// part remains: while a downgrade is enabled, the cluster reports the target version.
 import { type DowngradeRequest, DowngradeRequest_DowngradeAction } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Replica } from "../../replica/replica.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
@@ -9,17 +8,18 @@ import type { Caller } from "../auth/caller.ts";
 import { RequestError } from "./checks.ts";
 import { expectResult } from "./kv-service.ts";
 
-/** The version that the cluster shows. */
+/** Returns the cluster version that is reported to clients. */
 export function clusterVersionOf(machine: StateMachine, apiVersion: string): string {
   return machine.downgradeTarget === "" ? minorVersionOf(apiVersion) : machine.downgradeTarget;
 }
 
-/** Clusters and what they store have a version for each minor one: 3.6.0 for 3.6.5. */
+/** Zeroes the patch version, as etcd does for cluster and storage versions: 3.6.5 becomes 3.6.0. */
 export const minorVersionOf = (version: string): string => version.replace(/^(\d+\.\d+)\..*$/, "$1.0");
 
 /**
- * Carries a request out and returns the cluster's version as it was before.
- * @throws RequestError ReplicaError StateError
+ * Validates, enables or cancels a downgrade, and returns the previous cluster version.
+ *
+ * @throws RequestError if the action or target version is invalid, or a downgrade is in progress.
  */
 export async function downgrade(
   replica: Replica,

@@ -1,7 +1,8 @@
-// Detects a txn that could put a key twice, or put a key that it deletes, in O(n log² n) for n operations however they are
-// nested. The rule is etcd's, including its exceptions:
-// - The two branches of a txn exclude each other, so they never conflict.
-// - A nested txn may delete what an earlier one puts, but may not put what an earlier one deletes.
+// Detects a txn that could put a key twice, or put a key that it deletes. It takes O(n log² n) for n operations, at any
+// nesting depth. The rules are etcd's, including these exceptions:
+//
+// - The two branches of a txn are mutually exclusive, so they never conflict.
+// - A nested txn may delete a key that an earlier one puts, but may not put a key that an earlier one deletes.
 // - A delete without an upper bound is not checked.
 import type { ByteString } from "../../lib/byte-string.ts";
 import { lowerBound } from "../../lib/lower-bound.ts";
@@ -12,7 +13,7 @@ interface Branch {
   readonly deletes: (readonly [from: ByteString, to: ByteString])[];
   readonly nested: (readonly [smaller: Branch, larger: Branch])[];
   readonly puts: ByteString[];
-  /** Operations, including nested ones. */
+  /** Number of operations, including nested ones. */
   size: number;
 }
 
@@ -64,7 +65,8 @@ class WrittenKeys {
   addBranch({ deletes, nested, puts }: Branch): boolean {
     for (const [from, to] of deletes) this.#addWrite(lowerBound(this.#keys, from), lowerBound(this.#keys, to));
     for (const [smaller, larger] of nested) {
-      // One branch is hidden while the other is checked. Choosing the smaller hides each write at most log n times.
+      // Remove one branch's writes while checking the other. Choosing the smaller removes each write at most log n
+      // times.
       const first = this.#writes.length;
       if (!this.addBranch(smaller)) return false;
       const hidden = this.#writes.slice(first);

@@ -1,4 +1,4 @@
-// The Election service: one leader at a time, for clients that do not bring an election of their own.
+// The Election service (v3electionpb), for clients without a client-side election implementation.
 import type { ServiceImplementation } from "nice-grpc";
 import { ServerError, Status } from "nice-grpc-common";
 import {
@@ -18,7 +18,7 @@ import type { ConcurrencyServiceOptions } from "./lock-service.ts";
 
 const path = (method: string): string => `/${ElectionDefinition.fullName}/${method}`;
 
-// Clients tell these two apart by their texts.
+// Clients match these messages, so they must equal etcd's.
 const notLeader = "election: not leader";
 const noLeader = "election: no leader";
 
@@ -35,7 +35,7 @@ export function createElectionService({
     }),
     proclaim: interceptor.unary(path("Proclaim"), async ({ leader, value }, context) => {
       const { key, rev, lease } = expectLeader(leader);
-      // A leader that leaves its lease out means the one that the key has.
+      // If the request omits the lease, keep the key's current lease.
       const put = operation.put({ key, value, lease, ignoreLease: lease === 0n });
       const txn = store.txn({ compare: [createdAt(key, rev)], success: [put] }, callerOf(context));
       const { header, succeeded } = await withConcurrencyErrors(txn);
@@ -76,7 +76,7 @@ function expectLeader(leader: LeaderKey | undefined): LeaderKey {
 
 interface LeaderNow {
   readonly header: ResponseHeader;
-  /** Undefined where nobody leads. */
+  /** Undefined if there is no leader. */
   readonly kv: KeyValue | undefined;
 }
 
@@ -86,13 +86,13 @@ async function findLeader(store: LocalStore, queue: Queue, caller: LocalCaller):
   return { header, kv: kvs[0] };
 }
 
-/** Who leads, then each value that a leader proclaims, and each leader that follows. */
+/** Yields the current leader, then every proclaimed value and every new leader. */
 async function* observe(store: LocalStore, queue: Queue, caller: LocalCaller): AsyncIterable<LeaderResponse> {
   try {
     for (;;) {
       const { header, kv } = await findLeader(store, queue, caller);
       if (kv !== undefined) yield { header, kv };
-      // Without a leader, the next contender is one.
+      // If there is no leader, watch the whole queue for the first candidate.
       const watched = kv === undefined ? queue : { key: kv.key };
       yield* follow(store, { ...watched, startRevision: header.revision + 1n }, caller);
     }
@@ -101,7 +101,9 @@ async function* observe(store: LocalStore, queue: Queue, caller: LocalCaller): A
   }
 }
 
-/** Each value that is put, up to a deletion. In an empty queue the first one is enough: who leads is looked up then. */
+/**
+ * Yields each update of the leader's key until it is deleted. When watching an empty queue, returns at the first event.
+ */
 async function* follow(
   store: LocalStore,
   watched: { readonly key: Uint8Array; readonly rangeEnd?: Uint8Array; readonly startRevision: bigint },

@@ -1,5 +1,5 @@
-// The one table from our errors to the wire. Codes and texts are etcd's: clients match on both, and its Go client
-// retries by code.
+// Maps internal errors to gRPC statuses. Codes and messages match etcd's, because clients match on both and etcd's Go
+// client decides by code whether to retry.
 import { ServerError, Status } from "nice-grpc-common";
 import type { Logger } from "../../lib/logger.ts";
 import { ReplicaError, type ReplicaErrorCode } from "../../replica/errors.ts";
@@ -60,7 +60,7 @@ const accessStatuses: { readonly [C in AccessErrorCode]: WireStatus } = {
   "authentication-failed": [Status.INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password"],
   "no-password": [Status.UNKNOWN, "auth: authentication failed, password was given for no password user"],
   "password-too-long": [Status.UNKNOWN, "bcrypt: password length exceeds 72 bytes"],
-  "name-too-long": [Status.INVALID_ARGUMENT, "etcdserver: the name of a user or role may have 1000 bytes"],
+  "name-too-long": [Status.INVALID_ARGUMENT, "etcdserver: user or role name exceeds 1000 bytes"],
   "role-empty": [Status.INVALID_ARGUMENT, "etcdserver: role name is empty"],
   "permission-missing": [Status.INVALID_ARGUMENT, "etcdserver: permission not given"],
 };
@@ -69,12 +69,12 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   "no-leader": [Status.UNAVAILABLE, "etcdserver: no leader"],
   "other-history": [
     Status.UNAVAILABLE,
-    "etcdserver: no leader, and another member has another history of this cluster; the member's log says what to do",
+    "etcdserver: no leader, and another member's history has diverged from this one; see the server log for recovery steps",
   ],
   "not-leader": [Status.FAILED_PRECONDITION, "etcdserver: not leader"],
   "not-for-learners": [Status.FAILED_PRECONDITION, "etcdserver: rpc not supported for learner"],
   "member-urls-invalid": [Status.INVALID_ARGUMENT, "etcdserver: given member URLs are invalid"],
-  // As with too many requests: etcd means another code.
+  // etcd defines FAILED_PRECONDITION for this error but returns UNKNOWN.
   "not-enough-started": [Status.UNKNOWN, "etcdserver: re-configuration failed due to not enough started members"],
   unhealthy: [Status.UNAVAILABLE, "etcdserver: unhealthy cluster"],
   "learner-not-ready": [
@@ -84,7 +84,7 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   "bad-transferee": [Status.FAILED_PRECONDITION, "etcdserver: bad leader transferee"],
   "transfer-timed-out": [Status.UNKNOWN, "etcdserver: request timed out, leader transfer took too long"],
   "leader-changed": [Status.UNAVAILABLE, "etcdserver: leader changed"],
-  // etcd means to say RESOURCE_EXHAUSTED and says this; clients know it as it is.
+  // etcd defines RESOURCE_EXHAUSTED for this error but returns UNKNOWN, and clients expect that.
   "too-many-requests": [Status.UNKNOWN, "etcdserver: too many requests"],
   "no-memory": [
     Status.RESOURCE_EXHAUSTED,
@@ -92,12 +92,12 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   ],
   "too-large": [Status.INVALID_ARGUMENT, "etcdserver: request is too large"],
   "no-space": stateStatuses["no-space"],
-  // Clients know "unhealthy cluster" as safe to retry.
+  // Clients treat "unhealthy cluster" as safe to retry.
   stalled: [Status.UNAVAILABLE, "etcdserver: unhealthy cluster member: its storage has stalled"],
   "disk-full": [Status.UNAVAILABLE, "etcdserver: unhealthy cluster member: its disk is full; use another endpoint"],
   "defragment-failed": [Status.INTERNAL, "etcdserver: failed to defragment"],
-  "no-room": [Status.RESOURCE_EXHAUSTED, "etcdserver: the disk has no room for that"],
-  // Not RESOURCE_EXHAUSTED, which tells clients that a write was not applied.
+  "no-room": [Status.RESOURCE_EXHAUSTED, "etcdserver: not enough free disk space"],
+  // Not RESOURCE_EXHAUSTED, which would tell clients that the write was not applied.
   "response-dropped": [
     Status.UNKNOWN,
     "etcdserver: the request was applied, but its response exceeds the member's memory budget; request fewer keys",
@@ -111,12 +111,12 @@ const replicaStatuses: { readonly [C in ReplicaErrorCode]: WireStatus } = {
   "timed-out": [Status.UNAVAILABLE, "etcdserver: request timed out"],
 };
 
-/** The status of an error that has one; undefined for anything unexpected. */
+/** Returns the status of a known error, or undefined for an unexpected one. */
 export function wireStatusOf(error: unknown): WireStatus | undefined {
   if (error instanceof RequestError) return requestStatuses[error.code];
   if (error instanceof AccessError) return accessStatuses[error.code];
   if (error instanceof StateError) return stateStatuses[error.code];
-  // Only the message has the required space or the cause.
+  // Use the error's own message, which includes the required space or the cause.
   if (error instanceof ReplicaError && (error.code === "no-room" || error.code === "defragment-failed"))
     return [replicaStatuses[error.code][0], `etcdserver: ${error.message}`];
   if (error instanceof ReplicaError) return replicaStatuses[error.code];
@@ -125,8 +125,9 @@ export function wireStatusOf(error: unknown): WireStatus | undefined {
 }
 
 /**
- * The error to report when a step fails after the call's write was applied. "Unhealthy cluster member" would tell the client
- * that nothing was applied, so it becomes a timeout, whose outcome is unknown. Accepts the errors of local calls too.
+ * Returns the error to report when a step fails after the call's write was applied. "unhealthy cluster member" would
+ * tell the client that nothing was applied, so it is replaced with a timeout, whose outcome is unknown. Also accepts
+ * errors from local calls.
  */
 export function toErrorAfterWrite(error: unknown): unknown {
   const details = error instanceof ServerError ? error.details : wireStatusOf(error)?.[1];
@@ -134,26 +135,30 @@ export function toErrorAfterWrite(error: unknown): unknown {
   return isRejection ? new ReplicaError("timed-out", undefined, { cause: error }) : error;
 }
 
-/** The names that Go has for the codes of refusals. */
+/** grpc-go's names for the status codes of auth failures. */
 const denialCodeNames: { readonly [S in Status]?: string } = {
   [Status.INVALID_ARGUMENT]: "InvalidArgument",
   [Status.PERMISSION_DENIED]: "PermissionDenied",
   [Status.UNAUTHENTICATED]: "Unauthenticated",
 };
 
-/** Why somebody was not let in, as etcd says it inside a message; undefined for any other error. */
+/** Formats an auth failure as etcd does in a watch's cancel reason. Returns undefined for other status codes. */
 export function denialTextOf(error: unknown): string | undefined {
   const [code = Status.OK, details = ""] = wireStatusOf(error) ?? [];
   return denialCodeNames[code] && `rpc error: code = ${denialCodeNames[code]} desc = ${details}`;
 }
 
-/** What the client gets to see. Unexpected errors are logged, and told as such without their insides. */
+/**
+ * Converts an error to the ServerError sent to the client. Unexpected errors are logged, and their details are hidden.
+ */
 export function toServerError(error: unknown, logger: Logger): ServerError {
   if (error instanceof ServerError) return error;
   const status = wireStatusOf(error);
   if (error instanceof CorruptRecordError)
-    logger.log("error", "refused to serve a damaged record", { error: error.message });
+    logger.log("error", "failed to read a corrupt record", { error: error.message });
   if (status !== undefined) return new ServerError(status[0], status[1]);
-  logger.log("error", "unexpected error in a request", { error: error instanceof Error ? error.stack : String(error) });
-  return new ServerError(Status.UNKNOWN, "etcdserver: unexpected error, see the member's log");
+  logger.log("error", "unexpected error while handling a request", {
+    error: error instanceof Error ? error.stack : String(error),
+  });
+  return new ServerError(Status.UNKNOWN, "etcdserver: unexpected error; see the server log");
 }

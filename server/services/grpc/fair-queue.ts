@@ -1,33 +1,33 @@
-// What clients wait for, one of each in turn, and never two of one client at the same time. A client that has much to
-// take first is passed over until it has taken it.
+// A round-robin queue that runs at most one job per client at a time. A client whose send quota is congested is skipped
+// until it has read its pending responses.
 import type { ClientSendQuota } from "../../transport/send-quota.ts";
 
-/** Who waits. Calls of one connection share its turns. */
+/** The caller of a job. All calls on one connection count as one client. */
 export interface Caller {
-  /** Names the client where there is no `room`. */
+  /** Identifies the client if there is no `sendQuota`. */
   readonly peer: string;
   readonly signal: AbortSignal;
-  /** Missing where another carrier than our transport serves the call. */
+  /** Absent if the call is served by another transport. */
   readonly sendQuota?: ClientSendQuota;
 }
 
 interface Client<Job> {
   readonly key: unknown;
   readonly sendQuota: ClientSendQuota | undefined;
-  /** What takes one short step goes first. */
+  /** Single-step jobs, which have priority over long ones. */
   readonly short: Job[];
   readonly long: Job[];
   isServed: boolean;
-  /** What it was given in this turn. */
+  /** Rows returned to this client in the current event loop iteration. */
   rowsThisTurn: number;
-  /** It will tell when it has taken enough. */
+  /** Whether a callback is registered for the end of the client's congestion. */
   isAwaited: boolean;
 }
 
-/** Some mebibytes, or as many thousand keys. */
+/** Rows per client and event loop iteration: about 4,000 keys or 4 MiB. */
 const maxGivenRows = 4000;
 
-/** Of one client and of all. */
+/** Maximum number of queued jobs, per client and in total. */
 export interface QueueLimits {
   readonly client: number;
   readonly all: number;
@@ -36,31 +36,31 @@ export interface QueueLimits {
 export class FairQueue<Job> {
   readonly #limits: QueueLimits;
   readonly #onReady: () => void;
-  /** Those that have something waiting, or are being served. */
+  /** Clients with queued or running jobs. */
   readonly #clients = new Map<unknown, Client<Job>>();
-  /** Those whose turn may come, the next one first. */
+  /** Clients that are eligible to run, in round-robin order. */
   readonly #ready = new Set<Client<Job>>();
-  /** Those that were given something in this turn. */
+  /** Clients that received a result in the current event loop iteration. */
   #servedThisTurn: Client<Job>[] = [];
   #size = 0;
 
-  /** @param onReady Called when a client that was passed over may be served again. */
+  /** @param onReady Called when a skipped client becomes eligible again. */
   constructor(limits: QueueLimits, onReady: () => void) {
     this.#limits = limits;
     this.#onReady = onReady;
   }
 
-  /** Whether there is something to be done when the next turn begins. */
+  /** Whether {@link beginTurn} must be called in the next event loop iteration. */
   get needsTurn(): boolean {
     return this.#servedThisTurn.length > 0;
   }
 
-  /** Whether somebody could be served now. */
+  /** Whether any client is eligible to run. */
   get hasReady(): boolean {
     return this.#ready.size > 0;
   }
 
-  /** Long jobs that wait for a client. */
+  /** Returns the number of long jobs queued for the caller's client. */
   longOf(caller: Caller): number {
     return this.#clients.get(keyOf(caller))?.long.length ?? 0;
   }
@@ -88,11 +88,11 @@ export class FairQueue<Job> {
     }
     (isShort ? client.short : client.long).push(job);
     this.#size += 1;
-    // One that is passed over because of a long job may have a short one done.
+    // A client that was skipped because of a long job may still run a short one.
     if (!client.isServed && (isShort || !client.isAwaited)) this.#ready.add(client);
   }
 
-  /** The next job. Its client gets no other before {@link FairQueue.done} is called for it. */
+  /** Removes and returns the next job. Its client gets no other job until {@link FairQueue.done} is called. */
   shift(): Job | undefined {
     for (const client of this.#ready) {
       this.#ready.delete(client);
@@ -109,8 +109,8 @@ export class FairQueue<Job> {
   }
 
   /**
-   * A client's job is over, and came to so many rows. What it was given in this turn has yet to be sent, so if that is
-   * much its next job waits until it shows in its room.
+   * Records that a job finished with `rows` rows. Results are charged to the send quota only after this iteration, so a
+   * client that has received many rows must wait for the next one.
    */
   done(caller: Caller, rows: number): void {
     const client = this.#clients.get(keyOf(caller));
@@ -121,7 +121,7 @@ export class FairQueue<Job> {
     if (!client.isServed && client.short.length + client.long.length > 0) this.#ready.add(client);
   }
 
-  /** What was given in the last turn has been sent, or waits in its client's room. */
+  /** Resets the per-iteration counters. Earlier results have now been sent or charged to the send quota. */
   beginTurn(): void {
     const served = this.#servedThisTurn;
     this.#servedThisTurn = [];
@@ -139,7 +139,7 @@ export class FairQueue<Job> {
     client.isAwaited = true;
     client.sendQuota?.onceUncongested(() => {
       client.isAwaited = false;
-      // Otherwise its turn comes when what it is served with is over.
+      // A client with a running job becomes eligible when that job finishes.
       if (client.isServed || client.short.length + client.long.length === 0) return;
       this.#ready.add(client);
       this.#onReady();

@@ -13,7 +13,7 @@ const maxRequestFields = 4096;
 const minTxnFields = 128 * 1024;
 /** A txn has three lists, and an operation has at most 15 fields. */
 const fieldsPerTxnOperation = 64;
-/** Deeper messages are not counted: the decoder rejects them. */
+/** Fields nested deeper than this are not counted, because the decoder rejects them. */
 const maxDepth = 300;
 
 /** For each field number, the layout of a nested message, or `packed` for a repeated scalar. */
@@ -33,7 +33,7 @@ function layoutOf(type: string): Layout {
   return layout;
 }
 
-/** The same service definition, with decoders that reject a request with too many fields as INVALID_ARGUMENT. */
+/** Returns a copy of `definition` whose decoders reject requests with too many fields as INVALID_ARGUMENT. */
 export function withFieldLimits(definition: CompatServiceDefinition, maxTxnOps: number): CompatServiceDefinition {
   return withRequestCheck(definition, (path) => {
     const layout = layoutOf(methodShapes[path]?.request ?? "");
@@ -48,7 +48,7 @@ export function withFieldLimits(definition: CompatServiceDefinition, maxTxnOps: 
   });
 }
 
-/** Returns `remaining` less the fields of the message. Stops as soon as that is negative. */
+/** Returns `remaining` minus the number of fields in the message. Stops as soon as the result is negative. */
 function subtractFields(reader: WireReader, layout: Layout, remaining: number, depth: number): number {
   let left = remaining;
   while (reader.hasMore && --left >= 0) {

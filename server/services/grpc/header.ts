@@ -1,9 +1,8 @@
-// The header of every answer: which cluster and member gave it, at which revision and term.
+// Builds the ResponseHeader of every response: cluster ID, member ID, revision and Raft term.
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { putShort, putVarint, varintBytesMax } from "../../lib/wire-put.ts";
 import { WireWriter } from "../../lib/wire-writer.ts";
 
-/** Where the changing parts come from. */
 export interface HeaderSource {
   readonly clusterId: bigint;
   readonly memberId: bigint;
@@ -13,7 +12,7 @@ export interface HeaderSource {
 
 export class Header {
   readonly #source: HeaderSource;
-  /** cluster_id and member_id in wire form; they never change. */
+  /** The encoded cluster_id and member_id fields, which never change. */
   readonly #ids: Uint8Array;
 
   constructor(source: HeaderSource) {
@@ -24,12 +23,12 @@ export class Header {
     this.#ids = writer.finish();
   }
 
-  /** Revision of the store now. */
+  /** The store's current revision. */
   get currentRevision(): number {
     return this.#source.revision();
   }
 
-  /** The header as an object. No revision leaves the field out, as the services do that have none. */
+  /** Returns the header as a message object. Pass revision 0 to omit that field. */
   fields(revision: number = this.#source.revision()): ResponseHeader {
     return {
       clusterId: this.#source.clusterId,
@@ -39,12 +38,12 @@ export class Header {
     };
   }
 
-  /** Room that {@link Header.writeTo} may need. */
+  /** An upper bound of the bytes written by {@link Header.writeTo}. */
   get sizeBytesMax(): number {
     return 2 + this.#ids.length + 2 * (1 + varintBytesMax);
   }
 
-  /** Writes the header as field 1 of a message, forwards, and returns where it ends. */
+  /** Encodes the header as field 1 at offset `at` and returns the end offset. */
   writeTo(target: Uint8Array, at: number, revision: number): number {
     let end = putShort(target, at + 2, this.#ids);
     if (revision !== 0) {
@@ -57,12 +56,12 @@ export class Header {
       end = putVarint(target, end, raftTerm);
     }
     target[at] = 0x0a;
-    // A header takes some 40 bytes at most, so its length is one byte.
+    // A header is at most about 40 bytes, so its length fits in one byte.
     target[at + 1] = end - at - 2;
     return end;
   }
 
-  /** Writes the header as field 1 of a message, backwards, where every response has it. */
+  /** Encodes the header as field 1 with a WireWriter, which writes back to front. */
   write(writer: WireWriter, revision: number): void {
     const before = writer.length;
     writer.uintField(4, this.#source.raftTerm());

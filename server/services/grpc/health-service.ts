@@ -1,4 +1,4 @@
-// The standard gRPC health service, for the server as a whole, which has the empty name.
+// The standard gRPC health service. It reports only the overall server status, under the empty service name.
 
 import type { ServiceImplementation } from "nice-grpc";
 import { ServerError, Status } from "nice-grpc-common";
@@ -13,7 +13,7 @@ import type { Interceptor } from "./interceptor.ts";
 
 const path = (method: string): string => `/${HealthDefinition.fullName}/${method}`;
 
-/** Whether the member serves, and who wants to hear when that changes. */
+/** The member's serving status, with change notification. */
 export class ServingState {
   #isServing = true;
   #changed: Deferred<void> = createDeferred();
@@ -22,7 +22,7 @@ export class ServingState {
     return this.#isServing;
   }
 
-  /** Settles with the next change. */
+  /** Resolves on the next status change. */
   get changed(): Promise<void> {
     return this.#changed.promise;
   }

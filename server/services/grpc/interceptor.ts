@@ -1,5 +1,5 @@
-// What surrounds every RPC of ours: whether this member may answer it, and turning what it throws into what the client
-// gets to see.
+// Wraps every RPC handler. It applies the learner and require-leader checks, authorizes the caller, and converts errors
+// to gRPC statuses.
 import type { CallContext } from "nice-grpc-common";
 import { isAbortError } from "../../lib/abort.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -21,12 +21,12 @@ export interface InterceptorOptions {
   /** Whether a call to `path` that requires a leader can be served. */
   readonly hasLeader: (path: string) => boolean;
   readonly isLearner: () => boolean;
-  /** Told of every damaged row that a request met. */
+  /** Called when a request reads a corrupt record. */
   readonly onCorruption: (error: CorruptRecordError) => void;
   readonly electionTimeoutMs: number;
 }
 
-/** What a learner answers: its own status, reads that may be old, and the snapshot. Range sees to itself. */
+/** The RPCs that a learner serves. The Range handler also rejects linearizable reads. */
 const learnerPaths: ReadonlySet<string> = new Set([
   "/etcdserverpb.Maintenance/Status",
   "/etcdserverpb.Maintenance/Snapshot",
@@ -36,7 +36,7 @@ const learnerPaths: ReadonlySet<string> = new Set([
   "/grpc.health.v1.Health/Watch",
 ]);
 
-/** Where a handler's answer goes. One of its methods is called, once. */
+/** Receives the result of a callback-style handler. Call exactly one of the methods, once. */
 export interface Reply<Response> {
   respond(response: Response): void;
   fail(error: unknown): void;
@@ -69,27 +69,27 @@ export class Interceptor {
     this.#logger = options.logger;
   }
 
-  /** See {@link Access.isAuthDisabled}; for streams whose messages are so many that asking who calls would count. */
+  /** See {@link Access.isAuthDisabled}. Lets high-volume streams skip per-message authentication. */
   get isAuthDisabled(): boolean {
     return this.#options.access.isAuthDisabled;
   }
 
-  /** Who calls, for streams on which every message is judged. See {@link Access.callerOf}. */
+  /** Identifies the caller of a stream that authorizes each message. See {@link Access.callerOf}. */
   callerOf(context: CallContext): Caller | Promise<Caller> {
     return this.#options.access.callerOf(context);
   }
 
-  /** For the same streams; see {@link Access.retryIfDenied}. */
+  /** See {@link Access.retryIfDenied}. */
   retryIfDenied<T>(decide: () => T): T | Promise<T> {
     return this.#options.access.retryIfDenied(decide);
   }
 
-  /** See {@link AuthChangePoller.follow}. */
+  /** See {@link AuthChangePoller.subscribe}. */
   onAuthChange(recheck: Recheck): () => void {
     return this.#options.access.changes.subscribe(recheck);
   }
 
-  /** Refuses what this member cannot answer in the role it has. The usual case costs two look-ups. */
+  /** Rejects the call if it requires a leader and there is none, or if this member is a learner and cannot serve it. */
   #admit(path: string, context: CallContext): void {
     const { hasLeader, isLearner } = this.#options;
     if (!hasLeader(path) && wantsLeader(context)) throw new ReplicaError("no-leader");
@@ -97,8 +97,8 @@ export class Interceptor {
   }
 
   /**
-   * A context whose signal also ends when the cluster has been without a leader for three elections, for clients that
-   * asked for it: their stream would otherwise hang on a member that is cut off.
+   * For streams with `hasleader` metadata, returns a context whose signal also aborts after three election timeouts
+   * without a leader. Otherwise the stream would hang on a partitioned member.
    */
   #withLeader(
     path: string,
@@ -116,7 +116,7 @@ export class Interceptor {
     let timer = clock.setTimer(electionTimeoutMs, check);
     const signal = AbortSignal.any([context.signal, lost.signal]);
     return {
-      // What the context computes when it is asked must be asked of itself.
+      // The context's getters use private fields, so they must be evaluated on the original object.
       context: Object.create(context, {
         signal: { value: signal },
         metadata: { value: context.metadata },
@@ -127,9 +127,10 @@ export class Interceptor {
   }
 
   /**
-   * A unary method whose errors clients understand.
-   * @param path `/package.Service/Method`; its row in the table of access says who may call it.
-   * @param checkRequest Refuses what no state could answer. That is told before anyone is asked who it is, as in etcd.
+   * Wraps a unary handler.
+   *
+   * @param path The full method name, which selects the rule in the access table.
+   * @param checkRequest Stateless validation. As in etcd, it runs before authentication.
    */
   unary<Request, Response>(
     path: string,
@@ -156,8 +157,8 @@ export class Interceptor {
   }
 
   /**
-   * The same for methods that are called so often that promises count: the handler answers by a call, within it or
-   * later. Our transport takes the answer as it comes; other carriers get a promise.
+   * Callback variant of {@link unary} for hot-path RPCs. It allocates no promise on this project's transport; other
+   * transports get one.
    */
   unaryCallback<Request, Response>(
     path: string,
@@ -201,7 +202,7 @@ export class Interceptor {
     };
   }
 
-  /** A streaming method whose errors clients understand. It may return a {@link PushSource}. */
+  /** Wraps a streaming handler, which may return a {@link PushSource}. */
   stream<Request, Response>(
     path: string,
     handler: (request: Request, context: CallContext, caller: Caller) => AsyncIterable<Response>,
@@ -231,12 +232,12 @@ export class Interceptor {
 
   #translate(error: unknown): unknown {
     if (error instanceof CorruptRecordError) this.#options.onCorruption(error);
-    // The transport knows whether the client went away or its deadline passed.
+    // Pass abort errors through. The transport knows whether the call was cancelled or timed out.
     return isAbortError(error) ? error : toServerError(error, this.#logger);
   }
 }
 
-/** The same stream with its errors translated; `onEnd` is called when it is over. */
+/** Wraps a response stream to translate its errors and to call `onEnd` when it ends. */
 function guardStream<Response>(
   source: AsyncIterable<Response>,
   translate: (error: unknown) => unknown,
@@ -276,12 +277,12 @@ function guardStream<Response>(
   return guarded;
 }
 
-/** A stream that takes a moment to begin. */
+/** Flattens a promise of a stream into a stream. */
 async function* streamOnce<Response>(source: Promise<AsyncIterable<Response>>): AsyncIterable<Response> {
   yield* await source;
 }
 
-// biome-ignore lint/correctness/useYield: it has nothing to give
+// biome-ignore lint/correctness/useYield: the stream only throws
 async function* failedStream(error: unknown): AsyncIterable<never> {
   throw error;
 }

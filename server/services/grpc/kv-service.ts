@@ -1,4 +1,4 @@
-// The KV service: check, convert, propose or read, answer.
+// The KV service. Writes are proposed to Raft, and reads are served from the local store.
 
 import type { ServiceImplementation } from "nice-grpc";
 import { type CallContext, ServerError, Status } from "nice-grpc-common";
@@ -45,11 +45,11 @@ export interface KvServiceOptions {
   readonly interceptor: Interceptor;
   readonly reads: RangeReads;
   readonly maxTxnOps: number;
-  /** A chunk of RangeStream is kept near this size. */
+  /** Target size of a RangeStream chunk. */
   readonly streamChunkBytes: number;
 }
 
-/** Keys in the first chunk of a RangeStream, as in etcd; further chunks grow or shrink towards the wanted size. */
+/** Number of keys in the first RangeStream chunk, as in etcd. Later chunks grow or shrink towards the target size. */
 const firstChunkKeys = 10;
 /** etcd reports duplicate keys before it authenticates. Larger txns are authenticated first, since the check sorts keys. */
 const maxPreAuthTxnBytes = 16 * 1024;
@@ -58,13 +58,13 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
   const { replica, header, interceptor, reads } = options;
   const { machine } = replica;
 
-  /** @throws ReplicaError when this member cannot read now. */
+  /** Returns the barrier to await before reading. Throws ReplicaError if this member cannot serve the read. */
   function barrierFor(operation: RangeOperation): Promise<void> | undefined {
     if (replica.isLearner && !operation.isSerializable) throw new ReplicaError("not-for-learners");
     return operation.isSerializable ? replica.localBarrier() : replica.readBarrier();
   }
 
-  /** Chunk for chunk, so that no more of it is in memory than the client takes. All of it is of one revision. */
+  /** Streams a range at a single revision. Each chunk is read only after the previous one has been sent. */
   async function* stream(operation: RangeOperation, context: CallContext, caller: Caller): AsyncIterable<Uint8Array> {
     const barrier = barrierFor(operation);
     if (barrier !== undefined) await barrier;
@@ -74,15 +74,15 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     let hasStarted = false;
     try {
       for await (const chunk of streamAt(revision, headerRevision, operation, context)) {
-        // It may take long, and what was allowed may have been taken back.
+        // Authorize each chunk, because permissions may be revoked during a long stream.
         caller.check(operation);
         hasStarted = true;
         yield chunk;
       }
       return;
     } catch (error) {
-      // The newest revision is compacted only where a snapshot replaced the state. Unless the client has a part of it, the
-      // answer may as well be of the newer one.
+      // The latest revision can be compacted only if a snapshot replaced the state. If nothing has been sent yet,
+      // restart at the new revision.
       const isReplaced = error instanceof StateError && error.code === "compacted" && operation.revision <= 0;
       if (!isReplaced || hasStarted) throw error;
     } finally {
@@ -100,7 +100,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     const { limit } = operation;
     let { generation } = machine.mvcc;
     const readPart = (range: KeyRange, part: Partial<RangeOperation>, isCounted: boolean) => {
-      // What a snapshot that came between two parts has compacted, nobody holds.
+      // The revision is no longer pinned if a snapshot was installed since the previous chunk.
       const isHeld = machine.mvcc.generation === generation;
       const read = machine.readRange({ ...operation, ...part, range, revision }, { isCounted, isPinned: isHeld });
       generation = machine.mvcc.generation;
@@ -133,7 +133,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     return bytes * 2 <= options.streamChunkBytes ? maxKeys * 2 : Math.max(1, Math.floor(maxKeys / 2));
   };
 
-  /** The same answer as Range gives, in chunks. In another order than the keys' its first one takes all of the range. */
+  /** Streams a range that is not sorted by key. The whole range must be read before the first chunk is sent. */
   async function* streamSorted(
     operation: RangeOperation,
     context: CallContext,
@@ -177,7 +177,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
         const barrier = barrierFor(operation);
         if (barrier !== undefined) {
           await barrier;
-          // What was allowed before may have been taken back in what came meanwhile.
+          // Authorize again, because permissions may have been revoked while waiting.
           caller.check(operation);
         }
         return toRangeResponse(header, await reads.run(machine.readRange(operation), context));
@@ -186,7 +186,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
     ),
     rangeStream: interceptor.stream(
       kvWireDefinition.rangeStream.path,
-      // A target without an order sorts ascending, as in Range.
+      // A sort target without an order sorts ascending, as in Range.
       ({ operation }, context, caller) =>
         operation.sortTarget === "key" ? stream(operation, context, caller) : streamSorted(operation, context, caller),
       ({ operation }) => {
@@ -242,7 +242,7 @@ export function createKvService(options: KvServiceOptions): ServiceImplementatio
   };
 }
 
-/** Answers a call with what became of its command. */
+/** Sends the outcome of a proposal as the call's response. */
 class ReplyWaiter<Response> implements OutcomeWaiter {
   readonly #reply: Reply<Response>;
   readonly #toResponse: (result: CommandResult) => Response;
@@ -269,23 +269,23 @@ class ReplyWaiter<Response> implements OutcomeWaiter {
   }
 }
 
-/** The outcome, if the command was carried out. */
+/** Returns `result` narrowed to `kind`. Throws its error if the state machine rejected the command. */
 export function expectResult<K extends CommandResult["kind"]>(
   result: CommandResult,
   kind: K,
 ): Extract<CommandResult, { kind: K }> {
   if (result.kind === "rejected") throw result.error;
-  if (result.kind !== kind) throw new Error(`a ${kind} came out as ${result.kind}`);
+  if (result.kind !== kind) throw new Error(`unexpected command result: expected ${kind}, got ${result.kind}`);
   return result as Extract<CommandResult, { kind: K }>;
 }
 
-/** What comes after `key`, of which there is more. */
+/** Returns the part of `range` after `key`. */
 function after(range: KeyRange, key: ByteString): KeyRange {
-  assert(range.kind === "interval", "there is more of a single key");
+  assert(range.kind === "interval", "a single-key range cannot have more results");
   return { ...range, from: `${key}\0` };
 }
 
-/** A txn of nothing but ranges takes no place in the log. One that contains a txn counts as a write, as in etcd. */
+/** A txn that contains only ranges is not proposed to Raft. As in etcd, a nested txn counts as a write. */
 function isReadOnly(txn: TxnOperation): boolean {
   return txn.success.every(isRange) && txn.failure.every(isRange);
 }
@@ -302,7 +302,7 @@ function isSerializableRange(operation: Operation): boolean {
   return operation.kind === "range" && operation.isSerializable;
 }
 
-/** A stream comes in key order as it is read: what would need all of it first is refused, in etcd's words. */
+/** Rejects sort orders and revision filters that RangeStream does not support, with etcd's messages. */
 function checkStreamable(operation: RangeOperation): void {
   const { sortOrder, sortTarget } = operation;
   if (sortOrder === "descend" || (sortOrder === "ascend" && sortTarget !== "key")) {

@@ -24,7 +24,7 @@ export interface LeaseServiceOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly reads: RangeReads;
-  /** Shorter TTLs are raised to this. */
+  /** Shorter TTLs are raised to this minimum. */
   readonly minTtlSeconds: number;
 }
 
@@ -40,13 +40,13 @@ export function createKeepAliveService(
   };
 }
 
-/** Requests that may be under way or answered and unread, before further ones are left unread, too. */
+/** Maximum in-flight renewals and unsent responses per stream. Above it, the stream stops reading requests. */
 const maxKeepAlives = 1000;
 
 /**
- * Keepalives that this member can decide about alone are answered in the turn that brought them. What takes a question
- * to others is answered in the order that was asked, but not one after the other: a client that holds many leases must
- * not wait for the quorum once for each of them.
+ * Serves a LeaseKeepAlive stream. Renewals that this member can decide locally are handled synchronously. The others
+ * run concurrently, so that a client with many leases does not wait for one quorum round trip per lease. Responses are
+ * always sent in request order.
  */
 function keepAlive(
   options: LeaseServiceOptions,
@@ -60,7 +60,7 @@ function keepAlive(
   let inFlight = 0;
   let inOrder: Promise<void> = Promise.resolve();
   let hasEnded = false;
-  /** Further requests wait until it is known who asks. */
+  /** Further requests are paused while the caller's token is being verified. */
   let isAuthenticating = false;
   let requestStream: RequestStream<bigint> | undefined;
   const hasCapacity = (): boolean => inFlight + pending.length < maxKeepAlives;
@@ -98,7 +98,7 @@ function keepAlive(
     inOrder.catch((error: unknown) => responseStream.end(error));
   };
   const renew = (id: bigint): void => {
-    // The header is as old as the question, not as new as the answer.
+    // As in etcd, the header has the revision from before the renewal.
     const revision = header.currentRevision;
     const ttlSeconds = inFlight === 0 ? renewAtOnce(replica, id) : undefined;
     if (ttlSeconds === undefined) renewAsync(revision, id);
@@ -141,12 +141,12 @@ function keepAlive(
   return responseStream;
 }
 
-/** Gives a lease its full time again; undefined where this member cannot do so alone, or not at once. */
+/** Renews a lease synchronously and returns its TTL. Returns undefined if that requires another member. */
 function renewAtOnce(replica: Replica, id: bigint): number | undefined {
   if (!replica.lessor.isPrimary) return undefined;
   const barrier = replica.leadershipBarrier();
   if (barrier === undefined) return replica.lessor.renewAtOnce(id);
-  // Reads of one turn share their question to the others: whoever renews later, in this turn, waits for this one.
+  // The caller falls back to the asynchronous path, which shares this barrier and handles its failure.
   barrier.catch(() => undefined);
   return undefined;
 }
@@ -163,7 +163,7 @@ export function createLeaseTimeToLiveService(
       const time = await leaderForwarder.leaseTimeToLive(ID);
       if (time === undefined || !keys) return toLeaseTimeResponse(header, ID, time, undefined);
       const found = await reads.run(machine.readLeaseKeys(ID), context);
-      // It may have ended while they were read: then it has neither time nor keys.
+      // The lease may have expired while its keys were being read.
       const exists = machine.leases.has(ID);
       return toLeaseTimeResponse(header, ID, exists ? time : undefined, exists ? found : undefined);
     }),
@@ -182,7 +182,7 @@ export function createLeaseService(options: LeaseServiceOptions): ServiceImpleme
       for (;;) {
         const id = ID === 0n ? randomLeaseId(options.random) : ID;
         const { result } = await replica.proposeInternal({ kind: "lease-grant", id, ttlSeconds }, author);
-        // An id that we drew may be taken; one that the client chose is its own affair.
+        // Retry if a generated ID collides. A collision of a client-chosen ID is reported to the client.
         if (ID === 0n && result.kind === "rejected" && result.error.code === "lease-exists") continue;
         const granted = expectResult(result, "lease-grant");
         return {
@@ -206,10 +206,12 @@ export function createLeaseService(options: LeaseServiceOptions): ServiceImpleme
   };
 }
 
-/** Leases looked at in one turn of the event loop. */
+/** Number of leases to authorize before yielding to the event loop. */
 const maxChecksPerTurn = 500;
 
-/** Refuses one who may not read all keys that hang on these leases: which there are says something of them, as in etcd. */
+/**
+ * Requires read access to the keys of all these leases, as etcd does, because the list reveals information about them.
+ */
 async function checkAll(ids: readonly bigint[], caller: Caller, { clock }: LeaseServiceOptions): Promise<void> {
   for (const [index, id] of ids.entries()) {
     if (index % maxChecksPerTurn === maxChecksPerTurn - 1)
@@ -218,7 +220,7 @@ async function checkAll(ids: readonly bigint[], caller: Caller, { clock }: Lease
   }
 }
 
-/** A positive 63-bit number, as etcd picks them. */
+/** Returns a random positive 63-bit ID, as etcd does. */
 function randomLeaseId(random: Random): bigint {
   const high = BigInt(random.below(0x8000_0000));
   const low = BigInt(random.below(0x1_0000_0000));

@@ -1,4 +1,4 @@
-// The Lock service: a lock for clients that do not bring one of their own.
+// The Lock service (v3lockpb), for clients without a client-side lock implementation.
 import type { ServiceImplementation } from "nice-grpc";
 import { LockDefinition } from "../../../proto/gen/v3lockpb/v3lock.ts";
 import { withConcurrencyErrors } from "../concurrency/errors.ts";

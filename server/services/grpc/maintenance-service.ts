@@ -1,4 +1,4 @@
-// The Maintenance service: how this member is, and work on it.
+// The Maintenance service: status, alarms, defragmentation, hashes, snapshots, leadership transfer and downgrade.
 import type { ServiceImplementation } from "nice-grpc";
 import {
   type AlarmMember,
@@ -16,9 +16,9 @@ import { createSnapshotCall, type SnapshotCallOptions } from "./snapshot-call.ts
 
 export interface MaintenanceServiceOptions extends SnapshotCallOptions {
   readonly replica: Replica;
-  /** Size of the store on disk, and the part of it that holds data. */
+  /** Returns the database's size on disk and the part of it that is in use. */
   readonly storeSizeBytes: () => { readonly total: number; readonly inUse: number };
-  /** Whether a member runs that has another history of this cluster. */
+  /** Returns whether a running member has a history that has diverged from this member's. */
   readonly hasDivergedPeer: () => boolean;
   readonly header: Header;
   readonly interceptor: Interceptor;
@@ -45,7 +45,7 @@ export function createMaintenanceService(
         raftAppliedIndex: BigInt(replica.machine.appliedIndex),
         errors: [
           ...(raft.leader === undefined ? ["etcdserver: no leader"] : []),
-          ...(options.hasDivergedPeer() ? ["another member has another history of this cluster"] : []),
+          ...(options.hasDivergedPeer() ? ["another member's history has diverged from this one"] : []),
           ...replica.health.alarms().map(alarmText),
           ...[replica.health.diskProblem, replica.health.stall].filter((problem) => problem !== undefined),
         ],
@@ -68,7 +68,7 @@ export function createMaintenanceService(
       }
       const isRaised = action === AlarmRequest_AlarmAction.ACTIVATE;
       const changed: Alarm[] = [];
-      // Without a type there is nothing to raise or clear.
+      // Activating or deactivating alarm type NONE does nothing.
       for (const type of alarm === AlarmType.NONE ? [] : types) {
         const target = { memberId: memberID, type };
         const { result } = await replica.proposeInternal({ kind: "alarm", alarm: target, isRaised }, author);
@@ -78,7 +78,7 @@ export function createMaintenanceService(
     }),
     defragment: interceptor.unary(path("Defragment"), async () => {
       await replica.maintenance.defragment();
-      // etcd answers this one without a header.
+      // etcd's response has no header.
       return { header: undefined };
     }),
     hash: interceptor.unary(path("Hash"), async (_request, { signal }) => {
@@ -97,7 +97,7 @@ export function createMaintenanceService(
     snapshot: interceptor.stream(path("Snapshot"), createSnapshotCall(options)),
     moveLeader: interceptor.unary(path("MoveLeader"), async ({ targetID }) => {
       await replica.leaderTransfer.moveTo(targetID);
-      // etcd answers this one without a header.
+      // etcd's response has no header.
       return { header: undefined };
     }),
     downgrade: interceptor.unary(path("Downgrade"), async (request, _context, caller) => {
@@ -112,7 +112,7 @@ const wireTypes: { readonly [T in Alarm["type"]]: AlarmType } = {
   corrupt: AlarmType.CORRUPT,
 };
 
-/** The alarm types that a request means; NONE means all. */
+/** Returns the alarm types that a request selects. NONE selects all. */
 function typesOf(wireType: AlarmType): readonly Alarm["type"][] {
   const all = ["no-space", "corrupt"] as const;
   return all.filter((type) => wireType === AlarmType.NONE || wireTypes[type] === wireType);
@@ -122,7 +122,7 @@ function toAlarmMember({ memberId, type }: Alarm): AlarmMember {
   return { memberID: memberId, alarm: wireTypes[type] };
 }
 
-/** As etcd prints an alarm among the errors of a status. */
+/** Formats an alarm as etcd does in `StatusResponse.errors`. */
 function alarmText({ memberId, type }: Alarm): string {
   return `memberID:${memberId} alarm:${type === "no-space" ? "NOSPACE" : "CORRUPT"} `;
 }

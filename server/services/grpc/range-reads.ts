@@ -1,11 +1,11 @@
-// Lets much be read without holding anyone up. What one step does is done at once; longer reads take turns of the event
-// loop, a few of them at a time, one step each, and all others wait: neither time nor memory grows with the number of
-// large reads that are asked for together. Clients take turns, so that one that asks for much holds up itself, and the
-// next large answer for a client is begun when it has taken most of the ones before.
+// Schedules range reads so that large ones do not block the event loop. A read that completes in one step runs
+// immediately. Longer reads run incrementally, a few at a time, and the rest are queued, so neither latency nor memory
+// grows with the number of concurrent large reads. Clients are served round-robin, and a client's next large read
+// starts only after it has received most of its earlier responses.
 //
-// Responses count against the memory budget while they are built. When it is short, only the largest read continues, so
-// that reads never wait for each other's memory. That read waits for responses that are being sent, and fails if there
-// are none.
+// Responses are charged to the memory budget while they are built. When memory is short, only the largest read
+// continues, which prevents reads from deadlocking on each other's memory. That read waits for pending responses to be
+// sent, and fails if there are none.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { ReplicaError } from "../../replica/errors.ts";
@@ -16,46 +16,48 @@ import type { RangeResult } from "../../state/range-read.ts";
 import { StepSize } from "../../state/work-budget.ts";
 import { type Caller, FairQueue } from "./fair-queue.ts";
 
-/** Rows of a first step: what ends within it is answered at once. */
+/** Rows in the first step. A read that completes within it is not queued. */
 const firstStepRows = 1000;
-/** Rows and time of each further step. A write takes some five turns of the event loop, and each may have a step in it. */
+/**
+ * Bounds and target duration of later steps. A write takes about five event loop iterations, and each may run a step.
+ */
 const stepRowsRange = { min: 32, max: 512 } as const;
 const stepMs = 1;
-/** Rows that are read at once in one turn; further reads wait for the next. */
+/** Rows read synchronously per event loop iteration. Further reads are queued. */
 const maxTurnRows = 4000;
-/** Values weigh as rows of this size: large ones are copied, and all that is read in a turn is in memory at once. */
+/** Each 1 KiB of values counts as one more row, because values are copied and held in memory together. */
 const rowBytes = 1024;
-/** Time for waiting reads in one turn, and when one of them was not over by its step: then more turns like it follow. */
+/** Time budget for queued reads per iteration. `longTurnMs` applies once a read needs more than one step. */
 const turnMs = 2;
 const longTurnMs = 1;
-/** Rows of their answers, which have to be sent, too: that takes time even where reading them takes none. */
+/** Row budget for queued reads per iteration. Sending results takes time even if reading them is cheap. */
 const maxWaitingRows = 32_000;
-/** Reads whose rows are held in memory while they take turns. */
+/** Maximum number of reads that run concurrently. */
 const maxActive = 4;
-/** Reads that may wait, of one client and of all; more are refused. */
+/** Maximum number of queued reads, per client and in total. Further reads are rejected. */
 const waitingMax = { client: 5_000, all: 100_000 } as const;
-/** Long reads of a client that may wait with what their first step has found. Further ones wait untouched. */
+/** Maximum queued long reads per client that have already taken their first step. Others are queued unstarted. */
 const maxBegun = 4;
-/** An active read may always hold this much. */
+/** An active read may always use this much memory. */
 const freeBytes = 1024 * 1024;
-/** Part of the pool for reads other than the largest, and again for reads that wait after their first step. */
+/** The fraction of the pool available to active reads other than the largest, and separately to queued reads. */
 const sideShare = 1 / 32;
-/** How often reads that wait for memory check it. */
+/** Poll interval while all active reads are waiting for memory. */
 const memoryPollMs = 5;
 
-/** What is read in steps: a range, a txn of ranges, the keys of a lease. */
+/** An incremental read: a range, a read-only txn, or the keys of a lease. */
 export interface Read<Result> {
-  /** Takes one step, whatever is there. */
+  /** Whether the read always completes in one step. */
   readonly isShort?: boolean;
-  /** Memory that the response holds so far. */
+  /** Memory used by the partial response. */
   readonly responseBytes: number;
-  /** Gives the answer once it is complete. */
+  /** Reads up to the given number of rows. Returns the result once the read is complete. */
   step(rowsMax: number): Result | undefined;
-  /** Must be called before it waits. */
+  /** Pins the read's revision. Must be called before the read is queued. */
   pin(): void;
-  /** Must be called for one that is given up. */
+  /** Releases the read's resources. Must be called if the read is abandoned. */
   close(): void;
-  /** The same read of the state as it is now, after a step has met a StateReplacedError. */
+  /** Returns the same read against the current state. Used after a step throws StateReplacedError. */
   restart(): Read<Result>;
 }
 
@@ -63,7 +65,7 @@ type ReadResult = RangeResult | TxnResult | KeyValueBlocks;
 
 interface Job {
   read: Read<ReadResult>;
-  /** Taken from the pool. */
+  /** Bytes charged to the pool. */
   heldBytes: number;
   readonly caller: Caller;
   readonly resolve: (result: ReadResult) => void;
@@ -72,7 +74,7 @@ interface Job {
 
 export class RangeReads {
   readonly #clock: Clock;
-  /** Those that take turns, the next one first. */
+  /** The running reads, in round-robin order. */
   readonly #active: Job[] = [];
   readonly #waiting = new FairQueue<Job>(waitingMax, () => this.#schedule());
   #turnRows = 0;
@@ -80,22 +82,23 @@ export class RangeReads {
   #isScheduled = false;
 
   readonly #pool: MemoryBudget;
-  /** Held by reads that are not active. */
+  /** Bytes charged for queued reads. */
   #waitingBytes = 0;
-  /** Every active read waits for memory. */
+  /** Whether all active reads are waiting for memory. */
   #isPaused = false;
   #poll: Timer | undefined;
 
-  /** @param pool Holds large responses, both while they are built and while they are sent. */
+  /** @param pool The memory pool for large responses, both while they are built and while they are sent. */
   constructor(clock: Clock, pool = new MemoryBudget(Number.MAX_SAFE_INTEGER)) {
     this.#pool = pool;
     this.#clock = clock;
   }
 
   /**
-   * The answer, at once where it takes one step.
-   * @param caller Whoever waits; looked at only if it has to wait.
-   * @throws ReplicaError `too-many-requests`, `no-memory`, StateError, AbortError
+   * Runs a read. Returns the result synchronously if it completes in one step.
+   *
+   * @throws ReplicaError `too-many-requests` if the queue is full, or `no-memory` if the response does not fit.
+   * @throws StateError if the read fails, or the signal's reason if the caller aborts.
    */
   run<Result extends ReadResult>(read: Read<Result>, caller: Caller): Result | Promise<Result> {
     const isShort = read.isShort === true;
@@ -113,7 +116,7 @@ export class RangeReads {
     }
     read.pin();
     return new Promise<Result>((resolve, reject) => {
-      // A job is resolved with what its own read gives.
+      // The cast is safe, because a job is resolved only with the result of its own read.
       const job = { read, heldBytes: 0, caller, resolve: resolve as Job["resolve"], reject };
       this.#charge(job, read.responseBytes);
       this.#waitingBytes += job.heldBytes;
@@ -122,16 +125,16 @@ export class RangeReads {
     });
   }
 
-  /** Whether a read may take its first step ahead of those that wait. */
+  /** Returns whether a read may take its first step ahead of the queued reads. */
   #mayBegin(caller: Caller, isShort: boolean): boolean {
     if (caller.sendQuota?.isSaturated === true) return false;
-    // Reads that wait for a slot or for memory can wait long, and must not hold up those that need neither.
+    // Queued reads may wait a long time for a slot or for memory, and must not block reads that need neither.
     const mayOvertake = this.#isPaused || (isShort && this.#active.length === maxActive);
     if (this.#waiting.hasReady && !mayOvertake) return false;
     return isShort || (this.#waiting.longOf(caller) < maxBegun && this.#waitingBytes < this.#pool.bytesMax * sideShare);
   }
 
-  /** Sets what a job holds of the pool. */
+  /** Updates the number of bytes that a job has charged to the pool. */
   #charge(job: Job, responseBytes: number): void {
     // Calls that do not come from the gRPC transport copy the response into one buffer.
     const bytes = "respond" in job.caller ? responseBytes : 2 * responseBytes;
@@ -141,7 +144,7 @@ export class RangeReads {
     else this.#pool.release(-addedBytes);
   }
 
-  /** Whether the memory allows an active job to take another step. */
+  /** Decides from the available memory whether an active job can take another step. */
   #nextAction(job: Job): "step" | "wait" | "fail" {
     if (job.heldBytes < freeBytes || job.caller.signal.aborted) return "step";
     const activeBytes = this.#active.reduce((sum, { heldBytes }) => sum + heldBytes, 0);
@@ -154,7 +157,7 @@ export class RangeReads {
     return this.#pool.usedBytes > activeBytes + this.#waitingBytes ? "wait" : "fail";
   }
 
-  /** Looks again after a while, since memory is freed in places that know nothing of reads. */
+  /** Polls for memory, because the components that release it do not notify this scheduler. */
   #pause(): void {
     this.#isPaused = true;
     if (this.#waiting.needsTurn) this.#schedule();
@@ -195,7 +198,7 @@ export class RangeReads {
         endMs = startMs + longTurnMs;
       } else {
         this.#waiting.done(job.caller, resultRows);
-        // The transport counts the response once this turn's promises have settled. Until then the pool looks empty.
+        // The transport charges the response only after the promise callbacks run. Until then the pool appears empty.
         if (job.read.responseBytes >= freeBytes) break;
       }
     } while (this.#turnRows < maxWaitingRows && this.#clock.nowMs() < endMs);
@@ -217,13 +220,14 @@ export class RangeReads {
     return 0;
   }
 
-  /** Returns what its client was given if the job is over. */
+  /** Runs one step. Returns the number of result rows if the job has finished, or undefined if it has not. */
   #step(job: Job): number | undefined {
     const { read, caller, resolve, reject } = job;
     const { signal } = caller;
     if (signal.aborted) {
       read.close();
-      // What the signal was aborted with: thousands may be gone at once, and an error each costs more than a read.
+      // Reuse the abort reason. Thousands of calls may be cancelled at once, and creating an error for each is
+      // expensive.
       reject(signal.reason);
       return 0;
     }
@@ -246,7 +250,7 @@ export class RangeReads {
     }
   }
 
-  /** Its client need not know that a snapshot came in between. */
+  /** Restarts a read transparently after a snapshot has replaced the state. */
   #restart(job: Job): number | undefined {
     try {
       job.read = job.read.restart();
@@ -269,7 +273,7 @@ function rowsOfRange({ keyValues, isShared }: RangeResult): number {
   return 1 + keyValues.length + (isShared ? sizeOfShared(keyValues) : sizeBytesOf(keyValues)) / rowBytes;
 }
 
-/** Answers that are given again and again are not added up each time. */
+/** Caches the size of cached range results, to avoid recomputing it for every response. */
 const sharedSizes = new WeakMap<KeyValueList, number>();
 
 function sizeOfShared(keyValues: KeyValueList): number {

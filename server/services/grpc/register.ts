@@ -1,4 +1,4 @@
-// All services of a member, and the one place that says which are offered.
+// Creates and wires all gRPC services of a member.
 import { AuthDefinition, ClusterDefinition, MaintenanceDefinition } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { HealthDefinition } from "../../../proto/gen/health/v1/health.ts";
 import { ElectionDefinition } from "../../../proto/gen/v3electionpb/v3election.ts";
@@ -40,16 +40,16 @@ import { createWatchService } from "./watch-service.ts";
 export interface ServicesOptions {
   readonly clusterId: bigint;
   readonly replica: Replica;
-  /** Size of the store on disk, and the part of it that holds data. */
+  /** Returns the database's size on disk and the part of it that is in use. */
   readonly storeSizeBytes: () => { readonly total: number; readonly inUse: number };
   readonly hasDivergedPeer: () => boolean;
   readonly snapshots: Snapshots;
   readonly authComponents: AuthComponents;
   readonly hub: WatchHub;
-  /** Holds large responses. Default: no limit. */
+  /** The memory pool for large responses. Default: unlimited. */
   readonly responsePool?: MemoryBudget;
   readonly serving: ServingState;
-  /** To be stopped before the member's doors are. */
+  /** Must be stopped before the client listeners are drained. */
   readonly waitingCalls: WaitingCalls;
   readonly clock: Clock;
   readonly random: Random;
@@ -64,10 +64,10 @@ export interface ServicesOptions {
   readonly watchProgressIntervalMs: number;
 }
 
-/** What a message may weigh beyond the request in it, as in etcd. */
+/** Allowance for gRPC overhead on top of --max-request-bytes, as in etcd. */
 export const grpcOverheadBytes = 512 * 1024;
 
-/** The services, for any server that carries nice-grpc's. */
+/** Returns the services, which can be registered with GrpcServer or with a nice-grpc server. */
 export function createServices(options: ServicesOptions): BoundService[] {
   const { replica, clock, random, maxRequestBytes } = options;
   const header = new Header({
@@ -81,7 +81,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
     access,
     logger: options.logger,
     clock,
-    // A stalled follower delivers no events, like a partitioned one. It still forwards lease renewals.
+    // A stalled follower delivers no events, so treat it as partitioned. It can still forward lease renewals.
     hasLeader: (path) =>
       replica.roleState.leader !== undefined &&
       (!replica.health.isStalledFollower || path === "/etcdserverpb.Lease/LeaseKeepAlive"),
@@ -114,7 +114,7 @@ export function createServices(options: ServicesOptions): BoundService[] {
     clock,
     random: random.fork("lease"),
     reads,
-    // etcd grants no lease shorter than one and a half elections.
+    // As in etcd, the minimum lease TTL is 1.5 election timeouts.
     minTtlSeconds: Math.ceil((options.electionTimeoutMs * 1.5) / 1000),
   };
   const lease = bindService(leaseDefinition, createLeaseService(leaseOptions));

@@ -1,12 +1,12 @@
-// How the requests of a stream reach a service that takes them one by one, the mirror of response-stream.ts. Our transport pushes
-// them: no promise per message. Other carriers are iterated over. Either way the service sets the pace.
+// Delivers a call's request messages to a callback, with backpressure. Uses push mode if the transport supports it,
+// which avoids a promise per message, and async iteration otherwise.
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 
 export interface RequestStreamOptions<Message> {
-  /** Takes a message. False where the next one should wait for {@link RequestStream.resume}. What it throws goes to `onEnd`. */
+  /** Handles a message. Return false to pause until {@link RequestStream.resume}. An exception is passed to `onEnd`. */
   readonly take: (message: Message) => boolean;
-  /** No more messages come, because of an error if there is one. Called once. */
+  /** Called once when the request stream ends, with the error if it failed. */
   readonly onEnd: (error?: unknown) => void;
 }
 
@@ -23,14 +23,14 @@ export class RequestStream<Message> implements MessageSink<Message> {
     else void this.#iterate(source);
   }
 
-  /** Further messages may come. */
+  /** Resumes delivery after `take` returned false. */
   resume(): void {
     if (!this.#isWaiting) return;
     this.#isWaiting = false;
     this.onReady?.();
   }
 
-  /** Nobody wants further messages. `onEnd` is not called. */
+  /** Stops delivery without calling `onEnd`. */
   stop(): void {
     this.#isEnded = true;
     this.onReady?.();

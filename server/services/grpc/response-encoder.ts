@@ -1,5 +1,5 @@
-// Answers of the KV and Watch services in wire form, written in one go: key-values come from the store as the bytes
-// they are sent as. Fields go in from the last to the first (lib/wire-writer.ts).
+// Encodes KV, Watch and Lease responses in one pass. Key-values are stored already encoded, so they are only copied or
+// referenced. Fields are written in reverse order, because WireWriter writes back to front.
 import { WireWriter } from "../../lib/wire-writer.ts";
 import type { LeaseTime } from "../../replica/lessor.ts";
 import { KeyValueBlocks, type KeyValueList, sizeBytesOf } from "../../state/mvcc/key-value-blocks.ts";
@@ -11,7 +11,7 @@ import type { Header } from "./header.ts";
 import { EventsWireResponse, PutTxnWireResponse, RangeWireResponse, type ServiceResponse } from "./wire-responses.ts";
 
 const headerHintBytes = 64;
-/** Answers up to this size are copied to where they are sent from; larger ones are sent from where they are. */
+/** Responses up to this size are copied into the output buffer. Larger ones are sent by reference. */
 const maxCopiedBytes = 8 * 1024;
 
 function writeRangeFields(writer: WireWriter, result: RangeResult): void {
@@ -20,7 +20,7 @@ function writeRangeFields(writer: WireWriter, result: RangeResult): void {
   else writeKeyValues(writer, 2, result.keyValues);
 }
 
-/** Blocks are fields already. */
+/** KeyValueBlocks already include their field tags. */
 function writeKeyValues(writer: WireWriter, field: number, keyValues: KeyValueList): void {
   if (keyValues instanceof KeyValueBlocks) {
     const { chunks: pieces } = keyValues;
@@ -38,7 +38,7 @@ function sizeHintOf(keyValues: KeyValueList): number {
   return headerHintBytes + sizeBytesOf(keyValues) + keyValues.length * 6;
 }
 
-/** The key-values of answers that are given again and again, as they are sent. */
+/** Caches the encoded key-values of cached range results. */
 const sharedKeyValues = new WeakMap<KeyValueList, Uint8Array>();
 
 function encodeShared(keyValues: KeyValueList): Uint8Array {
@@ -62,7 +62,7 @@ export function toRangeResponse(header: Header, result: RangeResult): ServiceRes
   return new EncodedMessage(writer.finishChunks());
 }
 
-/** One chunk of a stream; the last one carries header, more and count. */
+/** Encodes one RangeStream chunk. The last chunk also carries the header, `more` and `count`. */
 export function encodeRangeStreamResponse(
   header: Header,
   keyValues: KeyValueList,
@@ -118,7 +118,7 @@ function writeTxnFields(writer: WireWriter, result: TxnResult): void {
 
 const responseOpFields = { range: 1, put: 2, "delete-range": 3, txn: 4 } as const;
 
-/** Operations inside a txn carry a header too, but only with the revision, and a nested txn's is empty: as etcd has it. */
+/** As in etcd, an operation's header contains only the revision, and a nested txn's header is empty. */
 function writeOperationResult(writer: WireWriter, result: OperationResult): void {
   const before = writer.length;
   if (result.kind === "range") writeRangeFields(writer, result);
@@ -131,7 +131,7 @@ function writeOperationResult(writer: WireWriter, result: OperationResult): void
   writer.header(responseOpFields[result.kind], writer.length - before);
 }
 
-/** A message of a watch stream; with `fragmentBytes` it may come out as several. */
+/** Encodes a watch message. Events are split into fragments of about `fragmentBytes` if the watcher allows it. */
 export function toWatchResponses(header: Header, message: WatchMessage, fragmentBytes: number): ServiceResponse[] {
   if (message.kind === "events") return toEventsResponses(header, message, fragmentBytes);
   const writer = new WireWriter(headerHintBytes);
@@ -165,7 +165,7 @@ function toEventsResponses(header: Header, message: EventsMessage, fragmentBytes
   return responses;
 }
 
-/** LeaseTimeToLiveResponse. Without a `time` there is no such lease. */
+/** Encodes a LeaseTimeToLiveResponse. `time` is undefined if the lease does not exist. */
 export function toLeaseTimeResponse(
   header: Header,
   id: bigint,

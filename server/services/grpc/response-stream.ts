@@ -1,23 +1,23 @@
-// Where a service puts the messages of a stream that come when something happens. Our transport is pushed to: no promise
-// and no generator per message. Other carriers iterate. Either way the client sets the pace: what it does not take
-// waits with the service, which is asked for the next message only when there is room.
+// An event-driven response stream with backpressure. It pulls messages from the service only while the client is
+// reading, so unsent messages stay in the service's own queue. Uses push mode if the transport supports it, which
+// avoids a promise per message, and async iteration otherwise.
 import { AbortError } from "../../lib/abort.ts";
 import { createDeferred, type Deferred } from "../../lib/deferred.ts";
 import { queueMicrotask } from "../../lib/microtask.ts";
 import { type MessageSink, type PushSource, pushTo } from "../../transport/grpc/push-source.ts";
 
 export interface ResponseStreamOptions<Message> {
-  /** Ends the stream. */
+  /** Aborting this signal ends the stream. */
   readonly signal: AbortSignal;
-  /** The next message, if there is one. */
+  /** Returns the next message, or undefined if there is none yet. */
   readonly next: () => Message | undefined;
-  /** A message has left, whichever way. Whoever holds requests back because of unsent answers looks here for room. */
+  /** Called after each message is sent. A service that paused its request stream can resume it here. */
   readonly onSent: () => void;
-  /** Called once, however the stream ends. */
+  /** Called once when the stream ends, for any reason. */
   readonly onEnd: () => void;
 }
 
-/** Outlets that were woken in this turn. One microtask serves all of them: an event may wake thousands. */
+/** Streams that have been woken. A single microtask serves them all, because one event can wake thousands. */
 let woken: { onWoken(): void }[] = [];
 
 function pumpWoken(): void {
@@ -30,7 +30,7 @@ export class ResponseStream<Message> implements PushSource<Message> {
   readonly #options: ResponseStreamOptions<Message>;
   readonly #onAbort = (): void => this.end(new AbortError("the stream was cancelled"));
   #sink: MessageSink<Message> | undefined;
-  /** The iterating side waits for a message or the end. */
+  /** Set while the async iterator is waiting for a message. */
   #waiting: Deferred<void> | undefined;
   #isScheduled = false;
   #isBlocked = false;
@@ -44,7 +44,7 @@ export class ResponseStream<Message> implements PushSource<Message> {
     else options.signal.addEventListener("abort", this.#onAbort);
   }
 
-  /** There may be messages. They are sent at the end of this turn, with all others that it brings. */
+  /** Signals that `next` may have messages. They are sent in a microtask, so that several are batched. */
   wake(): void {
     this.#waiting?.resolve();
     if (this.#sink === undefined || this.#isScheduled || this.#isBlocked || this.#isEnded) return;
@@ -52,15 +52,15 @@ export class ResponseStream<Message> implements PushSource<Message> {
     if (woken.push(this) === 1) queueMicrotask(pumpWoken);
   }
 
-  /** @internal Called once after {@link ResponseStream.wake}, when this turn's messages are there. */
+  /** @internal Called from the microtask that {@link ResponseStream.wake} schedules. */
   onWoken(): void {
     this.#isScheduled = false;
     if (!this.#isBlocked) this.#pump();
   }
 
   /**
-   * Sends a message at once, ahead of whatever `next` would give. False where it cannot be sent now, and has to come by
-   * way of `next` instead.
+   * Sends a message immediately, bypassing `next`. Returns false if that is not possible, in which case the caller must
+   * queue it.
    */
   tryWrite(message: Message): boolean {
     if (this.#sink === undefined || this.#isBlocked || this.#isEnded) return false;
@@ -73,13 +73,13 @@ export class ResponseStream<Message> implements PushSource<Message> {
     return true;
   }
 
-  /** Ends the stream once there is no next message. */
+  /** Ends the stream after the remaining messages have been sent. */
   finish(): void {
     this.#isFinishing = true;
     this.wake();
   }
 
-  /** Ends the stream at once, in failure if there is an error. Does nothing after the end. */
+  /** Ends the stream immediately, with a failure if `error` is given. Idempotent. */
   end(error?: unknown): void {
     if (this.#isEnded) return;
     this.#isEnded = true;

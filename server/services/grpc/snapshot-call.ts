@@ -1,4 +1,4 @@
-// Maintenance.Snapshot: a snapshot file as a stream of small messages, and its digest as the last one, as etcd sends them.
+// Implements Maintenance.Snapshot. As in etcd, the file is streamed in small messages, followed by its SHA-256 digest.
 import type { CallContext } from "nice-grpc-common";
 import type { SnapshotRequest, SnapshotResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Snapshots } from "../../backup/snapshots.ts";
@@ -26,12 +26,13 @@ export function createSnapshotCall({
     try {
       for await (const piece of snapshot.chunks()) {
         for (let at = 0; at < piece.length; at += blobBytes) {
-          // The snapshot may have been taken, or may still be downloading, after the caller lost the root role.
+          // Authorize each message, because the caller may lose the root role while the snapshot is taken or
+          // downloaded.
           caller.check("root");
           const blob = piece.subarray(at, at + blobBytes);
-          // The digest does not count.
+          // The trailing digest is not included in the size.
           remainingBytes = Math.max(0, remainingBytes - blob.length);
-          // etcd sends this one without a header.
+          // etcd's response has no header.
           yield { header: undefined, remainingBytes: BigInt(remainingBytes), blob, version: apiVersion };
         }
       }

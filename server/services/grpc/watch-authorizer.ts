@@ -19,7 +19,7 @@ export class WatchAuthorizer {
   readonly #interceptor: Interceptor;
   readonly #stream: WatchStream;
   readonly #context: CallContext;
-  /** Who called when the last watcher was made. */
+  /** The caller's identity when the last watcher was created. */
   #caller: Caller | undefined;
   #unsubscribe: (() => void) | undefined;
   /** Watch IDs whose events were dropped, until their cancellation has been sent. */
@@ -36,7 +36,7 @@ export class WatchAuthorizer {
     this.#context = context;
   }
 
-  /** Why a watcher may not be made, in etcd's words; undefined if it may. A promise only where it takes a moment. */
+  /** Authorizes a new watcher. Returns etcd's cancel reason if it is denied, or undefined. May return a promise. */
   denialOf(create: WatchCreate): string | undefined | Promise<string | undefined> {
     this.#unsubscribe ??= this.#interceptor.onAuthChange(() => this.#reauthorizeAll());
     try {
@@ -110,7 +110,7 @@ export class WatchAuthorizer {
     try {
       const caller = this.#interceptor.callerOf(this.#context);
       if (!(caller instanceof Promise)) return caller;
-      // Sending cannot wait for the token's verification. The watcher is cancelled, whatever the result.
+      // Sending cannot wait for token verification, so the watcher is cancelled regardless of the result.
       caller.catch(() => undefined);
     } catch (error) {
       if (!(error instanceof AccessError)) throw error;
@@ -123,7 +123,7 @@ export class WatchAuthorizer {
   }
 }
 
-/** @throws what is no refusal. */
+/** Returns the cancel reason for an auth failure. Rethrows any other error. */
 function reasonOf(error: unknown): string {
   const reason = denialTextOf(error);
   if (reason === undefined) throw error;

@@ -1,4 +1,4 @@
-// The Watch service: one stream of requests in, one of responses out, and the hub in between.
+// The Watch service. It connects each gRPC stream to a stream of the WatchHub.
 
 import type { ServiceImplementation } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
@@ -29,9 +29,9 @@ export interface WatchServiceOptions {
   readonly interceptor: Interceptor;
   readonly clock: Clock;
   readonly random: Random;
-  /** Time between regular progress notices. A tenth of it is added by chance, so that streams do not speak in chorus. */
+  /** Interval between progress notifications. Each stream adds up to 10% jitter. */
   readonly progressIntervalMs: number;
-  /** Responses above this size are split when the client allows it. */
+  /** Responses above this size are fragmented if the watcher allows it. */
   readonly fragmentBytes: number;
 }
 
@@ -53,10 +53,10 @@ function serveStream(
   const stream = hub.openStream(() => responseStream.wake());
   const progress = startProgress(options, stream);
   const authorizer = new WatchAuthorizer(options, stream, context);
-  /** A message in several pieces is sent piece by piece. */
+  /** Unsent fragments of the current message. */
   let fragments: ServiceResponse[] = [];
   let requestStream: RequestStream<WatchRequest> | undefined;
-  /** Further requests wait until it is known who asks. */
+  /** Further requests are paused while a create request is being authorized. */
   let isAuthorizing = false;
   const createWatcher = (create: WatchCreate, denial: string | undefined): void => {
     if (stream.isClosed) return;
@@ -77,7 +77,7 @@ function serveStream(
     signal,
     next: () => {
       if (fragments.length > 0) return fragments.shift();
-      // Sending copies the events for each stream, whereas the queues share them.
+      // Queued events are shared between streams, but sending copies them, so check the quota before dequeuing.
       isDelayed ||= sendQuota?.shouldDelay(stream.nextBytes, endDelay) === true;
       if (isDelayed) return undefined;
       const message = authorizer.take();
@@ -119,10 +119,10 @@ function serveStream(
         }
         createWatcher(create, denial);
       }
-      // A client that does not read its answers finds its requests unread as well.
+      // Backpressure: stop reading requests while the client is not reading responses.
       return !stream.isOverrun;
     },
-    // A client that is done asking stays to listen, so the end of its requests ends nothing.
+    // A client may half-close the stream and keep receiving events.
     onEnd: (error) => {
       if (error !== undefined) responseStream.end(error);
     },
@@ -139,14 +139,14 @@ function serveRequest(hub: WatchHub, stream: WatchStream, { requestUnion }: Watc
       hub.requestProgress(stream);
       break;
     default:
-      // A kind of request that this version does not know is passed over, as etcd does.
+      // Ignore unknown request types, as etcd does.
       break;
   }
 }
 
 function toWatchCreate(request: WatchCreateRequest): WatchCreate {
   const { filters } = request;
-  // An empty key means the smallest one.
+  // As in etcd, an empty key means the smallest key.
   const key = request.key.length === 0 ? "\0" : byteStringFrom(request.key);
   return {
     range: keyRangeOf(key, byteStringFrom(request.rangeEnd)),
@@ -166,7 +166,7 @@ function clampToSafeInteger(value: bigint): number {
 }
 
 interface ProgressTimer {
-  /** Starts the notices if they have not started. */
+  /** Starts periodic progress notifications. Idempotent. */
   start(): void;
   stop(): void;
 }

@@ -1,5 +1,5 @@
-// Answers of the hot methods. They write themselves where they are sent from: no buffer of their own, and no copy but
-// the one of the value. Other carriers than our transport get the same bytes in a buffer.
+// Responses of hot-path RPCs that encode themselves directly into the connection's output buffer, without an
+// intermediate buffer. Other transports get the same bytes from `encodeResponse`.
 import {
   putBytes,
   putVarint,
@@ -16,25 +16,25 @@ import type { FastMethodHooks } from "../../transport/grpc/grpc-method.ts";
 import type { EventsMessage } from "../../watch/watch-stream.ts";
 import type { Header } from "./header.ts";
 
-/** A response that can write itself. */
+/** A response that encodes itself into a caller-provided buffer. */
 export interface WireResponse {
-  /** Never below what {@link WireResponse.writeTo} writes. */
+  /** An upper bound of the encoded size. */
   readonly sizeBytesMax: number;
-  /** Writes the message from `at` on, where there is room for it, and returns where it ends. */
+  /** Encodes the message into `target` at offset `at` and returns the end offset. */
   writeTo(target: Uint8Array, at: number): number;
 }
 
-/** What the services of the hot methods answer. */
+/** The response type of hot-path handlers. */
 export type ServiceResponse = WireResponse | EncodedMessage;
 
-/** An answer as bytes, for carriers that know nothing of these. */
+/** Encodes a response into a buffer, for transports that do not support in-place encoding. */
 export function encodeResponse(response: ServiceResponse): Uint8Array {
   if (response instanceof EncodedMessage) return response.toBytes();
   const bytes = Buffer.allocUnsafe(response.sizeBytesMax);
   return bytes.subarray(0, response.writeTo(bytes, 0));
 }
 
-/** The hooks of a method that answers with these. */
+/** The FastMethodHooks for methods that return a WireResponse. */
 export const responseHooks: Required<
   Pick<FastMethodHooks<never, WireResponse>, "responseSizeBytes" | "responseEncodeInto">
 > = {
@@ -42,7 +42,7 @@ export const responseHooks: Required<
   responseEncodeInto: (response, target, start) => response.writeTo(target, start),
 };
 
-/** Tag and length in front of a field of bytes. */
+/** Maximum size of the tag and length of a length-delimited field. */
 const maxFieldBytes = 1 + varintBytesMax;
 
 function putField(target: Uint8Array, at: number, tag: number, bytes: Uint8Array): number {
@@ -50,7 +50,7 @@ function putField(target: Uint8Array, at: number, tag: number, bytes: Uint8Array
   return putBytes(target, putVarint(target, at + 1, bytes.length), bytes);
 }
 
-/** PutResponse, and others that are a header and a previous version at most. */
+/** Encodes a PutResponse. Also used for responses that contain only a header. */
 export class PutWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
@@ -70,13 +70,13 @@ export class PutWireResponse implements WireResponse {
   }
 }
 
-/** TxnResponse of a txn that did nothing but put. What others did is written by response-encoder.ts. */
+/** Encodes a TxnResponse that contains only puts. Other txns are encoded by response-encoder.ts. */
 export class PutTxnWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
   readonly #result: TxnResult;
 
-  /** @param result Whose results are all of puts, without previous versions. */
+  /** @param result Must contain only puts without `prev_kv`. */
   constructor(header: Header, result: TxnResult) {
     this.#header = header;
     this.#result = result;
@@ -90,7 +90,7 @@ export class PutTxnWireResponse implements WireResponse {
       target[end++] = 0x10;
       target[end++] = 1;
     }
-    // Each is a ResponseOp with a PutResponse with a header with the revision, and all lengths are below 128.
+    // Each result is ResponseOp { PutResponse { header { revision } } }, so every length fits in one byte.
     for (let i = 0; i < results.length; i++) {
       const { revision: putRevision } = results[i] as PutResult;
       const length = varintLength(putRevision);
@@ -107,7 +107,7 @@ export class PutTxnWireResponse implements WireResponse {
   }
 }
 
-/** RangeResponse that is small, or of a single key. What is large is made of pieces by response-encoder.ts. */
+/** Encodes a small or single-key RangeResponse. Large ones are encoded by response-encoder.ts. */
 export class RangeWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
@@ -139,7 +139,7 @@ export class RangeWireResponse implements WireResponse {
   }
 }
 
-/** LeaseKeepAliveResponse. `revision` is that of the time of the question. */
+/** Encodes a LeaseKeepAliveResponse. `revision` is the store's revision when the request arrived. */
 export class KeepAliveWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;
@@ -169,7 +169,7 @@ export class KeepAliveWireResponse implements WireResponse {
   }
 }
 
-/** WatchResponse with some of a message's events: those from index `from` to before `to`. */
+/** Encodes a WatchResponse with the events `[from, to)` of a watch message. */
 export class EventsWireResponse implements WireResponse {
   readonly sizeBytesMax: number;
   readonly #header: Header;

@@ -1,5 +1,4 @@
-// Who may call by plain HTTP: browsers from the origins that --cors names, and, without TLS, only under the host names of
-// --host-whitelist. Answers and headers are etcd's.
+// Enforces --cors and --host-whitelist for HTTP requests. Status codes and headers match etcd's.
 import {
   discardBody,
   type HttpHandler,
@@ -8,9 +7,9 @@ import {
 } from "../../transport/http/http-handler.ts";
 
 export interface HttpAccess {
-  /** Origins that browsers may call from; `*` for all. None: browsers stay away. */
+  /** Allowed CORS origins, or `*` for any. An empty list allows none. */
   readonly corsOrigins: readonly string[];
-  /** Host names that requests without TLS may carry; `*`, or none at all, for any. */
+  /** Allowed Host header values for requests without TLS. `*` or an empty list allows any. */
   readonly hostWhitelist: readonly string[];
 }
 
@@ -32,7 +31,7 @@ export function guardHttp({ corsOrigins, hostWhitelist }: HttpAccess, handler: H
 function corsHeaders(allowed: readonly string[], { headers }: HttpRequest): Record<string, string> {
   const isAnyOrigin = allowed.includes("*");
   const origin = isAnyOrigin ? "*" : headers.get("origin");
-  // What is answered to one origin is not for a cache to give to another.
+  // The response depends on the origin, so caches must key on it.
   const vary: Record<string, string> = isAnyOrigin ? {} : { vary: "Origin" };
   if (origin === undefined || !allowed.includes(origin)) return vary;
   return {
@@ -43,13 +42,13 @@ function corsHeaders(allowed: readonly string[], { headers }: HttpRequest): Reco
   };
 }
 
-/** A page in a browser can reach a server of the local network under a name of its own choice (CVE-2018-5702). */
+/** Rejects an unknown Host header, which may indicate a DNS rebinding attack (CVE-2018-5702). */
 function unknownHost(host: string): HttpResponse {
-  const body = `The Host header of this request, ${JSON.stringify(host)}, is none that this server answers to.
+  const body = `The Host header ${JSON.stringify(host)} is not allowed.
 
-Without TLS only known host names are served, against DNS rebinding (CVE-2018-5702). Either
-- use TLS: then any name will do, or
-- start the server with --host-whitelist=${host} if the name is yours.
+To prevent DNS rebinding attacks (CVE-2018-5702), only known host names are served without TLS. Either
+- connect with TLS, which allows any host name, or
+- start the server with --host-whitelist=${host} if you control this host name.
 `;
   return { status: 421, headers: { "content-type": "text/plain; charset=utf-8" }, body };
 }

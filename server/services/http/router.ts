@@ -1,7 +1,7 @@
-// All that a member answers over plain HTTP, as one handler: rooms by the first part of the path, pages for the rest.
+// Routes HTTP requests by the first segment of their path.
 import type { HttpHandler } from "../../transport/http/http-handler.ts";
 
-/** What answers below `/<name>/`. */
+/** Handlers keyed by the first path segment. */
 export interface Mounts {
   readonly [name: string]: HttpHandler;
 }

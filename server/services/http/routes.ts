@@ -1,5 +1,4 @@
-// What a member answers over plain HTTP: version, health and metrics. Knows nothing of sockets; whoever listens hands
-// requests in.
+// The /version, /health, /livez, /readyz and /metrics endpoints.
 
 import type { Replica } from "../../replica/replica.ts";
 import type { AlarmType } from "../../state/command.ts";
@@ -12,16 +11,18 @@ import type { PrometheusMetrics } from "../metrics.ts";
 export interface HttpRoutesOptions {
   readonly replica: Replica;
   readonly metrics: PrometheusMetrics;
-  /** True until the member serves clients. */
+  /** Returns true until the member is ready to serve clients. */
   readonly isStarting: () => boolean;
-  /** Undefined where /version is not shown: etcd's metrics listeners have none. */
+  /** Undefined disables /version, which etcd does not serve on its metrics listeners. */
   readonly apiVersion: string | undefined;
 }
 
-/** Bytes that a request may carry. */
+/** Maximum size of a request body. */
 const maxBodyBytes = 64 * 1024;
 
-/** Not one of etcd's checks. It is listed only when it fails or is asked for, so that a healthy member responds like etcd. */
+/**
+ * etcd has no such check. It is listed only if it fails or is requested, so that a healthy member responds like etcd.
+ */
 const diskSpaceCheck = "disk_space";
 
 type Check = () => Promise<string | undefined>;
@@ -45,7 +46,7 @@ export function createHttpRoutes(options: HttpRoutesOptions): HttpHandler {
   }
 
   return async (request) => {
-    // No page wants a body, but a request is answered when all of it is here and found well-formed.
+    // No endpoint uses the body, but read it first so that malformed requests are detected.
     await discardBody(request, maxBodyBytes);
     const { method, target } = request;
     const { pathname, searchParams } = new URL(target, "http://member");
@@ -100,7 +101,7 @@ function createChecks({ replica, isStarting }: HttpRoutesOptions): {
 
 const alarmNames: { readonly [T in AlarmType]: string } = { "no-space": "NOSPACE", corrupt: "CORRUPT" };
 
-/** @param excluded Names of alarms that do not count. */
+/** @param excluded Names of alarms to ignore. */
 function alarmProblem(replica: Replica, excluded: readonly string[]): string | undefined {
   const raised = replica.health.alarms().find(({ type }) => !excluded.includes(alarmNames[type]));
   return raised === undefined ? undefined : `ALARM ${alarmNames[raised.type]}`;
@@ -121,12 +122,12 @@ async function problemOf(work: () => Promise<void>): Promise<string | undefined>
     await work();
     return undefined;
   } catch (error) {
-    // A compacted revision is an answer like any other; the store works.
+    // A state error, such as a compacted revision, still shows that the store is working.
     return error instanceof StateError ? undefined : (wireStatusOf(error)?.[1] ?? String((error as Error).message));
   }
 }
 
-/** The checks that were asked for, as lines when asked for or when one fails. */
+/** Runs the selected checks. Lists each result if `verbose` is set or a check fails. */
 async function runChecks(
   checks: { readonly [name: string]: Check },
   only: string | undefined,
@@ -145,7 +146,7 @@ async function runChecks(
     lines.push(problem === undefined ? `[+]${name} ok` : `[-]${name} failed: ${problem}`);
   }
   const isVerbose = query.has("verbose") || hasFailed;
-  // etcd's answer of a failure ends with an empty line.
+  // As in etcd, a failure response ends with an empty line.
   const body = isVerbose ? `${[...lines, hasFailed ? "" : "ok"].join("\n")}\n` : "ok\n";
   return text(hasFailed ? 503 : 200, body);
 }

@@ -1,4 +1,4 @@
-// What clients of the old API ask before anything else: where the members are, and which one leads.
+// The v2 endpoints that clients use to discover the members and the leader.
 import {
   ClusterDefinition,
   MaintenanceDefinition,
@@ -20,7 +20,7 @@ const toMemberJson = ({ ID, name, peerURLs, clientURLs }: Member): object => ({
   clientURLs,
 });
 
-/** The page at `path`, behind `/v2/`; undefined where there is none. */
+/** Returns the response for `path`, relative to `/v2/`, or undefined if there is no such endpoint. */
 export async function clusterEndpoint(
   calls: LocalCalls,
   path: string,

@@ -1,4 +1,4 @@
-// What goes wrong in the old API, with its numbers, texts and HTTP statuses: clients know them all.
+// Errors of the v2 API. The error codes, messages and HTTP statuses match etcd's.
 import { ServerError, Status } from "nice-grpc-common";
 import type { HttpResponse } from "../../transport/http/http-handler.ts";
 import { isUnknownCaller } from "../basic-auth.ts";
@@ -28,9 +28,9 @@ export type V2ErrorCode = keyof typeof errors;
 export class V2Error extends Error {
   override readonly name = "V2Error";
   readonly code: V2ErrorCode;
-  /** What it is about: a path, a field, a comparison. */
+  /** The `cause` field of the response: a path, a field name or a failed comparison. */
   readonly reason: string;
-  /** Of the store when it went wrong; 0 where the store was not asked. */
+  /** The store's index when the error occurred, or 0 if the store was not read. */
   readonly index: bigint;
 
   constructor(code: V2ErrorCode, reason: string, index = 0n) {
@@ -51,14 +51,14 @@ export class V2Error extends Error {
   }
 }
 
-/** An error of a service below, as this API has it. */
+/** Converts a ServerError from a v3 service to a V2Error. Returns other errors unchanged. */
 export function toV2Error(error: unknown): unknown {
   if (!(error instanceof ServerError)) return error;
   const { code, details } = error;
   return new V2Error(code === Status.UNAVAILABLE && details.endsWith("no leader") ? 301 : 300, details);
 }
 
-/** Whether the caller is not who it should be, or may not do what it asks for. */
+/** Returns whether `error` is an authentication or authorization failure. */
 export function isDenied(error: unknown): boolean {
   return error instanceof ServerError && (error.code === Status.PERMISSION_DENIED || isUnknownCaller(error));
 }

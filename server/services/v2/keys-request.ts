@@ -1,4 +1,4 @@
-// A request to `/v2/keys`, read and checked: fields come in the query, or in the form that is its body.
+// Parses and validates `/v2/keys` requests. Parameters come from the query string or a form body.
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { leaseTtlSecondsMax } from "../../state/lease/lease-store.ts";
 import { type HttpRequest, readBody } from "../../transport/http/http-handler.ts";
@@ -9,7 +9,7 @@ export interface KeysRequest {
   readonly method: "GET" | "PUT" | "POST" | "DELETE";
   readonly path: NodePath;
   readonly value: string;
-  /** Undefined for no end. */
+  /** Undefined if the node does not expire. */
   readonly ttlSeconds: number | undefined;
   readonly isDirectory: boolean;
   readonly isRecursive: boolean;
@@ -17,22 +17,22 @@ export interface KeysRequest {
   readonly previous: Previous;
   readonly waits: boolean;
   readonly isStream: boolean;
-  /** First index of interest; 0 for what comes from now on. */
+  /** The first index to report, or 0 to wait for the next change. */
   readonly waitIndex: bigint;
 }
 
-/** What must be there for a change to be made. */
+/** The preconditions of a write: `prevExist`, `prevValue` and `prevIndex`. */
 export interface Previous {
   readonly exists: boolean | undefined;
   readonly value: string | undefined;
   readonly index: bigint | undefined;
 }
 
-/** A body above this is larger than a key-value may be. */
+/** A larger body could not fit in a request anyway. */
 const maxBodyBytes = 4 * 1024 * 1024;
 const maxFields = 1000;
 
-/** @throws V2Error HttpError */
+/** @throws V2Error if a parameter is invalid, or HttpError if the body is too large. */
 export async function readKeysRequest(
   request: HttpRequest,
   pathname: string,
@@ -48,13 +48,13 @@ export async function readKeysRequest(
   };
   const number = (name: string, code: V2ErrorCode): bigint | undefined => {
     const value = fields.get(name);
-    // A time to live may be said to be none.
+    // An empty `ttl` means no TTL.
     if (value === undefined || (value === "" && name === "ttl")) return undefined;
     if (!/^[0-9]{1,18}$/.test(value)) throw new V2Error(code, `invalid value for "${name}"`);
     return BigInt(value);
   };
   const path = cleanPath(decode(pathname));
-  if (path === undefined) throw new V2Error(209, "too many directories in one another");
+  if (path === undefined) throw new V2Error(209, "key path is nested too deeply");
   const previousIndex = number("prevIndex", 203);
   const waitIndex = number("waitIndex", 203);
   const [isRecursive, , waits, isDirectory, , isStream] = [
@@ -70,7 +70,8 @@ export async function readKeysRequest(
   const previousValue = fields.get("prevValue");
   if (previousValue === "") throw new V2Error(201, '"prevValue" cannot be empty');
   const ttl = number("ttl", 202);
-  if (ttl !== undefined && ttl > leaseTtlSecondsMax) throw new V2Error(202, `"ttl" is above ${leaseTtlSecondsMax}`);
+  if (ttl !== undefined && ttl > leaseTtlSecondsMax)
+    throw new V2Error(202, `"ttl" must not exceed ${leaseTtlSecondsMax}`);
   const exists = flag("prevExist", "prevExist");
   const isRefresh = flag("refresh", "refresh") === true;
   const value = fields.get("value");
@@ -95,11 +96,11 @@ function decode(pathname: string): string {
   try {
     return decodeURIComponent(pathname);
   } catch {
-    throw new V2Error(209, "a path that is no text");
+    throw new V2Error(209, "invalid percent-encoding in key path");
   }
 }
 
-/** The first value of each field; the form's count before the query's. */
+/** Returns the first value of each parameter. The form body takes precedence over the query string. */
 async function readFields(request: HttpRequest, pool: MemoryBudget): Promise<ReadonlyMap<string, string>> {
   const { method, headers, target } = request;
   const body = await readBody(request, maxBodyBytes, pool);

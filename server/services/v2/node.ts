@@ -1,4 +1,4 @@
-// A node as clients see it. The order of the fields is etcd's.
+// The JSON representation of v2 nodes.
 import type { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { LocalCaller } from "../local-calls.ts";
@@ -10,7 +10,7 @@ export interface Node {
   readonly value?: string;
   readonly dir?: true;
   readonly expiration?: string;
-  /** Seconds. */
+  /** Remaining TTL in seconds. */
   readonly ttl?: number;
   nodes?: Node[];
   readonly modifiedIndex?: number;
@@ -23,12 +23,12 @@ export interface NodeEvent {
   readonly prevNode?: Node;
 }
 
-/** @param time Of the node's own lease, if it has one. */
+/** @param time The `ttl` and `expiration` fields, if the node has its own lease. */
 export function fileNode(kv: KeyValue, time: Partial<Node> = {}): Node {
   return { key: pathOfKey(kv.key).path, value: Buffer.from(kv.value).toString(), ...time, ...indicesOf(kv) };
 }
 
-/** @param kv The directory's own key; where it has none, the first one in it. */
+/** @param kv The directory's key or, for an implicit directory, the first key in it. */
 export function directoryNode(path: NodePath, kv: KeyValue, time: Partial<Node> = {}): Node {
   return { key: path, dir: true, ...time, ...indicesOf(kv) };
 }
@@ -38,7 +38,7 @@ const indicesOf = (kv: KeyValue): Pick<Node, "modifiedIndex" | "createdIndex"> =
   createdIndex: Number(kv.createRevision),
 });
 
-/** How long nodes have to live. Each lease is asked for once, since nodes of a directory share one. */
+/** Looks up node TTLs. Results are cached by lease, because the nodes of a directory share one. */
 export class NodeTimes {
   readonly #store: LocalStore;
   readonly #caller: LocalCaller;
@@ -61,8 +61,9 @@ export class NodeTimes {
   }
 
   /**
-   * The fields that tell of a node's end.
-   * @param inherited The lease of the directory that it is in: that one's end is the directory's, and shown there.
+   * Returns a node's `ttl` and `expiration` fields.
+   *
+   * @param inherited The parent directory's lease. If the node uses it, the TTL is shown only on the directory.
    */
   async fieldsOf(lease: bigint, inherited: bigint): Promise<Partial<Node>> {
     if (lease === 0n || lease === inherited) return {};

@@ -1,4 +1,4 @@
-// Reading: a node, a directory with what is in it, or all that is below it.
+// Implements v2 GET: reads a node, or lists a directory, optionally recursively.
 import { ServerError, Status } from "nice-grpc-common";
 import type { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { LocalCaller } from "../local-calls.ts";
@@ -14,12 +14,12 @@ export interface Found {
   readonly node: Node;
 }
 
-/** What one answer may have. */
+/** Size limits of one response. */
 const responseLimits = { nodes: 100_000, valueBytes: 64 * 1024 * 1024 } as const;
 
 const leasesAtOnce = 100;
 
-/** @throws V2Error 100; 104 below a file */
+/** @throws V2Error 100 if the node does not exist, or 104 if an ancestor is a file. */
 export async function readNode(
   store: LocalStore,
   path: NodePath,
@@ -44,7 +44,7 @@ export async function readNode(
     try {
       await readContent(store, path, revision, isRecursive, directories, caller);
     } catch (error) {
-      // Forgotten while it was read: what is there now is as good.
+      // The revision was compacted during the read. Retry at the current revision.
       if (error instanceof ServerError && error.code === Status.OUT_OF_RANGE) continue;
       throw error;
     }
@@ -68,7 +68,7 @@ async function readContent(
     parts: for await (const { kvs } of store.rangeInParts({ key: start, rangeEnd, revision }, caller)) {
       for (const kv of kvs) {
         if (directories.add(kv, isRecursive)) continue;
-        // A directory whose content is not asked for is left out in one step, however large it is.
+        // In a non-recursive listing, skip the subdirectory's contents with a single seek.
         from = keyAfterDirectory(directories.lastBelow);
         break parts;
       }
@@ -76,7 +76,7 @@ async function readContent(
   }
 }
 
-/** A tree that is put together from keys in their order. */
+/** Builds a node tree from keys in sorted order. */
 class Directories {
   readonly #root: NodePath;
   readonly #byPath = new Map<NodePath, { readonly node: Node; readonly lease: bigint }>();
@@ -84,7 +84,7 @@ class Directories {
   readonly #timed: { readonly node: Node; readonly lease: bigint; readonly inherited: bigint }[] = [];
   #count = 0;
   #valueBytes = 0;
-  /** The directory that {@link Directories.add} refused to look into. */
+  /** The subdirectory to skip after {@link Directories.add} returned false. */
   lastBelow: NodePath = "";
 
   constructor(root: NodePath, node: Node, lease: bigint, times: NodeTimes) {
@@ -93,13 +93,13 @@ class Directories {
     this.#byPath.set(root, { node, lease });
   }
 
-  /** False where the key is in a directory that is listed already and whose content is not wanted. */
+  /** Adds a key. Returns false if it is inside an already listed subdirectory of a non-recursive listing. */
   add(kv: KeyValue, isRecursive: boolean): boolean {
     const { path, isDirectory } = pathOfKey(kv.key);
     if (path === this.#root) return true;
     const names = path.slice(this.#root.length + 1).split("/");
     if (names.some(isHiddenName)) return true;
-    // Directories without a key of their own are there because of what is in them.
+    // Create nodes for implicit directories, which have no key of their own.
     let above = this.#root;
     for (const name of isDirectory ? names : names.slice(0, -1)) {
       const directory = `${above}/${name}`;
@@ -120,10 +120,10 @@ class Directories {
 
   #put(above: NodePath, node: Node, lease: bigint, directory: NodePath | undefined): void {
     if (++this.#count > responseLimits.nodes || this.#valueBytes > responseLimits.valueBytes) {
-      throw new V2Error(300, "more than fits in one answer: ask for directories one by one");
+      throw new V2Error(300, "response is too large; list the subdirectories separately");
     }
     const parent = this.#byPath.get(above);
-    if (parent === undefined) throw new Error("a node before its directory");
+    if (parent === undefined) throw new Error("node was added before its parent directory");
     parent.node.nodes ??= [];
     parent.node.nodes.push(node);
     if (directory !== undefined) this.#byPath.set(directory, { node, lease });
@@ -140,7 +140,7 @@ class Directories {
       );
     }
     const root = this.#byPath.get(this.#root) as { readonly node: Node };
-    // By key, in which a slash stands behind other signs: a directory may come after longer names.
+    // Sort by path. The trailing slash in a directory's key can place it after siblings with longer names.
     for (const { node } of this.#byPath.values()) node.nodes?.sort((a, b) => (String(a.key) < String(b.key) ? -1 : 1));
     return root.node;
   }

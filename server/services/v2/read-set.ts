@@ -1,5 +1,5 @@
-// What is at a path and above it, as one read shows it, and the conditions under which that still holds: a change is
-// decided on what was read, and made only if nothing of it has changed.
+// Reads a node and its ancestors in one txn, and builds the compares that verify that they are unchanged. v2 writes use
+// this for optimistic concurrency control.
 import { ServerError, Status } from "nice-grpc-common";
 import {
   Compare,
@@ -15,7 +15,7 @@ import { contentOf, directoriesAbove, directoryKey, fileKey, type NodePath } fro
 
 interface DirectoryAbove {
   readonly path: NodePath;
-  /** Its own key; undefined where it has none or is not there at all. */
+  /** The directory's key. Undefined if the directory is implicit or does not exist. */
   readonly own: KeyValue | undefined;
 }
 
@@ -23,7 +23,7 @@ export class ReadSet {
   readonly header: ResponseHeader;
   readonly path: NodePath;
   readonly file: KeyValue | undefined;
-  /** The directory's own key, or else the first one in it. */
+  /** The directory's key or, for an implicit directory, the first key in it. */
   readonly directory: KeyValue | undefined;
   readonly isEmpty: boolean;
   readonly #above: readonly DirectoryAbove[];
@@ -44,8 +44,10 @@ export class ReadSet {
   }
 
   /**
-   * Whoever may not see the directories above has them taken for granted: rights to a part of the tree suffice for it.
-   * @throws V2Error 104 when something above is a file.
+   * Reads the node at `path`. If the caller may not read the ancestors, they are assumed to exist, so that permissions
+   * on a subtree are sufficient.
+   *
+   * @throws V2Error 104 if an ancestor is a file.
    */
   static async read(store: LocalStore, path: NodePath, caller: LocalCaller): Promise<ReadSet> {
     const directories = directoriesAbove(path);
@@ -81,27 +83,27 @@ export class ReadSet {
       if (keyValueIn(responses, 2 + 2 * index) !== undefined) throw new V2Error(104, directory, header.revision);
       return { path: directory, own: keyValueIn(responses, 3 + 2 * index) };
     });
-    // The root is a directory, whatever a v3 client has put there.
+    // The root is always a directory, even if a v3 client has written its key.
     const file = path === "" ? undefined : keyValueIn(responses, 0);
     return new ReadSet(header, path, above, file, rangeIn(responses, 1).kvs);
   }
 
-  /** Where a path that leads to nothing ends. */
+  /** The first component of the path that does not exist. */
   get missing(): NodePath {
     return this.#above.find(({ own }) => own === undefined)?.path ?? this.path;
   }
 
-  /** The lease of the directory that the node is in, 0 without one: the node must not outlive it. */
+  /** The lease of the nearest ancestor directory, or 0. The node must not outlive it. */
   get inheritedLease(): bigint {
     return this.#above.findLast(({ own }) => own !== undefined)?.own?.lease ?? 0n;
   }
 
-  /** That the node, or its absence, and the directories above are as they were read. */
+  /** Compares that hold only if the node and its ancestors are unchanged since they were read. */
   get unchanged(): Compare[] {
     const { file, directory, path } = this;
     const compares = [compareMod(fileKey(path), file?.modRevision ?? 0n)];
     if (file === undefined) {
-      // Nothing was in it, and nothing may be: a condition on a range holds for every key there.
+      // The directory must still be empty. A compare on a range applies to every key in it.
       if (directory === undefined) compares.push(absent(contentOf(path)));
       else compares.push(compareMod(directory.key, directory.modRevision));
     }
@@ -111,7 +113,7 @@ export class ReadSet {
     return compares;
   }
 
-  /** Makes the directories above that have no key yet. */
+  /** Returns the operations that create missing ancestor directories. */
   makeDirectoriesAbove(): RequestOp[] {
     const lease = this.inheritedLease;
     return this.#above
@@ -125,7 +127,7 @@ function compareMod(key: Uint8Array, revision: bigint): Compare {
   return Compare.create({ key, target: Compare_CompareTarget.MOD, targetUnion });
 }
 
-/** That no key is there. */
+/** Returns a compare that holds if the key or range is empty. */
 export function absent(keys: { readonly key: Uint8Array; readonly rangeEnd?: Uint8Array }): Compare {
   const targetUnion = { $case: "createRevision", value: 0n } as const;
   return Compare.create({ ...keys, target: Compare_CompareTarget.CREATE, targetUnion });

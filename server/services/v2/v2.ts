@@ -1,5 +1,4 @@
-// etcd's first HTTP API, `/v2/`, which tutorials still teach and old clients speak: a tree of nodes over plain HTTP. It
-// lies on the v3 store (layout.ts) and goes through its services.
+// The etcd v2 HTTP API, for old clients and tutorials. It is implemented on top of the v3 services; see layout.ts.
 import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { Random } from "../../lib/random.ts";
@@ -19,18 +18,18 @@ import { change } from "./write-nodes.ts";
 
 export interface V2Options {
   readonly calls: LocalCalls;
-  /** Holds request bodies while they arrive. */
+  /** The memory pool for request bodies while they are being received. */
   readonly bodyPool: MemoryBudget;
   readonly callers: HttpCallers;
   readonly basicAuth: BasicAuth;
   readonly clusterId: bigint;
-  /** Index of the last command that this member has carried out. */
+  /** Returns this member's applied Raft index. */
   readonly appliedIndex: () => number;
   readonly clock: Clock;
   readonly random: Random;
 }
 
-/** Long polls at once. */
+/** Maximum number of concurrent long polls. */
 const maxWaits = 10_000;
 
 const methods = ["HEAD", "GET", "PUT", "POST", "DELETE"];
@@ -106,9 +105,9 @@ class KeysHandler {
   }
 
   async #wait({ path, isRecursive, isStream, waitIndex }: KeysRequest, caller: LocalCaller): Promise<HttpResponse> {
-    if (this.#waits >= maxWaits) throw new V2Error(300, "too many requests wait already");
+    if (this.#waits >= maxWaits) throw new V2Error(300, "too many concurrent wait requests");
     const store = this.#store;
-    // Whoever may not watch is told so, which the answer's beginning would be too late for.
+    // Check permissions with a read first, because the HTTP status is sent before the watch starts.
     const reads = watchedKeys({ path, isRecursive }).map((keys) =>
       operation.range({ ...keys, keysOnly: true, limit: 1n }),
     );
@@ -124,7 +123,7 @@ class KeysHandler {
     };
   }
 
-  /** @throws V2Error 401 */
+  /** @throws V2Error 401 if revision `from` has been compacted. */
   async #assertNotCompacted(path: string, from: bigint, current: bigint, caller: LocalCaller): Promise<void> {
     if (from > current) return;
     try {
@@ -143,7 +142,7 @@ class KeysHandler {
         if (!isStream) return;
       }
     } catch (error) {
-      // The status has been sent long ago.
+      // The HTTP status has already been sent, so report the error in the body.
       if (isDenied(error)) yield deniedText;
       else yield toFailure(error, {}).body as string;
     } finally {
@@ -164,14 +163,14 @@ class KeysHandler {
 
 const deniedText = `${JSON.stringify({ message: "Insufficient credentials" })}\n`;
 
-/** The answer for what a service could not do. Anything else is a fault of this room, and thrown on. */
+/** Converts a service error to a v2 error response. Rethrows any other error. */
 function toFailure(error: unknown, headers: { readonly [name: string]: string }): HttpResponse {
   const known = toV2Error(error);
   if (known instanceof V2Error) return known.toResponse(headers);
   throw error;
 }
 
-/** Fields in etcd's order. */
+/** The order of JSON fields in etcd's responses. */
 const fieldsInOrder = [
   ...["action", "node", "prevNode", "key", "value", "dir", "expiration", "ttl", "nodes"],
   ...["modifiedIndex", "createdIndex"],

@@ -1,4 +1,4 @@
-// Long polls: the next change of a node, or of all that is below it, from any index on that is still remembered.
+// Implements v2 long polling (`wait=true`) on a node or subtree, from any index that has not been compacted.
 import { ServerError, Status } from "nice-grpc-common";
 import { Event_EventType, type KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { LocalCaller } from "../local-calls.ts";
@@ -13,7 +13,7 @@ export interface Wait {
   readonly fromRevision: bigint;
 }
 
-/** One change of the store. */
+/** A v3 watch event with its v2 path. */
 interface Changed {
   readonly isDeletion: boolean;
   readonly kv: KeyValue;
@@ -22,15 +22,15 @@ interface Changed {
   readonly isDirectory: boolean;
 }
 
-/** What is looked at for a node: its own keys, or all that is in it as well. */
+/** Returns the key ranges to watch for a node. A recursive watch includes its contents. */
 export const watchedKeys = ({ path, isRecursive }: Pick<Wait, "path" | "isRecursive">) => [
   { key: fileKey(path) },
   isRecursive ? contentOf(path) : { key: directoryKey(path) },
 ];
 
 /**
- * Each event from `fromRevision` on. The store does not say in which way a node was changed, so a put is always a `set`,
- * and a deletion an `expire` if the node's lease is gone.
+ * Yields the events from `fromRevision` on. The store does not record the v2 action, so every put is reported as `set`,
+ * and a deletion as `expire` if the node's lease no longer exists.
  */
 export async function* eventsOf(
   store: LocalStore,
@@ -42,7 +42,7 @@ export async function* eventsOf(
   const creations = watchedKeys(wait).map((keys) => ({ ...keys, startRevision: fromRevision, prevKv: true }));
   for await (const { events, canceled, cancelReason, compactRevision } of store.watch(creations, caller)) {
     if (canceled && compactRevision > 0n) throw new V2Error(401, `the requested history has been cleared`);
-    // Who waits may have lost the right to.
+    // The caller's permission was revoked while it was waiting.
     if (canceled) throw new ServerError(Status.PERMISSION_DENIED, cancelReason);
     const changes = events.flatMap(({ type, kv, prevKv }): Changed[] => {
       if (kv === undefined) return [];
@@ -56,14 +56,14 @@ export async function* eventsOf(
   }
 }
 
-/** Nodes with hidden names are told of only to those who ask for them by name. */
+/** Hidden nodes are reported only to watchers of their own path or of a path below them. */
 const isHiddenBelow = (path: NodePath, changed: NodePath): boolean =>
   changed
     .slice(path.length + 1)
     .split("/")
     .some(isHiddenName);
 
-/** A directory that was made for what was put into it, and what went with its directory, are no events of their own. */
+/** Returns whether a change is a side effect of another: a parent directory's creation, or a child's deletion. */
 function isConsequence({ kv, path, isDirectory, isDeletion }: Changed, changes: readonly Changed[]): boolean {
   return changes.some((other) => {
     if (other.kv.modRevision !== kv.modRevision || other.isDeletion !== isDeletion || other.path === path) return false;

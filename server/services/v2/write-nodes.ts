@@ -1,5 +1,5 @@
-// Changes. Each is one txn that holds only if nothing has changed since it was decided on, and is decided on again
-// otherwise; so it is made whole or not at all, and there is an index for it.
+// Implements v2 writes. Each write reads the current state, then commits one txn that succeeds only if that state is
+// unchanged, and retries otherwise. A write is therefore atomic and has a single index.
 import type { Compare, RequestOp } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Random } from "../../lib/random.ts";
 import type { LocalCaller } from "../local-calls.ts";
@@ -16,7 +16,7 @@ export interface Change {
   readonly event: NodeEvent;
 }
 
-/** What a change is made for. */
+/** The dependencies of a write. */
 export interface ChangeContext {
   readonly store: LocalStore;
   readonly caller: LocalCaller;
@@ -24,27 +24,32 @@ export interface ChangeContext {
   readonly random: Random;
 }
 
-/** A change that was decided on. */
+/** A write that is ready to commit. */
 interface Plan {
   readonly when?: readonly Compare[];
   readonly operations: readonly RequestOp[];
-  /** What to tell once it is made, at this index. */
+  /** Builds the response event from the index of the commit. */
   readonly toEvent: (index: number) => NodeEvent;
-  /** A lease that serves nothing afterwards. */
+  /** A lease to revoke after the commit, because no node uses it any more. */
   readonly oldLease?: bigint;
 }
 
-/** Others may be faster this often. */
+/** Maximum attempts when a write conflicts with concurrent writes. */
 const maxAttempts = 100;
 
-/** Leases of our own making begin like this, and serve one node, or a directory and what is in it. */
+/**
+ * The ID prefix ("v2") of leases that this API grants. Each is used by one node, or by a directory and its contents.
+ */
 const leaseMark = 0x7632n << 48n;
 const isOwnLease = (lease: bigint): boolean => lease >> 48n === leaseMark >> 48n;
 
-/** A deleted node's lease runs out by itself, which tells watchers that the node did not; a longer one ends with it. */
+/**
+ * A deleted node's lease is left to expire, so that watchers report `delete` instead of `expire`. A lease with a longer
+ * TTL than this is revoked.
+ */
 const maxIdleLeaseSeconds = 600;
 
-/** Names that are given in order are an index with zeros in front: fewer than 5 of them would take a thousand years. */
+/** In-order keys are named by a zero-padded index. In practice, every such name sorts below `lastOfNames`. */
 const nameDigits = 20;
 const lastOfNames = "00001";
 
@@ -64,7 +69,7 @@ async function rejectRoot({ store, caller }: ChangeContext): Promise<never> {
   throw new V2Error(107, "/", header.revision);
 }
 
-/** Reads, decides and commits until nobody comes in between. */
+/** Reads, plans and commits a write, retrying on conflict. */
 async function commitWithRetry(
   context: ChangeContext,
   pathNow: () => NodePath | Promise<NodePath>,
@@ -80,11 +85,11 @@ async function commitWithRetry(
     const txn = { compare: [...found.unchanged, ...when], success: [...operations] };
     const { succeeded, header } = await store.txn(txn, caller);
     if (!succeeded) continue;
-    // In vain is no harm: it runs out.
+    // A failure is harmless, because the lease expires anyway.
     if (oldLease !== undefined) store.revokeLease(oldLease, caller).catch(() => undefined);
     return { revision: header.revision, raftTerm: header.raftTerm, event: toEvent(Number(header.revision)) };
   }
-  throw new V2Error(300, "others change the same node all the time");
+  throw new V2Error(300, "too many concurrent updates to this key");
 }
 
 async function put(request: KeysRequest, found: ReadSet, context: ChangeContext): Promise<Plan | NodeEvent> {
@@ -139,7 +144,7 @@ function actionOf({ exists }: Previous, compares: boolean): string {
 const eventOf = (action: string, node: Node, prevNode: Node | undefined): NodeEvent =>
   prevNode === undefined ? { action, node } : { action, node, prevNode };
 
-/** @throws V2Error 101 */
+/** @throws V2Error 101 if `prevValue` or `prevIndex` does not match. */
 function checkPrevious({ value, index }: Previous, { file, header }: ReadSet): void {
   if (file === undefined) return;
   const found = Buffer.from(file.value).toString();
@@ -150,7 +155,7 @@ function checkPrevious({ value, index }: Previous, { file, header }: ReadSet): v
   if (differences.length > 0) throw new V2Error(101, differences.join(" "), header.revision);
 }
 
-/** A lease for a node that is to live so long, and no longer than the directory that it is in. */
+/** Returns a lease with the given TTL, or the parent directory's lease if that expires sooner. */
 async function leaseFor(
   ttlSeconds: number | undefined,
   { inheritedLease }: ReadSet,
@@ -166,8 +171,8 @@ async function leaseFor(
 }
 
 /**
- * Whether the node's lease was given its full time again: that changes nothing that watchers would have to hear of. A
- * lease of another length cannot be had this way.
+ * Renews the node's own lease if its granted TTL equals `ttlSeconds`, and returns whether it did. This produces no
+ * watch event.
  */
 async function isRenewed(
   lease: bigint,
@@ -224,10 +229,7 @@ async function remove(request: KeysRequest, found: ReadSet, { times }: ChangeCon
   };
 }
 
-/**
- * Puts a node into a directory, under a name that comes after those of all that were put so before: the index at which it
- * was decided on, or more if somebody came in between.
- */
+/** Implements POST: creates an in-order key, named after the next index so that it sorts after all earlier ones. */
 async function append(request: KeysRequest, context: ChangeContext): Promise<Change> {
   const { store, caller } = context;
   const nextPath = async (): Promise<NodePath> => {

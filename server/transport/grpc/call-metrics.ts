@@ -1,4 +1,4 @@
-// Counts calls and messages per method, under the names that grpc-go's servers, and so etcd's dashboards, use.
+// Per-method RPC metrics. The names match go-grpc-prometheus, so etcd dashboards work unchanged.
 import type { Counter, Histogram, Metrics } from "../../lib/metrics.ts";
 import type { CallObserver } from "./call-observer.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
@@ -8,16 +8,16 @@ interface MethodCounters {
   readonly started: Counter;
   readonly received: Counter;
   readonly sent: Counter;
-  /** By status code, made when a code is first met. */
+  /** Indexed by status code, created on first use. */
   readonly handled: (Counter | undefined)[];
-  /** Made when the first call has ended: most methods are never called, and each is a dozen lines of the page. */
+  /** Created when the first call finishes: most methods are never called, and each histogram adds a dozen series. */
   seconds: Histogram | undefined;
 }
 
 export interface CallMetrics extends CallObserver {
   /**
-   * To be called before somebody looks: what is offered then stands there with zero for every outcome, so that a rate over
-   * a first error is seen. Those are a thousand numbers, which a start has no time for.
+   * Creates a zero-valued series for every registered method and status code, so that `rate()` detects the first error.
+   * Call it before a scrape; creating about a thousand series at startup would be too slow.
    */
   readonly initializeSeries: () => void;
 }

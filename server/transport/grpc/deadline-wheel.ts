@@ -1,27 +1,28 @@
-// Deadlines of calls, by the thousand and nearly all cancelled before they come: adding and removing one is a few
-// pointer writes, and one timer serves them all. A deadline fires up to one slot late, never early.
+// A timer wheel for call deadlines. Almost all deadlines are removed before they expire, so adding and removing are
+// O(1) linked-list operations, and a single timer serves all of them. A deadline fires up to one slot late, never
+// early.
 import type { Clock, Timer } from "../../lib/clock.ts";
 
 export interface DeadlineOwner {
   onDeadline(): void;
 }
 
-/** One waiting deadline; also the head of a slot's ring. */
+/** A node in a slot's circular list. Also used as the list's sentinel. */
 export class Deadline {
   owner: DeadlineOwner | undefined = undefined;
   previous: Deadline = this;
   next: Deadline = this;
-  /** On the wheel's clock. */
+  /** Expiry time on the wheel's clock. */
   atMs = 0;
 }
 
 const slotMs = 16;
-/** All slots are looked at this often at least, so that empty ones go and no timer is longer than timers may be. */
+/** Maximum number of slots between scans. Scans remove empty slots, and the bound keeps the timer delay in range. */
 const slotsPerScan = 64;
 
 export class DeadlineWheel {
   readonly #clock: Clock;
-  /** Ring heads by slot number; a slot's number is its time divided by the slot length. */
+  /** List sentinels by slot number, which is the expiry time divided by `slotMs`. */
   readonly #slots = new Map<number, Deadline>();
   #timer: Timer | undefined;
   #timerSlot = Number.POSITIVE_INFINITY;
@@ -30,7 +31,7 @@ export class DeadlineWheel {
     this.#clock = clock;
   }
 
-  /** Calls `owner.onDeadline` once `delayMs` has passed, unless the result is removed before. */
+  /** Calls `owner.onDeadline` after `delayMs`, unless the returned deadline is removed first. */
   add(delayMs: number, owner: DeadlineOwner): Deadline {
     const atMs = this.#clock.nowMs() + delayMs;
     const slot = Math.ceil(atMs / slotMs);
@@ -50,13 +51,13 @@ export class DeadlineWheel {
     return deadline;
   }
 
-  /** Removing one that has fired or was removed is fine. */
+  /** Cancels a deadline. Does nothing if it has already fired or been removed. */
   remove(deadline: Deadline): void {
     if (deadline.owner === undefined) return;
     deadline.owner = undefined;
     deadline.previous.next = deadline.next;
     deadline.next.previous = deadline.previous;
-    // An emptied slot stays until the next look at all slots: clients reuse the same few.
+    // An empty slot is kept until the next scan, because it is likely to be reused.
   }
 
   close(): void {

@@ -1,8 +1,8 @@
-// A response message that is already encoded. A service that answers many calls with the same bytes (a watch event for
-// a thousand watchers), or that writes its messages by hand, returns one of these instead of a value.
+// A pre-encoded response message. Services return one when they encode messages themselves or send the same bytes to
+// many calls, such as one watch event to many watchers.
 
 export class EncodedMessage {
-  /** The message is all of them in order. They must not change any more. */
+  /** The message is the concatenation of these chunks. They must not be modified. */
   readonly chunks: readonly Uint8Array[];
   readonly sizeBytes: number;
 
@@ -13,7 +13,7 @@ export class EncodedMessage {
     this.sizeBytes = sizeBytes;
   }
 
-  /** The message as one chunk: for carriers that know nothing of this class. */
+  /** Returns the message as a single buffer, for transports that do not support this class. */
   toBytes(): Uint8Array {
     return this.chunks.length === 1 ? this.chunks[0]! : Buffer.concat(this.chunks);
   }

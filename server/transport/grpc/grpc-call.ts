@@ -1,6 +1,6 @@
-// One gRPC call: the owner of its stream, and the context its handler sees. This class has what all kinds of calls
-// share: the ways to end (answered, failed, deadline, given up by the client), the response's headers, messages and
-// trailers, and a context whose parts come into being when they are touched. How requests come in is the subclasses'.
+// Base class of gRPC calls. A call owns its HTTP/2 stream and is also the context passed to the handler. This class
+// sends headers, messages and trailers, and handles deadlines and cancellation. Subclasses receive the request
+// messages.
 
 import type { Metadata } from "nice-grpc-common";
 import { InvariantError } from "../../lib/assert.ts";
@@ -35,7 +35,7 @@ import { CallMetadata, toResponseFields } from "./metadata.ts";
 import { noReceiveMemory } from "./request-errors.ts";
 import { ResponsePump } from "./response-pump.ts";
 
-/** What calls of one connection share. */
+/** State shared by all calls on a connection. */
 export interface CallEnvironment {
   readonly connection: ConnectionInfo;
   readonly sendQuota: ClientSendQuota;
@@ -44,17 +44,17 @@ export interface CallEnvironment {
   readonly deadlines: DeadlineWheel;
   readonly output: OutputBuffer;
   readonly receiveBudget: MemoryBudget;
-  /** For requests that handlers are at work on. */
+  /** Accounts for requests whose handlers are running. */
   readonly requestBudget: MemoryBudget;
   readonly observer: CallObserver | undefined;
   readonly compression: CompressionQueue;
-  /** Compress responses for clients that accept gzip. */
+  /** Whether to compress responses for clients that accept gzip. */
   readonly compressesResponses: boolean;
-  /** A handler failed with something that is no status: a fault of ours, which the client sees as UNKNOWN. */
+  /** Called when a handler throws an error that has no gRPC status. The client receives UNKNOWN. */
   readonly onError: (error: unknown, path: string) => void;
 }
 
-/** Smaller requests are as good as nothing: the number of streams bounds them. */
+/** Smaller requests are not charged to the budget, because the stream limit already bounds their memory. */
 const minCountedRequestBytes = 1024;
 
 const ok: GrpcStatus = { code: statusCode.ok, details: "" };
@@ -65,7 +65,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   protected readonly environment: CallEnvironment;
   readonly stream: H2Stream;
   protected readonly method: GrpcMethod;
-  /** The client has got its status, or will hear nothing more. */
+  /** The status has been sent, or the stream was aborted. */
   isFinished = false;
   readonly #head: RequestHead;
   readonly #startedAtMs: number;
@@ -75,7 +75,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   #controller: AbortController | undefined = undefined;
   #header: CallMetadata | undefined = undefined;
   #pump: ResponsePump | undefined = undefined;
-  /** Of the request that the handler has. */
+  /** Bytes charged to the request budget until the handler finishes. */
   #requestBytes = 0;
   #trailer: CallMetadata | undefined = undefined;
 
@@ -87,7 +87,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.#startedAtMs = environment.observer?.afterCall === undefined ? 0 : environment.clock.nowMs();
   }
 
-  // ---- the context
+  // ---- Call context
 
   get metadata(): Metadata {
     return (grpcRequestOf(this.#head).metadata ??= CallMetadata.fromRequest(this.#head.fields));
@@ -129,18 +129,18 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     if (!this.isFinished && this.#header !== undefined && !this.#header.isEmpty) this.#sendHeaders();
   }
 
-  // ---- the stream's events
+  // ---- Stream events
 
   abstract onData(bytes: Buffer, start: number, end: number, isLast: boolean): void;
   abstract onEnd(): void;
   abstract onSweep(nowMs: number): void;
 
-  /** `grpc-encoding` of the request. */
+  /** The request's `grpc-encoding` header. */
   protected get requestEncoding(): string {
     return grpcRequestOf(this.#head).encoding;
   }
 
-  /** Lets go of request bytes that are held; `kind` says why, where the call was aborted. */
+  /** Releases buffered request data. `kind` is set if the call was aborted. */
   protected abstract releaseRequest(kind: CallAbortKind | undefined): void;
 
   onDrain(): void {
@@ -162,9 +162,9 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.endEarly({ code: statusCode.deadlineExceeded, details: "context deadline exceeded" }, "deadline");
   }
 
-  // ---- running
+  // ---- Running the handler
 
-  /** Starts the deadline. False where the call is over already. */
+  /** Starts the deadline timer. Returns false if the call was rejected. */
   begin(): boolean {
     this.environment.observer?.onStart?.(this.method);
     const { timeoutMs, invalidTimeout } = grpcRequestOf(this.#head);
@@ -177,8 +177,9 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   }
 
   /**
-   * Runs the handler; its result, or what it threw, goes where it belongs.
-   * @param requestBytes What the request takes in memory until the handler is done.
+   * Runs the handler and sends its result or error to the client.
+   *
+   * @param requestBytes Memory that the request occupies until the handler finishes.
    */
   protected runHandler(request: unknown, requestBytes: number): void {
     const { stream, method, environment } = this;
@@ -201,7 +202,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.#onResult(result);
   }
 
-  /** What the handler returned: a message, a promise of one, or messages to come. */
+  /** Handles the handler's return value: a message, a promise of a message, or a stream of messages. */
   #onResult(result: unknown): void {
     if (this.method.responseStream) {
       this.#pump = new ResponsePump(this);
@@ -218,7 +219,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.handlerDone();
     if (this.isFinished) return;
     if (response === undefined || response === null) {
-      this.#failWith(new Error(`${this.method.path}: the handler returned no message`));
+      this.#failWith(new Error(`handler for ${this.method.path} returned no message`));
     } else if (this.usesGzip) this.#respondCompressed(response);
     else if (this.sendMessage(response)) this.#end(ok);
   }
@@ -228,7 +229,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     if (!this.isFinished) this.#failWith(error);
   }
 
-  /** The handler has nothing more to do; harmless when said twice. */
+  /** Marks the handler as finished and releases the request's memory. Idempotent. */
   handlerDone(): void {
     if (!this.stream.isBusy) return;
     this.stream.onHandlerDone();
@@ -236,40 +237,40 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.#requestBytes = 0;
   }
 
-  /** Ends a stream of responses. */
+  /** Ends the response stream with status OK. */
   endResponses(): void {
     this.handlerDone();
     if (!this.isFinished) this.#end(ok);
   }
 
-  /** Ends the call before its handler ran, or against it. */
+  /** Ends the call with `status` and aborts the handler's signal, whether or not the handler has started. */
   protected endEarly(status: GrpcStatus, kind: CallAbortKind): void {
     if (this.isFinished) return;
     if (this.stream.waitingBytes === 0) this.#end(status, kind);
     else {
-      // The status would have to wait behind data that the client does not take.
+      // Reset the stream, because the trailers would be queued behind data that the client is not reading.
       this.#finish(status, kind);
       this.stream.reset(errorCode.cancel);
     }
     this.#abort(kind);
   }
 
-  /** Ends the call because of what the client asked for. */
+  /** Ends the call because it is invalid or exceeds a limit. */
   reject(status: GrpcStatus): void {
     this.endEarly(status, "rejected");
   }
 
   #abort(kind: CallAbortKind): void {
-    // A call that was told of the shutdown may be cancelled later; its signal fires only once.
+    // A call can be cancelled after it was aborted for shutdown. Its signal fires only once.
     this.#abortKind = kind;
     if (this.#controller !== undefined && !this.#controller.signal.aborted) {
       this.#controller.abort(new CallAborted(kind));
     }
   }
 
-  // ---- sending
+  // ---- Sending
 
-  /** Sends one message, and the response's headers before the first. False where that ended the call instead. */
+  /** Sends a message, preceded by the response headers if it is the first. Returns false if sending failed the call. */
   sendMessage(response: unknown): boolean {
     if (this.method.encodeInto !== undefined && !(response instanceof EncodedMessage))
       return this.#sendInPlace(response);
@@ -277,12 +278,12 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     return encoded !== undefined && this.#sendEncoded(encoded, 0);
   }
 
-  /** Whether messages have to go through {@link sendMessageAsNegotiated}. */
+  /** Whether responses are compressed, and must therefore be sent with {@link sendMessageAsNegotiated}. */
   get usesGzip(): boolean {
     return this.environment.compressesResponses && grpcRequestOf(this.#head).acceptsGzip;
   }
 
-  /** The same with gzip where client and configuration want it. */
+  /** Like {@link sendMessage}, but compresses the message if gzip was negotiated. */
   async sendMessageAsNegotiated(response: unknown): Promise<boolean> {
     if (!this.usesGzip) return this.sendMessage(response);
     const encoded = this.#serialize(response);
@@ -301,7 +302,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     );
   }
 
-  /** Undefined where the message cannot be encoded, which ended the call. */
+  /** Encodes a response. If encoding fails, fails the call and returns undefined. */
   #serialize(response: unknown): Uint8Array | EncodedMessage | undefined {
     try {
       return this.method.serialize(response);
@@ -311,7 +312,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     }
   }
 
-  /** Lets the method write the message where it will be sent from. */
+  /** Encodes a response directly into the connection's output buffer. */
   #sendInPlace(response: unknown): boolean {
     const { method, stream, environment } = this;
     const sizeBytesMax = method.sizeBytes!(response);
@@ -352,7 +353,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.reject({ code: statusCode.internal, details: "grpc: error while marshaling the response" });
   }
 
-  /** `flag` is the first byte of a message: whether it is compressed. */
+  /** Sends an encoded message. `flag` is the compressed flag of the gRPC message prefix. */
   #sendEncoded(encoded: Uint8Array | EncodedMessage, flag: number): boolean {
     const { stream, environment } = this;
     const sizeBytes = encoded instanceof EncodedMessage ? encoded.sizeBytes : encoded.length;
@@ -364,7 +365,10 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
       putPrefix(prefix, 0, flag, sizeBytes);
       const chunks = encoded instanceof EncodedMessage ? encoded.chunks : [encoded];
       if (!stream.send([prefix, ...chunks])) {
-        this.reject({ code: statusCode.resourceExhausted, details: "too many responses wait for this client" });
+        this.reject({
+          code: statusCode.resourceExhausted,
+          details: "too many responses waiting to be sent to this client",
+        });
         return false;
       }
     } else {
@@ -407,7 +411,7 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.stream.sendHeaders(200, fields, false);
   }
 
-  // ---- ending
+  // ---- Finishing
 
   #failWith(error: unknown): void {
     let status = statusOfError(error, this.#abortKind);
@@ -419,11 +423,11 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
     this.#end(status);
   }
 
-  /** Sends the status and closes our side. */
+  /** Sends the status and half-closes the stream. */
   #end(status: GrpcStatus, kind?: CallAbortKind): void {
     this.#finish(status, kind);
     const trailer = this.#trailer === undefined || this.#trailer.isEmpty ? [] : toResponseFields(this.#trailer);
-    // Without messages the response may be a single HEADERS frame, unless the handler has headers of its own to send.
+    // A call without messages gets a Trailers-Only response, unless the handler has set header metadata.
     if (!this.#hasSentHeaders && this.#header !== undefined && !this.#header.isEmpty) this.#sendHeaders();
     if (this.#hasSentHeaders && status === ok && trailer.length === 0) {
       this.stream.end("grpc-ok");
@@ -446,13 +450,15 @@ export abstract class GrpcCall implements StreamOwner, DeadlineOwner, TransportC
   }
 }
 
-/** What precedes each message: whether it is compressed, and its length. */
+/** Writes the gRPC message prefix: the compressed flag and the message length. */
 function putPrefix(bytes: Buffer, at: number, flag: number, sizeBytes: number): void {
   bytes[at] = flag;
   putUint32(bytes, at + 1, sizeBytes);
 }
 
-/** A broken invariant ends the process, whoever was calling: it must not pass for a failed call. */
+/**
+ * Rethrows an invariant violation as an uncaught exception, so that it stops the process instead of failing one call.
+ */
 function stopProcess(error: InvariantError): void {
   queueMicrotask(() => {
     throw error;

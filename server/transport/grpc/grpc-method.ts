@@ -1,36 +1,36 @@
-// A service definition and its implementation, turned into what a call needs: one flat record per method. Definitions
-// may come in the three forms that nice-grpc takes (ts-proto's, grpc-js's, its own), and may carry the fast hooks below.
+// Converts a service definition and its implementation into one GrpcMethod per RPC. Accepts the three definition
+// formats that nice-grpc accepts (ts-proto, grpc-js and its own), optionally extended with FastMethodHooks.
 
 import type { CompatServiceDefinition, ServiceImplementation } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
 import { EncodedMessage } from "./encoded-message.ts";
 
 /**
- * Optional members of a method definition that spare copies. Other carriers ignore them, so such a definition still
- * works with nice-grpc; `requestDeserialize` and `responseSerialize` must therefore do the same job.
+ * Optional hooks on a method definition that avoid copying. A nice-grpc server ignores them, so `requestDeserialize`
+ * and `responseSerialize` must produce the same results.
  */
 export interface FastMethodHooks<Request, Response> {
   /**
-   * Reads a request from `bytes[start..end)`. The bytes stay as they are for as long as they are kept, but keeping any
-   * of them keeps the whole read of up to 64 KiB alive: copy what is to live long.
+   * Decodes a request from `bytes[start..end)`. The buffer is never overwritten, but any view of it retains the whole
+   * socket read (up to 64 KiB), so copy data that is kept for long.
    */
   readonly requestDecode?: (bytes: Buffer, start: number, end: number) => Request;
-  /** Memory of a decoded request beyond its wire size, for requests where that can be large. */
+  /** Returns the memory that a decoded request uses in addition to its wire size. */
   readonly requestDecodedBytes?: (request: Request) => number;
-  /** The size of a response, or an upper bound that is not far off. */
+  /** Returns the encoded size of a response, or a close upper bound. */
   readonly responseSizeBytes?: (response: Response) => number;
-  /** Writes a response to `target` from `start` on, and returns where it ends. Both of these or none. */
+  /** Encodes a response into `target` at `start` and returns the end offset. Requires `responseSizeBytes`. */
   readonly responseEncodeInto?: (response: Response, target: Buffer, start: number) => number;
 }
 
-/** How one call kind is named in metrics. */
+/** The values of the `grpc_type` metric label. */
 export type GrpcCallKind = "unary" | "client_stream" | "server_stream" | "bidi_stream";
 
 // biome-ignore lint/suspicious/noExplicitAny: messages of any type pass through here; the definition pairs them up
 type Any = any;
 
 export interface GrpcMethod {
-  /** `/package.Service/Method`. */
+  /** The full method name, `/package.Service/Method`. */
   readonly path: string;
   readonly service: string;
   readonly name: string;
@@ -41,14 +41,14 @@ export interface GrpcMethod {
   readonly decode: (bytes: Buffer, start: number, end: number) => Any;
   readonly decodedBytes: ((request: Any) => number) | undefined;
   readonly serialize: (response: Any) => Uint8Array | EncodedMessage;
-  /** Both or neither. */
+  /** `sizeBytes` and `encodeInto` are either both defined or both undefined. */
   readonly sizeBytes: ((response: Any) => number) | undefined;
   readonly encodeInto: ((response: Any, target: Buffer, start: number) => number) | undefined;
-  /** The service's own function: (request or requests, context) => response, its promise, or responses. */
+  /** The service's handler. Takes a request or request stream; returns a response, a promise or a response stream. */
   readonly handler: (request: Any, context: Any) => Any;
 }
 
-/** nice-grpc's implementation type, or one whose unary methods also answer without a promise. */
+/** Like nice-grpc's ServiceImplementation, but unary methods may also return synchronously. */
 export type GrpcImplementation<Service extends CompatServiceDefinition> = {
   [Method in keyof ServiceImplementation<Service>]: ServiceImplementation<Service>[Method] extends (
     request: infer Request,
@@ -65,7 +65,8 @@ export function methodsOf(definition: CompatServiceDefinition, implementation: o
   return entries.map(([key, method]) => {
     const handler = handlers[key];
     const path: string = isTsProto ? `/${definition.fullName}/${method.name}` : method.path;
-    if (typeof handler !== "function") throw new TypeError(`no implementation of ${path}: ${key} is not a function`);
+    if (typeof handler !== "function")
+      throw new TypeError(`missing implementation of ${path}: ${key} is not a function`);
     return {
       ...describe(path, method),
       ...(isTsProto ? tsProtoCodec(method) : serializerCodec(method)),
@@ -80,7 +81,7 @@ export function methodsOf(definition: CompatServiceDefinition, implementation: o
 /** Inspects the request in `bytes[start..end)`. Throws a ServerError to reject it with that status. */
 export type RequestCheck = (bytes: Uint8Array, start: number, end: number) => void;
 
-/** A copy of `definition` in which each method runs `checkFor(path)` on a request before decoding it. */
+/** Returns a copy of `definition` in which each method runs `checkFor(path)` on a request before decoding it. */
 export function withRequestCheck(
   definition: CompatServiceDefinition,
   checkFor: (path: string) => RequestCheck,
@@ -122,7 +123,7 @@ function describe(path: string, method: Any) {
 
 type Codec = Pick<GrpcMethod, "decode" | "serialize">;
 
-/** ts-proto's generic definitions. Responses may be partial, as with nice-grpc: `fromPartial` fills them up. */
+/** Codec for ts-proto generic definitions. As in nice-grpc, partial responses are completed with `fromPartial`. */
 function tsProtoCodec({ requestType, responseType }: Any): Codec {
   const complete = responseType.fromPartial;
   return {
@@ -134,7 +135,7 @@ function tsProtoCodec({ requestType, responseType }: Any): Codec {
   };
 }
 
-/** grpc-js's and nice-grpc's own definitions. */
+/** Codec for grpc-js and native nice-grpc definitions. */
 function serializerCodec(method: Any): Codec {
   return {
     decode: method.requestDecode ?? ((bytes, start, end) => method.requestDeserialize(bytes.subarray(start, end))),

@@ -1,22 +1,22 @@
-// What a request's header fields mean to gRPC (the PROTOCOL-HTTP2 document of grpc): is it a gRPC request at all, until
-// when may it take, how are its messages encoded. Worked out once per distinct head and kept with it.
+// Parses the gRPC request headers defined in gRPC's PROTOCOL-HTTP2 specification. The result is cached on the
+// RequestHead.
 import { headerToken } from "../hpack/header-field.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { CallMetadata } from "./metadata.ts";
 
 export interface GrpcRequest {
-  /** Time the client gives the call. Undefined where it gives no limit. */
+  /** The parsed `grpc-timeout`, or undefined if the client set no deadline. */
   readonly timeoutMs: number | undefined;
-  /** A `grpc-timeout` that is not one. */
+  /** The raw `grpc-timeout` value, if it is malformed. */
   readonly invalidTimeout: string | undefined;
-  /** `grpc-encoding`: how messages with the compressed flag are compressed. */
+  /** The `grpc-encoding` header, which applies to messages that have the compressed flag set. */
   readonly encoding: string;
   readonly acceptsGzip: boolean;
-  /** What the other fields say; made when it is first asked for. */
+  /** The remaining headers as call metadata, created on first access. */
   metadata: CallMetadata | undefined;
 }
 
-/** `application/grpc`, alone or followed by `+format` or `;parameter`. */
+/** Matches `application/grpc`, optionally followed by `+format` or `;parameter`. */
 export function isGrpcContentType(contentType: string): boolean {
   if (!contentType.startsWith("application/grpc")) return false;
   const next = contentType[16];
@@ -46,7 +46,7 @@ function derive(head: RequestHead): GrpcRequest {
 
 const unitMs: { readonly [unit: string]: number } = { H: 3600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
 
-/** At most eight digits and a unit. */
+/** Parses a `grpc-timeout` value: up to eight digits followed by a unit. */
 function parseTimeoutMs(text: string): number | undefined {
   const match = /^(\d{1,8})([HMSmun])$/.exec(text);
   return match === null ? undefined : Number(match[1]) * unitMs[match[2]!]!;

@@ -1,7 +1,6 @@
-// gRPC statuses: their codes, how a message text travels (percent-encoded), and which status an error of a handler
-// stands for. The only place of the transport where errors become statuses.
+// gRPC status codes, the encoding of `grpc-message`, and the mapping from handler errors to statuses.
 
-/** The codes of the gRPC specification, with the names that grpc-go's metrics use. */
+/** Status code names, indexed by code and spelled as in grpc-go's metrics. */
 export const statusNames = [
   "OK",
   "Canceled",
@@ -34,50 +33,49 @@ export const statusCode = {
   unavailable: 14,
 } as const;
 
-/** How a call ended. */
+/** The final status of a call. */
 export interface GrpcStatus {
   readonly code: number;
-  /** For the client to read. Empty with OK. */
+  /** The message sent to the client. Empty if the code is OK. */
   readonly details: string;
 }
 
-/** Why the signal of a call was aborted. */
+/** The reason why a call's signal was aborted. */
 export type CallAbortKind =
-  /** The client gave the call up. */
+  /** The client cancelled the call. */
   | "cancelled"
-  /** The client's deadline has passed. */
+  /** The deadline was exceeded. */
   | "deadline"
-  /** The connection is gone. */
+  /** The connection was closed. */
   | "disconnected"
-  /** The server shuts down; only streaming calls are told, and they may still send what they have to say. */
+  /** The server is shutting down. Applies only to streaming calls, which may still send messages. */
   | "shutdown"
-  /** The call was ended by the transport: a limit, or a broken rule of the protocol. */
+  /** The transport rejected the call because it exceeded a limit or violated the protocol. */
   | "rejected";
 
-/** The reason of an aborted call signal. Its name is `AbortError`, so whoever throws it on cancels the call. */
+/** The abort reason of a call's signal. It is named `AbortError`, so a handler that rethrows it cancels the call. */
 export class CallAborted extends Error {
   override readonly name = "AbortError";
   readonly kind: CallAbortKind;
 
   constructor(kind: CallAbortKind) {
-    // Ten thousand calls may end with their connection, and where in here it was done tells nobody anything.
+    // Skip the stack trace: it is not useful here, and closing a connection can abort 10,000 calls.
     const { stackTraceLimit } = Error;
     Error.stackTraceLimit = 0;
-    super(`the call was aborted: ${kind}`);
+    super(`call aborted: ${kind}`);
     Error.stackTraceLimit = stackTraceLimit;
     this.kind = kind;
   }
 }
 
-/** Why a signal was aborted; undefined while it is not, and where that was no call's. */
+/** Returns why a call's signal was aborted, or undefined if it was not aborted by the transport. */
 export function abortKindOf(signal: AbortSignal): CallAbortKind | undefined {
   return signal.reason instanceof CallAborted ? signal.reason.kind : undefined;
 }
 
 /**
- * The status that an error of a handler stands for: nice-grpc's ServerError its own; an AbortError CANCELLED, or
- * UNAVAILABLE where the server's shutdown made the handler give up; anything else undefined, because it is a fault of ours
- * whose text no client may see.
+ * Maps a handler's error to a status. A ServerError keeps its status. An AbortError becomes CANCELLED, or UNAVAILABLE
+ * during shutdown. Any other error returns undefined: it is an internal error whose message must not reach the client.
  */
 export function statusOfError(error: unknown, abortKind: CallAbortKind | undefined): GrpcStatus | undefined {
   if (typeof error !== "object" || error === null) return undefined;
@@ -88,7 +86,7 @@ export function statusOfError(error: unknown, abortKind: CallAbortKind | undefin
     : { code: statusCode.cancelled, details: "The operation was cancelled" };
 }
 
-/** What handlers throw to answer with a status: nice-grpc's ServerError, of whatever copy of that package. */
+/** Detects nice-grpc's ServerError by its markers, so that errors from another copy of the package match too. */
 function isServerError(error: object): error is GrpcStatus {
   const { code, details } = error as { code?: unknown; details?: unknown };
   if (typeof code !== "number" || typeof details !== "string") return false;
@@ -98,7 +96,7 @@ function isServerError(error: object): error is GrpcStatus {
 
 const plainText = /^[ -$&-~]*$/;
 
-/** A status text as `grpc-message` carries it: UTF-8, every octet but printable ASCII percent-encoded, `%` too. */
+/** Encodes a `grpc-message` value: UTF-8, with `%` and all bytes outside printable ASCII percent-encoded. */
 export function encodeGrpcMessage(text: string): string {
   if (plainText.test(text)) return text;
   let encoded = "";

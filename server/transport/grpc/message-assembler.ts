@@ -1,23 +1,23 @@
-// Cuts the DATA of a gRPC stream into messages: five bytes of prefix (compressed flag, length), then the message. A
-// message that lies whole within one chunk of DATA is handed on where it lies; others are put together in a buffer that
-// grows with what has come, never with what was merely announced.
+// Splits a stream's DATA payloads into length-prefixed gRPC messages. A message contained in a single payload is passed
+// on without copying. Other messages are buffered, and the buffer grows with the bytes received, not with the declared
+// length.
 
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { readUint32 } from "../../lib/wire-get.ts";
 
 export interface MessageSink {
-  /** One message, still compressed if `isCompressed`. `bytes` do not change any more. False to stop. */
+  /** Receives one message, not yet decompressed. `bytes` is never overwritten. Return false to stop parsing. */
   onMessage(isCompressed: boolean, bytes: Buffer, start: number, end: number): boolean;
 }
 
-/** Why assembling cannot go on. */
+/** The reason why a message could not be assembled. */
 export type AssemblyFailure =
   | { readonly kind: "too-large"; readonly sizeBytes: number }
   | { readonly kind: "bad-flag"; readonly flag: number }
   | { readonly kind: "no-memory" };
 
 export const messagePrefixBytes = 5;
-/** The first buffer for a message in chunks. */
+/** Initial buffer size for a message that spans several DATA frames. */
 const firstBufferBytes = 1024;
 
 export class MessageAssembler {
@@ -25,7 +25,7 @@ export class MessageAssembler {
   readonly #maxMessageBytes: number;
   readonly #prefix = Buffer.alloc(messagePrefixBytes);
   #prefixBytes = 0;
-  /** The message being put together, taken from the budget in full. */
+  /** Buffer for the incomplete message. Its full capacity is charged to the budget. */
   #buffer: Buffer | undefined;
   #bufferedBytes = 0;
   #messageBytes = 0;
@@ -35,7 +35,7 @@ export class MessageAssembler {
     this.#maxMessageBytes = maxMessageBytes;
   }
 
-  /** A message has begun and is not complete. */
+  /** Whether a message has been partially received. */
   get isMidMessage(): boolean {
     return this.#prefixBytes > 0;
   }
@@ -43,7 +43,7 @@ export class MessageAssembler {
   push(bytes: Buffer, start: number, end: number, sink: MessageSink): AssemblyFailure | undefined {
     let at = start;
     for (;;) {
-      // What nearly always comes: prefix and message whole.
+      // Fast path: the prefix and the whole message are in this payload.
       while (this.#prefixBytes === 0 && end - at >= messagePrefixBytes) {
         const from = at + messagePrefixBytes;
         const length = readUint32(bytes, at + 1);
@@ -78,7 +78,7 @@ export class MessageAssembler {
     }
   }
 
-  /** Gives back what is held of an incomplete message. */
+  /** Discards the incomplete message and releases its memory. */
   release(): void {
     if (this.#buffer !== undefined) this.#budget.release(this.#buffer.length);
     this.#buffer = undefined;
@@ -93,7 +93,9 @@ export class MessageAssembler {
     return undefined;
   }
 
-  /** Copies a part of the message into the buffer, which grows to twice its size at least. */
+  /**
+   * Appends to the buffer, doubling it as needed up to the message length. Returns false if the budget is exhausted.
+   */
   #append(bytes: Buffer, at: number, length: number): boolean {
     const needed = this.#bufferedBytes + length;
     const capacity = this.#buffer?.length ?? 0;

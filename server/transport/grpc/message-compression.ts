@@ -1,12 +1,12 @@
-// gzip for gRPC messages, both ways, off the main thread. Decompression stops at the message limit, so that a small
-// message cannot become a large one.
+// gzip compression of gRPC messages on the libuv thread pool. Decompression stops at the message size limit, which
+// defends against decompression bombs.
 import { gunzip, gzip } from "node:zlib";
 import { type GrpcStatus, statusCode } from "./grpc-status.ts";
 
-/** The encodings this server understands, as `grpc-accept-encoding` names them. */
+/** The value of the `grpc-accept-encoding` response header. */
 export const acceptedEncodings = "identity,gzip";
 
-/** Why a message with the compressed flag cannot be read at all; the texts are grpc-go's. */
+/** Returns the error status for a compressed message in an unsupported encoding. The messages match grpc-go's. */
 export function encodingFailure(encoding: string): GrpcStatus | undefined {
   if (encoding === "gzip") return undefined;
   if (encoding === "" || encoding === "identity") {
@@ -17,18 +17,18 @@ export function encodingFailure(encoding: string): GrpcStatus | undefined {
 }
 
 /**
- * Compresses and decompresses, one message of a server at a time: the threads that do it are those that sync the log,
- * and what one message grows to is all that is held while it grows. The others wait in order; there is at most one per
- * stream.
+ * Compresses or decompresses one message at a time per server, in FIFO order. This bounds the memory used for
+ * decompression, and leaves the thread pool available for WAL fsyncs. Each stream queues at most one message.
  */
 export class CompressionQueue {
   readonly #waiting: ((done: () => void) => void)[] = [];
   #isBusy = false;
 
   /**
-   * Calls back with the message, or with the status that it ends the call with.
-   * @param take The message, when its turn has come; undefined where nobody wants it any more. Until then it is its
-   *   call's, whose end frees the memory.
+   * Calls `onDone` with the decompressed message, or with the status that fails the call.
+   *
+   * @param take Returns the message when it reaches the front of the queue, or undefined if the call has ended. The
+   *   call owns the message until then, so that ending the call frees it.
    */
   decompress(
     take: () => Uint8Array | undefined,

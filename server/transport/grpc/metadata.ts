@@ -1,5 +1,5 @@
-// gRPC metadata with nice-grpc's interface and rules: text values joined with a comma, binary values under names that
-// end in `-bin` and travel in base64. One for what a request brought, and for what a response takes along.
+// Implements nice-grpc's Metadata interface. Multiple string values are joined with a comma. Binary values have keys
+// that end in `-bin` and are base64-encoded on the wire.
 import type { Metadata, MetadataValue } from "nice-grpc-common";
 import { type HeaderField, headerToken } from "../hpack/header-field.ts";
 import type { ResponseFields } from "../hpack/hpack-encoder.ts";
@@ -10,7 +10,7 @@ const isBinaryName = (name: string): boolean => name.endsWith("-bin");
 const validName = /^[0-9a-z_.-]+$/;
 const validText = /^[ -~]*$/;
 
-/** Names that the protocol itself uses in responses. */
+/** Response headers reserved by the gRPC protocol. */
 const reserved = new Set([
   "content-type",
   "te",
@@ -25,8 +25,8 @@ export class CallMetadata implements Metadata {
   #isFrozen = false;
 
   /**
-   * What a request's fields say beyond what the transport itself reads. Values that are no printable ASCII are left out.
-   * Nobody can change it: all requests that repeat their fields share it.
+   * Builds metadata from the request headers that the transport does not consume. Values that are not printable ASCII
+   * are dropped. The result is immutable, because requests with identical headers share it.
    */
   static fromRequest(fields: readonly HeaderField[]): CallMetadata {
     const metadata = new CallMetadata();
@@ -45,7 +45,7 @@ export class CallMetadata implements Metadata {
   }
 
   #assertMutable(): void {
-    if (this.#isFrozen) throw new Error("a request's metadata cannot be changed");
+    if (this.#isFrozen) throw new Error("request metadata is read-only");
   }
 
   get isEmpty(): boolean {
@@ -99,7 +99,7 @@ export class CallMetadata implements Metadata {
   }
 }
 
-/** As fields of a response. */
+/** Converts metadata to response header fields, omitting reserved keys. */
 export function toResponseFields(metadata: Metadata): ResponseFields {
   const fields: [string, string][] = [];
   for (const [name, values] of metadata) {
@@ -109,15 +109,18 @@ export function toResponseFields(metadata: Metadata): ResponseFields {
   return fields;
 }
 
-/** The specification asks senders not to pad. */
+/** The gRPC specification says that senders should omit base64 padding. */
 function toUnpaddedBase64(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64").replace(/=+$/, "");
 }
 
 function check(name: string, value: unknown): void {
-  if (!validName.test(name)) throw new Error(`metadata name ${JSON.stringify(name)} contains illegal characters`);
+  if (!validName.test(name))
+    throw new Error(`invalid metadata key ${JSON.stringify(name)}: contains illegal characters`);
   if (isBinaryName(name)) {
-    if (!(value instanceof Uint8Array)) throw new Error(`metadata ${name}: a name in -bin takes bytes`);
-  } else if (typeof value !== "string") throw new Error(`metadata ${name}: only a name in -bin takes bytes`);
-  else if (!validText.test(value)) throw new Error(`metadata ${name}: the value is not printable ASCII`);
+    if (!(value instanceof Uint8Array))
+      throw new Error(`invalid metadata value for ${name}: keys ending in -bin require a Uint8Array`);
+  } else if (typeof value !== "string")
+    throw new Error(`invalid metadata value for ${name}: expected a string, or a key ending in -bin`);
+  else if (!validText.test(value)) throw new Error(`invalid metadata value for ${name}: expected printable ASCII`);
 }

@@ -1,10 +1,10 @@
-// nice-grpc's middleware around a method: generators that see request, responses and context, and may change each. For
-// services written for them; whoever only watches or refuses calls uses a CallObserver, which costs next to nothing.
+// Wraps a method in nice-grpc server middleware. To only observe or reject calls, use a CallObserver, which is much
+// cheaper.
 import type { CallContext, ServerMiddleware } from "nice-grpc-common";
 import type { TransportCallContext } from "../call-context.ts";
 import type { GrpcMethod } from "./grpc-method.ts";
 
-/** `method` with `middleware` around its handler. What is attached first, runs first. */
+/** Returns `method` with its handler wrapped in `middleware`. The first middleware is the outermost. */
 export function withMiddleware(method: GrpcMethod, middleware: readonly ServerMiddleware[]): GrpcMethod {
   return middleware.reduceRight(wrap, method);
 }
@@ -38,18 +38,18 @@ function wrap(method: GrpcMethod, middleware: ServerMiddleware): GrpcMethod {
   };
 }
 
-/** What a generator for a single response returns; yielding is an error of the middleware. */
+/** Runs the generator of a unary method and returns its result. Yielding is an error. */
 async function onlyResponse(generator: AsyncGenerator<Any, Any, undefined>, path: string): Promise<Any> {
   let result = await generator.next();
   while (result.done !== true) {
-    result = await generator.throw(new Error(`${path}: a middleware yielded where only one response may be returned`));
+    result = await generator.throw(new Error(`middleware yielded a message for unary method ${path}`));
   }
   return result.value;
 }
 
 /**
- * The call's context as an object whose members are its own, since middleware hands contexts on as `{ ...context }`.
- * They are still looked up in the call only when they are touched.
+ * Returns a view of the context with own properties, because middleware passes contexts on as `{ ...context }`. The
+ * properties are still computed lazily.
  */
 function spreadable(call: TransportCallContext): CallContext {
   if (Object.hasOwn(call, "metadata")) return call;

@@ -1,4 +1,4 @@
-// Requests that cannot be served, as statuses. The texts are grpc-go's, which etcd's clients and their users know.
+// Statuses for requests that the transport rejects. The messages match grpc-go's where it has an equivalent.
 import { ServerError } from "nice-grpc-common";
 import { type GrpcStatus, statusCode } from "./grpc-status.ts";
 import type { AssemblyFailure } from "./message-assembler.ts";
@@ -17,7 +17,7 @@ export const truncatedRequest: GrpcStatus = { code: statusCode.internal, details
 
 export const noReceiveMemory: GrpcStatus = {
   code: statusCode.resourceExhausted,
-  details: "too many request bytes wait to be served",
+  details: "too many request bytes waiting to be processed",
 };
 
 export function assemblyFailureStatus(fault: AssemblyFailure, maxMessageBytes: number): GrpcStatus {

@@ -1,27 +1,27 @@
-// The requests of a client-streaming or bidi call, as the async iterable that its handler reads, or pushed to a handler
-// that knows how to take them. Messages that the handler has not asked for, or has no room for, wait here undecoded,
-// within the stream's window and the receive budget: it sets the client's pace.
+// The request stream of a client-streaming or bidirectional call. The handler either iterates it or attaches a sink.
+// Unread messages are buffered undecoded, bounded by the stream's flow-control window and the receive budget, which
+// applies backpressure to the client.
 
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { GrpcStatus } from "./grpc-status.ts";
 import { type CompressionQueue, encodingFailure } from "./message-compression.ts";
 import { type MessageSink, type PushSource, pushTo } from "./push-source.ts";
 
-/** What the queue needs of its call. */
+/** The queue's view of its call. */
 export interface RequestQueueHost {
   readonly receiveBudget: MemoryBudget;
   readonly maxMessageBytes: number;
   readonly compression: CompressionQueue;
-  /** `grpc-encoding` of the request. */
+  /** The request's `grpc-encoding` header. */
   readonly encoding: string;
   decode(bytes: Buffer, start: number, end: number): unknown;
-  /** The handler has taken a message that was this long when it came in: the client may send as much again. */
+  /** Called when the handler consumes a message. `messageBytes` is its size as received, for flow control. */
   onTaken(messageBytes: number): void;
-  /** Requests cannot be read any further; ends the call, which then fails the queue. */
+  /** Called when a message cannot be decompressed or decoded. Must end the call, which closes the queue. */
   onFailure(fault: GrpcStatus | { readonly undecodable: unknown }): void;
 }
 
-/** Somebody who takes the next message. */
+/** A pending `next()` call. */
 interface Waiter {
   readonly resolve: (result: IteratorResult<unknown, undefined>) => void;
   readonly reject: (error: unknown) => void;
@@ -32,7 +32,7 @@ interface Entry {
   readonly isCompressed: boolean;
 }
 
-/** What a waiting message costs beside its bytes, so that a flood of empty ones counts too. */
+/** Fixed cost charged per buffered message, so that a flood of empty messages is also bounded. */
 const entryOverheadBytes = 128;
 
 export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<unknown> {
@@ -40,10 +40,10 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
   #entries: Entry[] = [];
   #heldBytes = 0;
   #waiters: Waiter[] = [];
-  /** Takes messages as they come, as long as it has room. */
+  /** Set if the handler consumes messages in push mode. */
   #sink: MessageSink<unknown> | undefined = undefined;
   #isSinkReady = false;
-  /** The message that is, or will be, decompressed for whoever waits. It counts as long as that takes. */
+  /** The message being decompressed. It stays charged to the budget until decompression finishes. */
   #compressed: Buffer | undefined = undefined;
   #isEnded = false;
   #failure: unknown = undefined;
@@ -52,12 +52,12 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     this.#host = host;
   }
 
-  /** Nothing waits for the handler. */
+  /** Whether no messages are buffered. */
   get isEmpty(): boolean {
     return this.#entries.length === 0 && this.#compressed === undefined;
   }
 
-  /** Adds a message. False where there is no memory for it. */
+  /** Adds a message. Returns false if the receive budget is exhausted. */
   push(isCompressed: boolean, bytes: Buffer, start: number, end: number): boolean {
     if (this.#isEnded) return true;
     if (this.#isWanted && !isCompressed && this.#entries.length === 0 && this.#compressed === undefined) {
@@ -67,19 +67,19 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     const cost = end - start + entryOverheadBytes;
     if (!this.#host.receiveBudget.tryReserve(cost)) return false;
     this.#heldBytes += cost;
-    // A copy: waiting must not keep the whole read alive that the message came in.
+    // Copy the message, so that it does not retain the whole socket read while buffered.
     this.#entries.push({ bytes: Buffer.from(bytes.subarray(start, end)), isCompressed });
     this.#serve();
     return true;
   }
 
-  /** The client sends no more. */
+  /** Marks the end of the request stream. */
   end(): void {
     this.#isEnded = true;
     this.#serve();
   }
 
-  /** The call is over: readers get `error`, or the end of the stream where there is none. */
+  /** Discards buffered messages. Readers receive `error`, or the end of the stream if it is undefined. */
   close(error: unknown): void {
     this.#isEnded = true;
     this.#failure = error;
@@ -119,13 +119,13 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     });
   }
 
-  /** The handler reads no further; what comes still is dropped, and not acknowledged. */
+  /** Called when the handler stops iterating. Later messages are dropped. */
   return(): Promise<IteratorResult<unknown, undefined>> {
     this.close(undefined);
     return Promise.resolve({ done: true, value: undefined });
   }
 
-  /** Whether somebody takes a message now. */
+  /** Whether a reader is ready for the next message. */
   get #isWanted(): boolean {
     return this.#sink === undefined ? this.#waiters.length > 0 : this.#isSinkReady;
   }
@@ -152,8 +152,8 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
   }
 
   /**
-   * Gives a message to whoever {@link RequestQueue.#isWanted} saw. `receivedBytes` is what it took when it came in,
-   * before decompression.
+   * Decodes a message and delivers it to the sink or the first waiter. `receivedBytes` is its size before
+   * decompression.
    */
   #deliver(bytes: Buffer, start: number, end: number, receivedBytes: number): void {
     let message: unknown;
@@ -166,7 +166,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     this.#host.onTaken(receivedBytes);
     if (this.#sink === undefined) this.#waiters.shift()!.resolve({ done: false, value: message });
     else {
-      // Before the sink is told, which may say that there is room again while it is at it.
+      // Clear the flag first, because the sink may call `onReady` from within `write`.
       this.#isSinkReady = false;
       if (this.#sink.write(message)) this.#isSinkReady = true;
     }
@@ -181,7 +181,7 @@ export class RequestQueue implements AsyncIterableIterator<unknown>, PushSource<
     this.#compressed = bytes;
     const take = (): Buffer | undefined => this.#compressed;
     this.#host.compression.decompress(take, this.#host.maxMessageBytes, (result) => {
-      // The call has ended meanwhile, which answered everybody who waited.
+      // The call ended during decompression, and `close` has already notified the readers.
       if (this.#compressed === undefined) return;
       this.#compressed = undefined;
       this.#release(bytes);

@@ -1,10 +1,9 @@
-// Carries a handler's stream of responses to the client: takes the next message only when the one before has left for
-// the socket, so that a handler is as fast as its client. Two kinds of sources: any async iterable, which is asked for
-// each message, and a push source, which is told when it may write.
+// Sends a handler's response stream to the client with backpressure: the next message is requested only after the
+// previous one has been written to the output buffer. Supports async iterables and push sources.
 import type { H2Stream } from "../http2/h2-stream.ts";
 import { type MessageSink, type PushSource, pushTo } from "./push-source.ts";
 
-/** The call as the pump sees it. */
+/** The pump's view of its call. */
 export interface PumpTarget {
   readonly stream: H2Stream;
   readonly isFinished: boolean;
@@ -20,17 +19,17 @@ export class ResponsePump implements MessageSink<unknown> {
   onReady: (() => void) | undefined = undefined;
   readonly #call: PumpTarget;
   #isPush = false;
-  /** Waits for the client to take what was sent. */
+  /** Resumes the iteration once the stream has drained. */
   #wake: (() => void) | undefined = undefined;
 
   constructor(call: PumpTarget) {
     this.#call = call;
   }
 
-  /** `source` is what the handler returned. */
+  /** Starts sending `source`, the handler's return value. */
   start(source: unknown): void {
     if (typeof source !== "object" || source === null || !(Symbol.asyncIterator in source)) {
-      this.#call.fail(new TypeError("a streaming handler returned nothing to iterate over"));
+      this.#call.fail(new TypeError("streaming handler must return an async iterable"));
       return;
     }
     const pushes = (source as Partial<PushSource<unknown>>)[pushTo];
@@ -43,13 +42,13 @@ export class ResponsePump implements MessageSink<unknown> {
     }
   }
 
-  /** The client has taken all that waited. */
+  /** Called when the stream's buffered data has been sent. */
   onDrain(): void {
     if (this.#isPush) this.#callOnReady();
     else this.#resume();
   }
 
-  /** The call is over before its responses are. A push source hears it through the signal and has nothing more to do. */
+  /** Called when the call is aborted. A push source is notified through the signal and needs no further cleanup. */
   onCallFinished(): void {
     if (this.#isPush) this.#call.handlerDone();
     else this.#resume();
@@ -82,14 +81,14 @@ export class ResponsePump implements MessageSink<unknown> {
         : !call.isFinished && call.sendMessage(result.value);
       if (isSent && call.stream.waitingBytes > 0) await this.#drained();
       if (call.isFinished) {
-        // Nobody listens any more: let the handler clean up.
+        // The call has ended. Let the handler run its `finally` blocks.
         await iterator.return?.();
         return;
       }
     }
   }
 
-  /** Called from within the sending of other streams: what the source throws must end its own call only. */
+  /** This runs inside the connection's send loop, so an exception from the source must fail only its own call. */
   #callOnReady(): void {
     try {
       this.onReady?.();

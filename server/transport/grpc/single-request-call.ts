@@ -1,5 +1,5 @@
-// Calls that take exactly one request message: unary and server-streaming. The handler starts when the client has said
-// that nothing follows the message; in the common case message and end come in one DATA frame and are not copied.
+// Unary and server-streaming calls, which take exactly one request message. The handler starts when the client
+// half-closes the stream. Usually the message and END_STREAM arrive in one DATA frame, and nothing is copied.
 import { readUint32 } from "../../lib/wire-get.ts";
 import { GrpcCall } from "./grpc-call.ts";
 import { type GrpcStatus, statusCode } from "./grpc-status.ts";
@@ -16,7 +16,7 @@ import {
 
 export class SingleRequestCall extends GrpcCall implements MessageSink {
   #assembler: MessageAssembler | undefined = undefined;
-  /** The message, while the client has not said that it was the only one. Taken from the receive budget. */
+  /** The request message, buffered until the client half-closes the stream. Charged to the receive budget. */
   #held: Buffer | undefined = undefined;
   #isHeldCompressed = false;
   #hasRun = false;
@@ -24,7 +24,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
 
   onData(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     const length = end - start;
-    // What piles up is one message, within its limit and the budget: no reason to hold the client back.
+    // Replenish the window immediately: at most one message is buffered, bounded by the size limit and the budget.
     if (!isLast) this.stream.consumed(length);
     if (this.isFinished) return;
     const isWhole =
@@ -54,7 +54,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
       this.reject(noReceiveMemory);
       return false;
     }
-    // A message that is part of a larger read is copied, so that it does not keep the read alive.
+    // Copy a message that is part of a larger buffer, so that it does not retain that buffer.
     this.#held = end - start === bytes.buffer.byteLength ? bytes : Buffer.from(bytes.subarray(start, end));
     this.#isHeldCompressed = isCompressed;
     return true;
@@ -79,7 +79,7 @@ export class SingleRequestCall extends GrpcCall implements MessageSink {
     if (nowMs - this.#waitingSinceMs < requestTimeoutMs) return;
     const status: GrpcStatus = {
       code: statusCode.deadlineExceeded,
-      details: `the request was not complete within ${requestTimeoutMs} ms`,
+      details: `timed out after ${requestTimeoutMs} ms waiting for the request message`,
     };
     this.reject(status);
   }

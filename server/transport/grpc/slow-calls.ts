@@ -1,9 +1,9 @@
-// Reports unary calls that took long, under the name that etcd gives such lines. Costs a comparison for each call.
+// Logs slow unary calls in the format of etcd's "request stats" warning.
 import type { Logger } from "../../lib/logger.ts";
 import type { CallObserver } from "./call-observer.ts";
 import { statusNames } from "./grpc-status.ts";
 
-/** An observer that does what `observer` does and tells `logger` of unary calls of `limitMs` and more. */
+/** Wraps `observer` to also log unary calls that take at least `limitMs`. */
 export function reportSlowCalls(observer: CallObserver, limitMs: number, logger: Logger): CallObserver {
   const limitSeconds = limitMs / 1000;
   return {

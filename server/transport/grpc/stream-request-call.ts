@@ -1,5 +1,5 @@
-// Calls that take a stream of request messages: client-streaming and bidi. The handler starts with the request's
-// headers and reads messages at its own pace; the client is given room only as messages are taken.
+// Client-streaming and bidirectional calls. The handler starts as soon as the request headers arrive. The flow-control
+// window is replenished only as the handler consumes messages.
 
 import type { RequestHead } from "../hpack/request-head.ts";
 import type { H2Stream } from "../http2/h2-stream.ts";
@@ -13,7 +13,7 @@ import { RequestQueue } from "./request-queue.ts";
 export class StreamRequestCall extends GrpcCall implements MessageSink {
   readonly #assembler: MessageAssembler;
   readonly #queue: RequestQueue;
-  /** Received and not given back to the client's window. */
+  /** Bytes received but not yet returned to the flow-control window. */
   #heldBytes = 0;
 
   constructor(environment: CallEnvironment, stream: H2Stream, method: GrpcMethod, head: RequestHead) {
@@ -34,9 +34,9 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
     });
   }
 
-  /** Runs the handler, which finds its requests in the queue. */
+  /** Runs the handler with the request queue as its argument. */
   start(): void {
-    // Its messages count while they wait, each by itself.
+    // The queue charges each buffered message to the budget itself.
     this.runHandler(this.#queue, 0);
   }
 
@@ -62,7 +62,7 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
   }
 
   onSweep(): void {
-    // A stream of requests may be silent for as long as the client likes.
+    // Request streams have no idle timeout.
   }
 
   protected releaseRequest(kind: CallAbortKind | undefined): void {
@@ -78,8 +78,8 @@ export class StreamRequestCall extends GrpcCall implements MessageSink {
   }
 
   /**
-   * Lets the client send again once nothing waits for the handler: whatever is held then is part of one message, which
-   * may be larger than the window and has to get in.
+   * Returns all received bytes to the window once the queue is empty. They then belong to a single incomplete message,
+   * which may be larger than the window and would otherwise never complete.
    */
   #replenishWindow(): void {
     if (!this.#queue.isEmpty) return;

@@ -1,5 +1,5 @@
-// From HEADERS and CONTINUATION frames to header lists: puts the chunks of a block together within limits, decodes each
-// block exactly once, and remembers the latest request head, since most calls of a client repeat it byte for byte.
+// Assembles header blocks from HEADERS and CONTINUATION frames and decodes them. The last request head is cached,
+// because most calls on a connection have byte-identical header blocks.
 
 import { errorCode } from "../http2-constants.ts";
 import { ConnectionError } from "../http2-error.ts";
@@ -7,17 +7,17 @@ import type { TransportLimits } from "../limits.ts";
 import { HpackDecoder } from "./hpack-decoder.ts";
 import { RequestHead, trailerProblem } from "./request-head.ts";
 
-/** What a request's header block came to: a head, "too-large" (answer 431), or why it is malformed. */
+/** A decoded request head, "too-large" (respond with 431), or the reason why the request is malformed. */
 export type HeaderBlockResult = RequestHead | "too-large" | { readonly problem: string };
 
-/** Heads with longer blocks are rare and not worth remembering. */
+/** Larger header blocks are rare and are not cached. */
 const maxCachedBlockBytes = 512;
 
 export class HeaderBlockReader {
   readonly #decoder: HpackDecoder;
   readonly #maxBlockBytes: number;
   readonly #maxContinuationFrames: number;
-  /** The block that CONTINUATION frames are still to complete. */
+  /** The incomplete header block, while CONTINUATION frames are expected. */
   #open: { readonly streamId: number; readonly chunks: Buffer[]; sizeBytes: number; frames: number } | undefined;
   #cachedBlock: Buffer | undefined;
   #cachedHead: RequestHead | undefined;
@@ -28,18 +28,18 @@ export class HeaderBlockReader {
     this.#maxContinuationFrames = limits.maxContinuationFrames;
   }
 
-  /** The stream whose header block is incomplete, 0 where there is none: only its CONTINUATION may come next. */
+  /** The ID of the stream with an incomplete header block, or 0. If set, only its CONTINUATION frames may follow. */
   get openStreamId(): number {
     return this.#open?.streamId ?? 0;
   }
 
-  /** Starts a block whose HEADERS frame did not end it. */
+  /** Starts a header block from a HEADERS frame without END_HEADERS. */
   begin(streamId: number, bytes: Buffer, start: number, end: number): void {
     this.#open = { streamId, chunks: [], sizeBytes: 0, frames: -1 };
     this.continue(bytes, start, end);
   }
 
-  /** Adds a chunk. Throws {@link ConnectionError} ENHANCE_YOUR_CALM at the limits. */
+  /** Appends a fragment. Throws {@link ConnectionError} ENHANCE_YOUR_CALM if the block exceeds a limit. */
   continue(bytes: Buffer, start: number, end: number): void {
     const open = this.#open!;
     open.frames += 1;
@@ -47,18 +47,18 @@ export class HeaderBlockReader {
     if (open.sizeBytes > this.#maxBlockBytes || open.frames > this.#maxContinuationFrames) {
       throw new ConnectionError(errorCode.enhanceYourCalm, "header block too large");
     }
-    // A copy: the reads that the chunks lie in need not be kept alive.
+    // Copy the fragment, so that it does not retain the whole socket read.
     open.chunks.push(Buffer.from(bytes.subarray(start, end)));
   }
 
-  /** Ends the block that CONTINUATION completed and returns all of it. */
+  /** Returns the assembled header block and resets the reader. */
   complete(): Buffer {
     const block = Buffer.concat(this.#open!.chunks);
     this.#open = undefined;
     return block;
   }
 
-  /** Decodes a request's block. Throws {@link ConnectionError} COMPRESSION_ERROR. */
+  /** Decodes a request's header block. Throws {@link ConnectionError} COMPRESSION_ERROR if it is not valid HPACK. */
   readRequest(block: Buffer, start: number, end: number): HeaderBlockResult {
     const length = end - start;
     const cached = this.#cachedBlock;
@@ -66,7 +66,7 @@ export class HeaderBlockReader {
       return this.#cachedHead!;
     }
     const { fields, isTooLarge, changedTable } = this.#decoder.decode(block, start, end);
-    // Whatever was remembered may name entries that are elsewhere in the table now.
+    // The cached block may reference dynamic table indexes that have now shifted.
     if (changedTable) this.#cachedBlock = undefined;
     if (isTooLarge) return "too-large";
     const head = RequestHead.from(fields);
@@ -78,7 +78,7 @@ export class HeaderBlockReader {
     return head;
   }
 
-  /** Decodes a block that is not a request's: trailers, or one for a stream that is refused. Returns a problem, if any. */
+  /** Decodes trailers, or a header block on a closed stream. Returns the reason if the block is malformed. */
   readTrailers(block: Buffer, start: number, end: number): string | undefined {
     const { fields, isTooLarge, changedTable } = this.#decoder.decode(block, start, end);
     if (changedTable) this.#cachedBlock = undefined;

@@ -1,16 +1,16 @@
-// A header field as HPACK carries it, with what never changes about it worked out once: fields live in the tables of a
-// connection and are met again with every request, so a request whose fields are all known costs no string work.
+// An HPACK header field. Its token and validity are computed once, so fields served from the static or dynamic table
+// need no string processing per request.
 
-/** Names that this server treats by more than their text. Zero is every other name. */
+/** Identifies the header names that the server treats specially. All other names are 0. */
 export const headerToken = {
   other: 0,
   method: 1,
   path: 2,
   scheme: 3,
   authority: 4,
-  /** `:status`, `:protocol` and whatever else starts with a colon: never valid in a request to us. */
+  /** `:status`, `:protocol` or any other pseudo-header that is not valid in a request. */
   foreignPseudo: 5,
-  /** Fields that belong to HTTP/1.1 connections (RFC 9113 section 8.2.2): a request with one is malformed. */
+  /** Connection-specific fields, which make an HTTP/2 request malformed (RFC 9113 section 8.2.2). */
   connectionSpecific: 6,
   te: 7,
   contentType: 8,
@@ -44,22 +44,23 @@ const tokens = new Map<string, HeaderToken>([
   ["host", headerToken.host],
 ]);
 
-// RFC 9113 section 8.2.1: a name is a token without upper case; a value has no NUL, CR or LF and no blank at its ends.
+// RFC 9113 section 8.2.1: a name is a lowercase token. A value must not contain NUL, CR or LF, or start or end with
+// whitespace.
 const validName = /^:?[!#$%&'*+\-.^_`|~0-9a-z]+$/;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: those three are exactly what is forbidden
 const validValue = /^(?![ \t])[^\x00\r\n]*(?<![ \t])$/;
 
-/** Octets that HPACK counts for a field beside its name and value (RFC 7541 section 4.1). */
+/** Per-entry overhead that HPACK adds to the lengths of the name and value (RFC 7541 section 4.1). */
 export const headerFieldOverheadBytes = 32;
 
 export class HeaderField {
   readonly name: string;
-  /** One UTF-16 unit per octet received. */
+  /** Decoded as Latin-1: one character per octet. */
   readonly value: string;
   readonly token: HeaderToken;
-  /** Name, value and {@link headerFieldOverheadBytes}. */
+  /** The entry size: the lengths of the name and value plus {@link headerFieldOverheadBytes}. */
   readonly sizeBytes: number;
-  /** False where the field makes a request malformed whatever else is in it. */
+  /** False if this field alone makes a request malformed. */
   readonly isValid: boolean;
 
   constructor(name: string, value: string) {

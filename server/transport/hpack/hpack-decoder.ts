@@ -1,5 +1,5 @@
-// HPACK decoding (RFC 7541): one header block in, the list of its fields out. It knows the format and its limits, not
-// what the fields mean. A fault in a block leaves the two ends with different tables, so every fault ends the connection.
+// HPACK decoder (RFC 7541). Every decoding error is a connection error, because it leaves the two dynamic tables out of
+// sync.
 
 import { errorCode, headerTableBytesDefault } from "../http2-constants.ts";
 import { ConnectionError } from "../http2-error.ts";
@@ -8,42 +8,42 @@ import { HpackDynamicTable } from "./hpack-dynamic-table.ts";
 import { huffmanDecode, maxHuffmanDecodedBytes } from "./hpack-huffman.ts";
 import { dynamicIndexFirst, staticFields } from "./hpack-static-table.ts";
 
-/** What a header block says. */
+/** The result of decoding a header block. */
 export interface DecodedHeaders {
-  /** In the order received. Cut short once `isTooLarge`. */
+  /** The fields in the order received. Truncated if `isTooLarge`. */
   readonly fields: readonly HeaderField[];
-  /** The list is larger than allowed; decoding went on so that the tables stay in step, but nothing more was kept. */
+  /** The header list exceeds the size limit. The rest was decoded to keep the dynamic table in sync, but discarded. */
   readonly isTooLarge: boolean;
-  /** The block changed the dynamic table: the same bytes will not mean the same again. */
+  /** The block modified the dynamic table, so the same bytes would decode differently next time. */
   readonly changedTable: boolean;
 }
 
-/** Header blocks rarely hold a longer string; longer ones get a buffer of their own. */
+/** Shared buffer for Huffman decoding. Longer strings are rare and allocate their own. */
 const scratch = Buffer.allocUnsafeSlow(4096);
 
-/** Octets after the prefix. Six hold 42 bits, more than any honest length or index; a longer integer is an attack. */
+/** Maximum continuation octets of an integer. Six octets hold 42 bits, more than any valid length or index. */
 const maxIntegerBytes = 6;
 
 export class HpackDecoder {
   readonly #maxListBytes: number;
   readonly #table: HpackDynamicTable;
-  // The block being read.
+  // The header block being decoded.
   #block: Buffer = scratch;
   #position = 0;
   #end = 0;
 
-  /** `maxListBytes` is SETTINGS_MAX_HEADER_LIST_SIZE, counted as RFC 9113 section 6.5.2 counts. */
+  /** @param maxListBytes SETTINGS_MAX_HEADER_LIST_SIZE, as defined in RFC 9113 section 6.5.2. */
   constructor(maxListBytes: number, maxTableBytes: number = headerTableBytesDefault) {
     this.#maxListBytes = maxListBytes;
     this.#table = new HpackDynamicTable(maxTableBytes);
   }
 
-  /** Octets that the dynamic table holds now. */
+  /** Current size of the dynamic table. */
   get tableBytes(): number {
     return this.#table.sizeBytes;
   }
 
-  /** Decodes `block[start..end)`. Throws {@link ConnectionError} COMPRESSION_ERROR. */
+  /** Decodes `block[start..end)`. Throws {@link ConnectionError} COMPRESSION_ERROR if it is malformed. */
   decode(block: Buffer, start: number, end: number): DecodedHeaders {
     this.#block = block;
     this.#position = start;
@@ -68,38 +68,39 @@ export class HpackDecoder {
     return { fields, isTooLarge: listBytes > this.#maxListBytes, changedTable };
   }
 
-  /** At most two size updates may open a block: the smallest size in between, then the final one (section 4.2). */
+  /** Reads the dynamic table size updates at the start of a block. At most two are allowed (section 4.2). */
   #readSizeUpdates(): boolean {
     let count = 0;
     while (this.#position < this.#end && (this.#block[this.#position]! & 0xe0) === 0x20) {
       count += 1;
       if (count > 2) throw hpackError("more than two table size updates in one block");
-      if (!this.#table.resize(this.#readInteger(5))) throw hpackError("table size update above the announced limit");
+      if (!this.#table.resize(this.#readInteger(5)))
+        throw hpackError("table size update exceeds SETTINGS_HEADER_TABLE_SIZE");
     }
     return count > 0;
   }
 
   #fieldAt(index: number): HeaderField {
     const field = index < dynamicIndexFirst ? staticFields[index - 1] : this.#table.at(index - dynamicIndexFirst);
-    if (field === undefined) throw hpackError("index of no table entry");
+    if (field === undefined) throw hpackError("invalid table index");
     return field;
   }
 
-  /** A literal field whose name is an index in the low `prefixBits` bits, or a string where that is zero. */
+  /** Reads a literal field. The low `prefixBits` bits hold the name's index, or 0 if a literal name follows. */
   #readLiteral(prefixBits: number): HeaderField {
     const nameIndex = this.#readInteger(prefixBits);
     const name = nameIndex === 0 ? this.#readString() : this.#fieldAt(nameIndex).name;
     return new HeaderField(name, this.#readString());
   }
 
-  /** Section 5.1. */
+  /** Reads a prefixed integer (section 5.1). */
   #readInteger(prefixBits: number): number {
     const mask = (1 << prefixBits) - 1;
     let value = this.#block[this.#position++]! & mask;
     if (value < mask) return value;
     let factor = 1;
     for (let i = 0; i < maxIntegerBytes; i++) {
-      if (this.#position >= this.#end) throw hpackError("header block ends within an integer");
+      if (this.#position >= this.#end) throw hpackError("truncated integer");
       const byte = this.#block[this.#position++]!;
       value += (byte & 0x7f) * factor;
       if ((byte & 0x80) === 0) return value;
@@ -108,20 +109,20 @@ export class HpackDecoder {
     throw hpackError("integer too long");
   }
 
-  /** Section 5.2. */
+  /** Reads a string literal (section 5.2). */
   #readString(): string {
-    if (this.#position >= this.#end) throw hpackError("header block ends before a string");
+    if (this.#position >= this.#end) throw hpackError("missing string literal");
     const isHuffman = (this.#block[this.#position]! & 0x80) !== 0;
     const length = this.#readInteger(7);
     const start = this.#position;
     const end = start + length;
-    if (end > this.#end) throw hpackError("string longer than its header block");
+    if (end > this.#end) throw hpackError("truncated string literal");
     this.#position = end;
     if (!isHuffman) return this.#block.toString("latin1", start, end);
     const capacity = maxHuffmanDecodedBytes(length);
     const target = capacity <= scratch.length ? scratch : Buffer.allocUnsafe(capacity);
     const decoded = huffmanDecode(this.#block, start, end, target);
-    if (decoded < 0) throw hpackError("wrong Huffman code or padding");
+    if (decoded < 0) throw hpackError("invalid Huffman code or padding");
     return target.toString("latin1", 0, decoded);
   }
 }

@@ -1,6 +1,6 @@
-// Header blocks of responses (HPACK, RFC 7541). Every gRPC response repeats the same two fields, so these two go into
-// the client's dynamic table once per connection and are one octet each from then on; everything else is sent as plain
-// literals. Blocks must be written in the order in which the client will read them, and are: straight into the output.
+// HPACK encoder (RFC 7541) for responses. Only `content-type: application/grpc` and `grpc-status: 0` are added to the
+// dynamic table, after which each takes one octet. Other fields are sent as literals without Huffman coding. Blocks are
+// written directly to the output buffer, so the client decodes them in encoding order, as HPACK requires.
 
 import { putFrameHeader } from "../frame-writer.ts";
 import {
@@ -14,14 +14,14 @@ import type { OutputBuffer } from "../output-buffer.ts";
 import { headerFieldOverheadBytes } from "./header-field.ts";
 import { dynamicIndexFirst, staticNameIndex } from "./hpack-static-table.ts";
 
-/** Fields of a response beside `:status`: lower-case names, values of one octet per UTF-16 unit. */
+/** Response header fields other than `:status`. Names must be lowercase, and values Latin-1. */
 export type ResponseFields = readonly (readonly [name: string, value: string])[];
 
 const grpcContentType = ["content-type", "application/grpc"] as const;
 const grpcStatusOk = ["grpc-status", "0"] as const;
 const sizeOf = ([name, value]: readonly [string, string]): number =>
   name.length + value.length + headerFieldOverheadBytes;
-/** A client's table must have this much room for the two fields to stay in it. */
+/** The dynamic table size needed to hold both indexed fields. */
 const tableBytesWanted = sizeOf(grpcContentType) + sizeOf(grpcStatusOk);
 
 const statusIndex = new Map([
@@ -34,17 +34,17 @@ const statusIndex = new Map([
   [500, 14],
 ]);
 
-/** Room for a block made of the two fields, `:status` and pending size updates. */
+/** Upper bound for a block of `:status`, the two indexed fields and pending table size updates. */
 const maxSmallBlockBytes = 64;
 
 export class HpackEncoder {
   readonly #output: OutputBuffer;
   #isTableUsable = true;
-  /** How many fields were inserted, and after how many insertions each of ours was; undefined where it was not yet. */
+  /** Number of insertions so far. The next two fields hold its value when each indexed field was inserted. */
   #insertions = 0;
   #contentTypeAt: number | undefined;
   #statusOkAt: number | undefined;
-  /** The limit that the client's table is under now, and the updates that the next block has to begin with. */
+  /** The current maximum table size. `#sizeUpdates` lists the updates that must start the next block. */
   #tableBytes = headerTableBytesDefault;
   #sizeUpdates: number[] = [];
   #at = 0;
@@ -54,20 +54,20 @@ export class HpackEncoder {
   }
 
   /**
-   * Follows the client's SETTINGS_HEADER_TABLE_SIZE. A larger table than the default is not made use of; a smaller one
-   * must be acknowledged in the next block (RFC 7541 section 4.2), and ends our use of it if our fields would not fit.
+   * Applies the client's SETTINGS_HEADER_TABLE_SIZE, capped at the default. A change must be signalled in the next
+   * block (RFC 7541 section 4.2). Indexing is disabled if the two fields no longer fit.
    */
   onTableSize(sizeBytes: number): void {
     const chosen = Math.min(sizeBytes, headerTableBytesDefault);
     if (chosen === this.#tableBytes) return;
-    // Only the smallest and the final size matter to the other end.
+    // Only the smallest and the final size need to be signalled.
     if (this.#sizeUpdates.length > 0 && Math.min(...this.#sizeUpdates) >= chosen) this.#sizeUpdates = [];
     this.#sizeUpdates = [...this.#sizeUpdates.slice(0, 1), chosen];
     this.#tableBytes = chosen;
     if (chosen < tableBytesWanted) this.#isTableUsable = false;
   }
 
-  /** HEADERS that open a gRPC response. */
+  /** Writes the HEADERS frame that starts a gRPC response. */
   writeGrpcHeaders(streamId: number): void {
     const start = this.#begin(maxSmallBlockBytes);
     this.#put(0x88);
@@ -75,17 +75,17 @@ export class HpackEncoder {
     this.#finish(start, streamId, false);
   }
 
-  /** HEADERS that end a gRPC response with status OK and nothing else. */
+  /** Writes trailers that contain only `grpc-status: 0`. */
   writeGrpcOk(streamId: number): void {
     const start = this.#begin(maxSmallBlockBytes);
     this.#statusOkAt = this.#putIndexed(grpcStatusOk, this.#statusOkAt);
     this.#finish(start, streamId, true);
   }
 
-  /** HEADERS with any fields; `status` undefined for trailers. Adds CONTINUATION frames where one frame is too small. */
+  /** Writes a HEADERS frame, followed by CONTINUATION frames if needed. `status` is undefined for trailers. */
   write(streamId: number, status: number | undefined, fields: ResponseFields, endsStream: boolean): void {
     let sizeBytes = maxSmallBlockBytes;
-    // A literal costs its two strings and at most 1 + 6 + 6 octets of lengths.
+    // A literal takes its name and value plus at most 1 + 6 + 6 octets of type and lengths.
     for (const [name, value] of fields) sizeBytes += name.length + value.length + 13;
     const start = this.#begin(sizeBytes);
     if (status !== undefined) this.#putStatus(status);
@@ -115,7 +115,7 @@ export class HpackEncoder {
     this.#output.endAt(this.#at);
   }
 
-  /** Cuts a block that is too long for one frame. */
+  /** Splits a block that exceeds the frame size into HEADERS and CONTINUATION frames. */
   #finishLong(start: number, streamId: number, endsStream: boolean): void {
     const block = Buffer.from(this.#output.bytes.subarray(start + frameHeaderBytes, this.#at));
     this.#output.endAt(start);
@@ -140,7 +140,7 @@ export class HpackEncoder {
     else this.#putLiteral([":status", String(status)], 0x00, 4);
   }
 
-  /** One of the two fields: as an index once it is in the client's table, else as a literal that puts it there. */
+  /** Writes an indexed field, or a literal with incremental indexing on first use. Returns its insertion number. */
   #putIndexed(field: readonly [string, string], insertedAt: number | undefined): number | undefined {
     if (!this.#isTableUsable) {
       this.#putLiteral(field, 0x00, 4);

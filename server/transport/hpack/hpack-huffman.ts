@@ -1,5 +1,5 @@
-// The Huffman code of HPACK (RFC 7541 section 5.2 and appendix B), decoding only: this server sends its few header
-// fields plain. The code is canonical, so the lengths below define it; a table that eats four bits a step decodes it.
+// HPACK Huffman decoding (RFC 7541 section 5.2 and appendix B). The server never encodes with it. The code is
+// canonical, so the lengths below define it. Decoding uses a state table that consumes four bits per step.
 
 // biome-ignore format: 256 numbers in rows of 32
 const codeLengths: readonly number[] = [
@@ -16,7 +16,7 @@ const codeLengths: readonly number[] = [
 const endOfString = 256;
 const endOfStringLength = 30;
 
-/** The code of every symbol, the end-of-string symbol last, assigned in order of length, then of symbol. */
+/** Returns the canonical code of every symbol, indexed by symbol. EOS is last. */
 export function huffmanCodes(): { readonly code: number; readonly length: number }[] {
   const lengths = [...codeLengths, endOfStringLength];
   const order = lengths.map((_, symbol) => symbol).sort((a, b) => lengths[a]! - lengths[b]! || a - b);
@@ -33,17 +33,17 @@ export function huffmanCodes(): { readonly code: number; readonly length: number
   return codes;
 }
 
-// A step of the decoder: where to go next (low byte), the symbol that was completed (next byte) and two flags.
+// Each table entry holds the next state (low byte), the decoded symbol (second byte) and these two flags.
 const emits = 0x1_0000;
 const fails = 0x2_0000;
 
-/** steps[state * 16 + nibble]; a state is an inner node of the code tree, the root is 0. */
+/** Indexed by `state * 16 + nibble`. A state is an internal node of the code tree, and the root is 0. */
 const steps = new Uint32Array(256 * 16);
-/** Whether a string may end in this state: at most seven bits into a symbol, all of them ones (section 5.2). */
+/** Whether a string may end in each state. Valid padding is at most seven 1 bits (section 5.2). */
 const mayEnd = new Uint8Array(256);
 
 function buildTables(): void {
-  // children[node * 2 + bit]: an inner node, or ~symbol; zero means not set, since nothing leads back to the root.
+  // children[node * 2 + bit] is an internal node or ~symbol. Zero means unset, because no edge leads to the root.
   const children = new Int32Array(256 * 2);
   let nodeCount = 1;
   for (const [symbol, { code, length }] of huffmanCodes().entries()) {
@@ -79,13 +79,12 @@ function buildTables(): void {
 }
 buildTables();
 
-/** An upper bound for what `encodedBytes` bytes decode to: the shortest code has five bits. */
+/** Returns an upper bound of the decoded length. The shortest code has five bits. */
 export const maxHuffmanDecodedBytes = (encodedBytes: number): number => Math.floor((encodedBytes * 8) / 5);
 
 /**
- * Decodes `source[start..end)` into `target` from its beginning and returns the number of bytes, or -1 where the code
- * contains the end-of-string symbol or is padded with anything but at most seven one bits. `target` must have room for
- * {@link maxHuffmanDecodedBytes}.
+ * Decodes `source[start..end)` into `target` and returns the decoded length, or -1 if the input contains EOS or invalid
+ * padding. `target` must hold at least {@link maxHuffmanDecodedBytes} bytes.
  */
 export function huffmanDecode(source: Uint8Array, start: number, end: number, target: Uint8Array): number {
   let state = 0;

@@ -1,4 +1,4 @@
-// The static table of HPACK, RFC 7541 appendix A, as ready-made fields.
+// The HPACK static table (RFC 7541 appendix A).
 import { HeaderField } from "./header-field.ts";
 
 const rows: readonly (readonly [name: string, value?: string])[] = [
@@ -65,13 +65,13 @@ const rows: readonly (readonly [name: string, value?: string])[] = [
   ["www-authenticate"],
 ];
 
-/** Index 1 of HPACK is element 0 here. */
+/** HPACK indexes start at 1, so index `i` is element `i - 1`. */
 export const staticFields: readonly HeaderField[] = rows.map(([name, value]) => new HeaderField(name, value ?? ""));
 
-/** The first dynamic index. */
+/** The HPACK index of the newest dynamic table entry. */
 export const dynamicIndexFirst = staticFields.length + 1;
 
-/** HPACK index of the first static row with this name, for writing a name as one number. */
+/** Maps a header name to the index of its first entry in the static table. */
 export const staticNameIndex: ReadonlyMap<string, number> = new Map(
   rows.map(([name], row) => [name, row + 1] as const).reverse(),
 );

@@ -1,23 +1,22 @@
-// What a request's header list says, checked against RFC 9113 section 8: pseudo-header fields complete, single and in
-// front, nothing that belongs to HTTP/1.1. It is built once per distinct header block and shared by every request that
-// repeats it, so nothing in it may change.
+// A request's header list, validated against RFC 9113 section 8. Requests with identical header blocks share one
+// instance, so it must not be modified.
 import { type HeaderField, headerToken } from "./header-field.ts";
 
 export class RequestHead {
   readonly method: string;
   readonly scheme: string;
   readonly path: string;
-  /** `:authority`, else `host`, else empty. */
+  /** The `:authority` pseudo-header, falling back to `host` and then to the empty string. */
   readonly authority: string;
-  /** Empty where absent. */
+  /** Empty if the header is absent. */
   readonly contentType: string;
-  /** -1 where absent. */
+  /** -1 if the header is absent. */
   readonly contentLength: number;
-  /** All fields but the pseudo-header ones. */
+  /** The header fields, excluding pseudo-headers. */
   readonly fields: readonly HeaderField[];
-  /** Of the whole list, as HPACK counts. */
+  /** Size of the header list, as defined by HPACK. */
   readonly sizeBytes: number;
-  /** Kept by the layer above: what it worked out from this head. Undefined until then. */
+  /** Cache slot in which the gRPC layer stores the parsed headers. */
   derived: unknown = undefined;
 
   private constructor(parts: HeadParts) {
@@ -31,23 +30,23 @@ export class RequestHead {
     this.sizeBytes = parts.sizeBytes;
   }
 
-  /** The head, or why the request is malformed (RFC 9113 section 8.1.1: a stream error). */
+  /** Returns the request head, or the reason why the request is malformed (RFC 9113 section 8.1.1). */
   static from(fields: readonly HeaderField[]): RequestHead | string {
     const parts: HeadParts = { regular: [], contentLength: -1, sizeBytes: 0 };
     for (const field of fields) {
       const problem = field.isValid ? addField(parts, field) : `invalid header field ${JSON.stringify(field.name)}`;
       if (problem !== undefined) return problem;
     }
-    if (parts.method === undefined) return "no :method";
-    if (parts.method === "CONNECT") return "CONNECT is not served";
-    if (parts.scheme === undefined) return "no :scheme";
-    if (parts.path === undefined) return "no :path";
+    if (parts.method === undefined) return "missing :method";
+    if (parts.method === "CONNECT") return "CONNECT is not supported";
+    if (parts.scheme === undefined) return "missing :scheme";
+    if (parts.path === undefined) return "missing :path";
     if (!parts.path.startsWith("/") && !(parts.path === "*" && parts.method === "OPTIONS")) return "invalid :path";
     return new RequestHead(parts);
   }
 }
 
-/** Trailers of a request carry nothing for us; they must only be well formed. Returns what is wrong with them. */
+/** Returns the reason if the request trailers are malformed. Their content is otherwise ignored. */
 export function trailerProblem(fields: readonly HeaderField[]): string | undefined {
   for (const field of fields) {
     if (!field.isValid || field.name.startsWith(":")) return `invalid trailer field ${JSON.stringify(field.name)}`;
@@ -67,7 +66,7 @@ interface HeadParts {
   readonly regular: HeaderField[];
 }
 
-/** Takes one valid field in, or says why the list is malformed. */
+/** Adds a valid field to `parts`. Returns the reason if it makes the header list malformed. */
 function addField(parts: HeadParts, field: HeaderField): string | undefined {
   parts.sizeBytes += field.sizeBytes;
   switch (field.token) {
@@ -76,8 +75,8 @@ function addField(parts: HeadParts, field: HeaderField): string | undefined {
     case headerToken.path:
     case headerToken.authority: {
       const slot = field.name.slice(1) as "method" | "scheme" | "path" | "authority";
-      if (parts.regular.length > 0) return `${field.name} after a regular field`;
-      if (parts[slot] !== undefined) return `${field.name} twice`;
+      if (parts.regular.length > 0) return `pseudo-header ${field.name} after a regular header`;
+      if (parts[slot] !== undefined) return `duplicate pseudo-header ${field.name}`;
       parts[slot] = field.value;
       return undefined;
     }

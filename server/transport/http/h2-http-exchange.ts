@@ -1,4 +1,4 @@
-// One plain HTTP request over HTTP/2: the owner of its stream, handing it to the HttpHandler and the response back.
+// Serves one non-gRPC request over HTTP/2 by connecting its stream to an HttpHandler.
 import type { Clock } from "../../lib/clock.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { ConnectionInfo } from "../call-context.ts";
@@ -39,12 +39,12 @@ export class H2HttpExchange implements StreamOwner {
     this.#body = new RequestQueue({
       receiveBudget: options.receiveBudget,
       compression: options.compression,
-      // Of no concern here: nothing is decompressed.
+      // Unused, because HTTP bodies are never decompressed.
       maxMessageBytes: options.limits.maxReceiveMessageBytes,
       encoding: "identity",
       decode: (bytes, start, end) => bytes.subarray(start, end),
       onTaken: (bytes) => stream.consumed(bytes),
-      onFailure: () => this.#end(textResponse(400, "unreadable body")),
+      onFailure: () => this.#end(textResponse(400, "failed to read the request body")),
     });
   }
 
@@ -59,7 +59,7 @@ export class H2HttpExchange implements StreamOwner {
 
   onData(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     if (end > start && !this.#body.push(false, bytes, start, end)) {
-      this.#end(textResponse(503, "too many request bytes wait to be served"));
+      this.#end(textResponse(503, "too many request bytes waiting to be processed"));
     } else if (isLast) this.#body.end();
   }
 
@@ -77,7 +77,7 @@ export class H2HttpExchange implements StreamOwner {
   }
 
   onShutdown(): void {
-    // A response that is under way as a stream has no end of its own; others finish.
+    // Abort streaming responses, which may never end. Other requests are allowed to finish.
     if (this.#hasResponded) this.#controller.abort(new CallAborted("shutdown"));
   }
 
@@ -85,7 +85,7 @@ export class H2HttpExchange implements StreamOwner {
     if (this.#hasResponded || !this.#stream.isReceiving) return;
     this.#waitingSinceMs ??= nowMs;
     if (nowMs - this.#waitingSinceMs >= this.#options.limits.requestTimeoutMs) {
-      this.#end(textResponse(408, "the request was not complete in time"));
+      this.#end(textResponse(408, "timed out waiting for the request body"));
     }
   }
 
@@ -111,7 +111,7 @@ export class H2HttpExchange implements StreamOwner {
     if (!this.#isFinished) this.#finish();
   }
 
-  /** The body of a response broke off: so does the stream. */
+  /** Resets the stream after the response body has failed. */
   #fail(error: unknown): void {
     if (this.#isFinished) return;
     this.#options.onError(error, this.#head.path);
@@ -138,7 +138,7 @@ export class H2HttpExchange implements StreamOwner {
     };
   }
 
-  /** Sends a response whose body is all there. */
+  /** Sends a non-streaming response. */
   #end(response: HttpResponse): void {
     if (this.#isFinished || this.#hasResponded) return;
     const body = typeof response.body === "string" ? Buffer.from(response.body) : (response.body as Uint8Array);
@@ -172,7 +172,7 @@ export class H2HttpExchange implements StreamOwner {
     this.#stream.end("bare");
   }
 
-  /** Nothing more will be sent or read by this exchange. */
+  /** Finishes the exchange, and aborts its signal if `error` is given. */
   #close(error: CallAborted | undefined): void {
     if (this.#isFinished) return;
     this.#isFinished = true;

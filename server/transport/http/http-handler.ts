@@ -1,38 +1,38 @@
-// Plain HTTP as the rest of the server sees it, whichever version of the protocol carried it: one function from request
-// to response. http1-adapter.ts and h2-http-exchange.ts are the two carriers.
+// A protocol-independent HTTP handler interface. http1-adapter.ts serves it over HTTP/1.1, and h2-http-exchange.ts over
+// HTTP/2.
 import { MemoryBudget } from "../../lib/memory-budget.ts";
 import type { ConnectionInfo } from "../call-context.ts";
 import { guaranteedConnectionBytes } from "../limits.ts";
 
 export interface HttpRequest {
-  /** Upper case. */
+  /** The request method, in uppercase. */
   readonly method: string;
-  /** Path and query as the client sent them, starting with `/` (or `*`). */
+  /** The raw path and query string, starting with `/` (or `*`). */
   readonly target: string;
-  /** `Host` or `:authority`; empty where the client named none. */
+  /** The `Host` header or `:authority`. Empty if the client sent neither. */
   readonly host: string;
-  /** By lower-case name; fields that came several times are joined with a comma. */
+  /** Keyed by lowercase name. Repeated headers are joined with a comma. */
   readonly headers: ReadonlyMap<string, string>;
   readonly protocol: "HTTP/1.1" | "HTTP/2";
   readonly connection: ConnectionInfo;
-  /** Aborted when the client is gone, or when the server shuts down and the response is a stream. */
+  /** Aborted when the client disconnects, or on shutdown if the response is streaming. */
   readonly signal: AbortSignal;
-  /** The body, as it comes in. To be read once; {@link readBody} does so. */
+  /** The request body. It can be read only once, for example with {@link readBody}. */
   readonly body: AsyncIterable<Uint8Array>;
 }
 
 export interface HttpResponse {
   readonly status: number;
-  /** Lower-case names. `content-length` and `date` are added by the carrier. */
+  /** Names must be lowercase. The transport adds `content-length` and `date`. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** Strings are sent as UTF-8. An iterable is asked for more only when the client has taken what was sent. */
+  /** Strings are sent as UTF-8. An async iterable is streamed with backpressure. */
   readonly body?: string | Uint8Array | AsyncIterable<string | Uint8Array>;
 }
 
-/** A handler that throws is answered for with 500; an {@link HttpError} with its own status. */
+/** Handles a request. Throwing an {@link HttpError} responds with its status; any other error responds with 500. */
 export type HttpHandler = (request: HttpRequest) => HttpResponse | Promise<HttpResponse>;
 
-/** A request that is answered with a status and a line of text. */
+/** An error that is sent to the client as an HTTP status with a plain-text message. */
 export class HttpError extends Error {
   override readonly name = "HttpError";
   readonly status: number;
@@ -46,9 +46,10 @@ export class HttpError extends Error {
 export const bodyBytesMaxDefault = 4 * 1024 * 1024;
 
 /**
- * The whole body.
- * @param pool Counts the body while it arrives.
- * @throws HttpError 413 as soon as it is larger than `bytesMax`, 429 if the pool is full.
+ * Reads the whole request body.
+ *
+ * @param pool The memory pool that is charged while the body is being received.
+ * @throws HttpError 413 as soon as the body exceeds `bytesMax`, or 429 if the pool is exhausted.
  */
 export async function readBody(
   request: HttpRequest,
@@ -60,7 +61,7 @@ export async function readBody(
   try {
     for await (const chunk of request.body) {
       if (budget.usedBytes + chunk.length > bytesMax) throw tooLarge(bytesMax);
-      if (!budget.tryReserve(chunk.length)) throw new HttpError(429, "too many request bytes wait to be served");
+      if (!budget.tryReserve(chunk.length)) throw new HttpError(429, "too many request bytes waiting to be processed");
       chunks.push(chunk);
     }
     return Buffer.concat(chunks);
@@ -69,7 +70,7 @@ export async function readBody(
   }
 }
 
-/** Reads the body to its end without keeping it. Throws {@link HttpError} 413 as soon as it is larger than `bytesMax`. */
+/** Reads and discards the request body. Throws {@link HttpError} 413 as soon as it exceeds `bytesMax`. */
 export async function discardBody(request: HttpRequest, bytesMax = bodyBytesMaxDefault): Promise<void> {
   let sizeBytes = 0;
   for await (const chunk of request.body) {
@@ -80,7 +81,7 @@ export async function discardBody(request: HttpRequest, bytesMax = bodyBytesMaxD
 
 const tooLarge = (bytesMax: number): HttpError => new HttpError(413, `request body larger than ${bytesMax} bytes`);
 
-/** Runs `handler` and turns whatever it throws into a response. */
+/** Runs `handler` and converts any error that it throws into a response. */
 export async function respond(
   handler: HttpHandler,
   request: HttpRequest,

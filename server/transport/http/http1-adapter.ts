@@ -1,5 +1,5 @@
-// HTTP/1.1 by node:http: turns its requests and responses into those of http-handler.ts. Sockets are handed in by the
-// front door; the server never listens, so node:http does not look after its connections, and this adapter does.
+// Serves an HttpHandler over HTTP/1.1 using node:http. Sockets come from ConnectionMux. Because the node:http server
+// never listens, it does not enforce its connection timeouts, so this adapter implements them.
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
@@ -9,21 +9,21 @@ import { CallAborted } from "../grpc/grpc-status.ts";
 import type { TransportLimits } from "../limits.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, respond } from "./http-handler.ts";
 
-/** An HTTP/1.1 request that asks to become something else (a websocket). `head` are bytes read beyond it. */
+/** Handles an HTTP/1.1 Upgrade request, such as a WebSocket handshake. `head` holds the bytes after the headers. */
 export type UpgradeHandler = (request: IncomingMessage, socket: Duplex, head: Buffer) => void;
 
 export interface Http1AdapterOptions {
   readonly handler: HttpHandler;
   readonly limits: TransportLimits;
-  /** Whether waiting responses fill half of a pool. Stalled clients are then disconnected sooner. */
+  /** Whether buffered responses fill half of a pool. Stalled clients are then disconnected sooner. */
   readonly isCongested: () => boolean;
   readonly clock: Clock;
   readonly onError: (error: unknown, path: string) => void;
-  /** Default: such requests are served as if they had not asked. */
+  /** Default: the Upgrade header is ignored. */
   readonly onUpgrade?: UpgradeHandler;
 }
 
-/** From one response to the complete headers of the next request, however slowly they come. */
+/** Maximum time from the end of a response until the next request's headers are complete. */
 const keepAliveTimeoutMs = 120_000;
 const sweepIntervalMs = 1_000;
 const timeoutResponse = "HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
@@ -34,15 +34,15 @@ interface Exchange {
   readonly startedAtMs: number;
   readonly controller: AbortController;
   isStreaming: boolean;
-  /** Since when the client has taken nothing of a response that goes on. */
+  /** When the streaming response became blocked by backpressure. Undefined if it is not blocked. */
   blockedSinceMs: number | undefined;
 }
 
 interface Connection {
   readonly info: ConnectionInfo;
-  /** Requests under way; more than one where the client sends them without waiting. */
+  /** In-flight requests. There can be several if the client uses pipelining. */
   readonly exchanges: Set<Exchange>;
-  /** Since when there is none, and how long that may last. */
+  /** When the connection last became idle. */
   idleSinceMs: number;
   idleTimeoutMs: number;
 }
@@ -66,13 +66,13 @@ export class Http1Adapter {
     });
     if (onUpgrade === undefined) return;
     this.#server.on("upgrade", (message, socket, head) => {
-      // Whatever it becomes, it is not ours to look after any more.
+      // The upgrade handler takes ownership of the socket.
       this.#connections.delete(socket);
       onUpgrade(message, socket, head);
     });
   }
 
-  /** Serves a connection; what was read from it has been put back. */
+  /** Serves a connection. Bytes that were already read must have been returned with `unshift`. */
   accept(socket: Duplex, info: ConnectionInfo): void {
     const { clock, limits } = this.#options;
     const exchanges = new Set<Exchange>();
@@ -91,7 +91,9 @@ export class Http1Adapter {
     this.#server.emit("connection", socket);
   }
 
-  /** Finishes what is under way, ends streams, and closes connections as they fall idle. */
+  /**
+   * Starts a graceful shutdown: aborts streaming responses, lets other requests finish, and closes idle connections.
+   */
   drain(): void {
     this.#isDraining = true;
     for (const [socket, { exchanges }] of [...this.#connections]) {
@@ -102,7 +104,7 @@ export class Http1Adapter {
     }
   }
 
-  /** Closes every connection. */
+  /** Closes all connections immediately. */
   close(): void {
     this.#isDraining = true;
     this.#timer?.cancel();
@@ -126,7 +128,7 @@ export class Http1Adapter {
       connection.idleSinceMs = clock.nowMs();
       connection.idleTimeoutMs = keepAliveTimeoutMs;
       if (!response.writableFinished) exchange.controller.abort(new CallAborted("disconnected"));
-      // The client was told that the connection stays, before we knew better.
+      // The response may have been sent with keep-alive before the shutdown began.
       else if (this.#isDraining && connection.exchanges.size === 0) message.socket.end();
     });
     const result = await respond(handler, toRequest(exchange, connection.info), onError);
@@ -153,7 +155,7 @@ export class Http1Adapter {
     }
     exchange.isStreaming = true;
     response.writeHead(result.status, result.headers);
-    // Whoever waits for a stream wants to know that it has begun.
+    // Send the headers now, so that the client knows that the stream has started.
     response.flushHeaders();
     for await (const chunk of body) {
       if (response.destroyed) return;
@@ -166,8 +168,8 @@ export class Http1Adapter {
   }
 
   /**
-   * A body that nobody read would be taken for the next request. Node tells of a body's last bytes before it tells of its
-   * end, and a quick answer comes between the two.
+   * Closes the connection if the request body was not read, since it would be parsed as the next request. The check is
+   * deferred, because Node.js delivers the last body chunk before it marks the message as complete.
    */
   #closeUnread(message: IncomingMessage): void {
     this.#options.clock.nextTurn(() => {
@@ -190,11 +192,11 @@ export class Http1Adapter {
     return this.#options.isCongested() ? Math.min(congestedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
   }
 
-  /** Ends a connection that sends headers or a body too slowly, or nothing for too long. */
+  /** Closes the connection if it is idle for too long, sends its request too slowly, or stops reading a response. */
   #sweep(socket: Duplex, { exchanges, idleSinceMs, idleTimeoutMs }: Connection, nowMs: number): void {
     if (exchanges.size === 0) {
       if (nowMs - idleSinceMs < idleTimeoutMs) return;
-      // Only a connection that has never asked anything is worth an explanation.
+      // Send 408 only if the connection has never completed a request.
       if (idleTimeoutMs === keepAliveTimeoutMs) socket.destroy();
       else socket.end(timeoutResponse, () => socket.destroy());
       return;
@@ -202,7 +204,7 @@ export class Http1Adapter {
     for (const { message, response, startedAtMs, isStreaming, blockedSinceMs } of exchanges) {
       if (blockedSinceMs !== undefined && nowMs - blockedSinceMs >= this.#stallTimeoutMs) socket.destroy();
       const isLate = !message.complete && nowMs - startedAtMs >= this.#options.limits.requestTimeoutMs;
-      // Where the response is a stream, the request may be one too.
+      // If the response is streaming, the request body may be a long-lived stream too.
       if (!isLate || isStreaming) continue;
       if (response.headersSent) message.destroy();
       else {
@@ -213,7 +215,7 @@ export class Http1Adapter {
   }
 }
 
-/** Resolves when the client has made room, or is gone. Leaves no listener behind: a stream may pause for ever and ever. */
+/** Resolves on "drain" or "close". Removes both listeners, since a long-lived stream calls this many times. */
 function drained(response: ServerResponse): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {

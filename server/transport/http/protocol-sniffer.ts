@@ -1,5 +1,5 @@
-// Tells by its first bytes what a client speaks on a port that serves both HTTP/2 and HTTP/1.1. The client speaks first
-// in each of them, so looking costs nothing.
+// Detects a connection's protocol from its first bytes, so that one port can serve HTTP/2 and HTTP/1.1. The client
+// sends first in both protocols, so detection adds no round trip.
 import { METHODS } from "node:http";
 import type { Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
@@ -8,18 +8,18 @@ import { clientPreface } from "../http2-constants.ts";
 export type Protocol =
   | "h2"
   | "http/1.1"
-  /** A TLS handshake where none belongs. */
+  /** The start of a TLS handshake. */
   | "tls"
   | "unknown";
 
-/** As soon as this much of the HTTP/2 preface has come: no HTTP/1.1 request begins so. */
+/** This many bytes of the HTTP/2 preface ("PRI ") are enough to distinguish it from HTTP/1.1. */
 const decisiveBytes = 4;
 const tlsHandshakeRecord = 0x16;
 const maxMethodBytes = Math.max(...METHODS.map((method) => method.length));
 
 /**
- * What `bytes`, the first of a connection, are the beginning of; undefined where they are too few to tell. HTTP/1.1 is
- * known by its method: other text is turned away rather than answered.
+ * Returns the protocol that starts with `bytes`, or undefined if more bytes are needed. HTTP/1.1 is recognized by its
+ * request method; any other text is "unknown".
  */
 export function protocolOf(bytes: Buffer): Protocol | undefined {
   const length = Math.min(bytes.length, decisiveBytes);
@@ -34,8 +34,8 @@ export function protocolOf(bytes: Buffer): Protocol | undefined {
 }
 
 /**
- * Reads from `socket` until it is known what the client speaks, then calls back with that and all bytes read; the socket
- * is paused then. Calls `onGiveUp` instead where the client closes, fails, or says too little for `timeoutMs`.
+ * Reads from `socket` until the protocol is known, then pauses the socket and calls `onDecided` with the bytes read.
+ * Calls `onGiveUp` instead if the socket closes or fails, or if `timeoutMs` elapses.
  */
 export function sniffProtocol(
   socket: Socket,
@@ -63,9 +63,11 @@ export function sniffProtocol(
     socket.pause();
     onDecided(protocol, received);
   };
-  const onEnd = (): void => giveUp("closed before it said anything");
+  const onEnd = (): void => giveUp("connection closed before the protocol was detected");
   const onError = (error: Error): void => giveUp(error.message);
-  const timer = options.clock.setTimer(options.timeoutMs, () => giveUp("said too little for too long"));
+  const timer = options.clock.setTimer(options.timeoutMs, () =>
+    giveUp("timed out waiting for the first request bytes"),
+  );
   socket.on("data", onData);
   socket.on("end", onEnd);
   socket.on("error", onError);

@@ -1,6 +1,5 @@
-// Counts what a client does that costs us and brings an honest client little, and says when it is too much. A token
-// bucket: a burst is allowed, a steady trickle is forgiven. What is counted, and how much each thing weighs, is decided
-// by whoever calls; limits.ts says what happens at the limit.
+// A token bucket that rate-limits frames that cost the server work but are rarely needed by a well-behaved client.
+// Callers choose what to charge; see `abuseBurst` in limits.ts.
 import type { Clock } from "../../lib/clock.ts";
 
 export class AbuseGuard {
@@ -16,7 +15,7 @@ export class AbuseGuard {
     this.#perMs = perSecond / 1000;
   }
 
-  /** Adds `weight`; false where that is too much. */
+  /** Charges `weight` tokens. Returns false if the limit is exceeded. */
   charge(weight: number): boolean {
     const nowMs = this.#clock.nowMs();
     this.#level = Math.max(0, this.#level - (nowMs - this.#levelAtMs) * this.#perMs) + weight;

@@ -1,13 +1,13 @@
-// What is remembered of streams that are closed, so that a late frame can be judged: harmless because it was under way
-// when we ended the stream, or an error of the client. Only the latest are remembered.
+// Records how the most recent streams were closed. This determines whether a frame on a closed stream was already in
+// flight and can be ignored, or is a protocol error.
 
-/** How a stream ended, as far as late frames are concerned. */
+/** How a stream was closed. */
 export type CloseReason =
-  /** We ended it while the client could still send: its frames may be under way and are ignored. */
+  /** The server closed the stream while the client could still send. Frames in flight are ignored. */
   | "by-us"
-  /** The client reset it. */
+  /** The client sent RST_STREAM. */
   | "reset-by-client"
-  /** Both sides said that they were done. */
+  /** Both sides sent END_STREAM. */
   | "complete";
 
 const reasons: readonly CloseReason[] = ["by-us", "reset-by-client", "complete"];
@@ -24,7 +24,7 @@ export class ClosedStreams {
     this.#next = (this.#next + 1) % capacity;
   }
 
-  /** Undefined for a stream that was never open, or was so long ago. */
+  /** Returns undefined if the stream was never opened or its record has been evicted. */
   closeReasonOf(streamId: number): CloseReason | undefined {
     const slot = this.#ids.indexOf(streamId);
     return slot === -1 ? undefined : reasons[this.#reasons[slot]!];

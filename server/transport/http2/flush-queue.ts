@@ -1,16 +1,16 @@
-// Joins what a turn of the event loop writes: connections with output waiting are remembered, and flushed together after
-// the input that was ready has been handled. One write per socket, however many calls were answered. Large answers to
-// many connections take several turns: the kernel copies every byte while it is written.
+// Batches socket writes. Connections with pending output are flushed together after the event loop's I/O phase, so each
+// socket gets one write however many calls completed. Flushing is time-sliced, because writing large responses to many
+// sockets would block the event loop.
 import type { Clock } from "../../lib/clock.ts";
 
 export interface Flushable {
-  /** Hands all waiting output to the socket. */
+  /** Writes all pending output to the socket. */
   flush(): void;
 }
 
-/** Time for flushing in one turn. */
+/** Time budget for flushing in one event loop iteration. */
 const turnMs = 4;
-/** Flushes between two looks at the clock: some tenths of a millisecond, if they are small. */
+/** Number of flushes between clock reads. Eight small flushes take a fraction of a millisecond. */
 const flushesPerClockCheck = 8;
 
 export class FlushQueue {
@@ -22,7 +22,7 @@ export class FlushQueue {
     this.#clock = clock;
   }
 
-  /** Has `target` flushed at the end of the turn, or soon after. The caller takes care not to add it twice. */
+  /** Schedules a flush of `target`. The caller must not add a target that is already queued. */
   add(target: Flushable): void {
     this.#waiting.push(target);
     this.#schedule();
@@ -41,7 +41,7 @@ export class FlushQueue {
     const endMs = targets.length > flushesPerClockCheck ? this.#clock.nowMs() + turnMs : Number.POSITIVE_INFINITY;
     for (let i = 0; i < targets.length; i++) {
       if (i % flushesPerClockCheck === 0 && i > 0 && this.#clock.nowMs() >= endMs) {
-        // In front of what has come meanwhile.
+        // Keep the remaining targets ahead of those added during this flush.
         this.#waiting = [...targets.slice(i), ...this.#waiting];
         this.#schedule();
         return;

@@ -1,34 +1,34 @@
-// Cuts the bytes of a connection into HTTP/2 frames (RFC 9113 section 4.1). Frames that lie whole within one read are
-// handed on where they lie; only a frame that two reads share is copied together. It knows lengths, not meanings.
+// Splits a connection's byte stream into HTTP/2 frames (RFC 9113 section 4.1). Only frames that span socket reads are
+// copied.
 import { errorCode, frameBytesDefault, frameHeaderBytes } from "../http2-constants.ts";
 import { ConnectionError } from "../http2-error.ts";
 
 export interface FrameSink {
   /**
-   * One frame; its payload is `bytes[start..end)`, which stays as it is for as long as anyone keeps it. Keeping it
-   * keeps the whole read alive.
+   * Receives a frame with the payload `bytes[start..end)`. The buffer is never overwritten, but keeping a view of it
+   * retains the whole socket read.
    */
   onFrame(type: number, flags: number, streamId: number, bytes: Buffer, start: number, end: number): void;
 }
 
 export class FrameReader {
   readonly #sink: FrameSink;
-  /** The beginning of a frame whose rest has not arrived; at most one frame long. */
+  /** Buffer for a partially received frame. */
   #held: Buffer | undefined;
   #heldBytes = 0;
-  /** Frames handed on so far. */
+  /** Number of frames dispatched so far. */
   frameCount = 0;
 
   constructor(sink: FrameSink) {
     this.#sink = sink;
   }
 
-  /** A frame has begun and is not complete. */
+  /** Whether a frame has been partially received. */
   get isMidFrame(): boolean {
     return this.#held !== undefined;
   }
 
-  /** Reads `chunk` from `position` on. Throws {@link ConnectionError}, its own or the sink's; it must not be fed again then. */
+  /** Parses `chunk` from `position`. If it throws a {@link ConnectionError}, the reader must not be used again. */
   feed(chunk: Buffer, position: number): void {
     let at = this.#held === undefined ? position : this.#completeHeld(chunk, position);
     const end = chunk.length;
@@ -50,12 +50,12 @@ export class FrameReader {
   #hold(chunk: Buffer, at: number): void {
     const available = chunk.length - at;
     const wanted = available < frameHeaderBytes ? frameHeaderBytes : frameHeaderBytes + frameLength(chunk, at);
-    // A buffer of its own for each frame: whoever keeps the payload must not see it overwritten.
+    // Allocate a new buffer for each frame, because the sink may keep the payload.
     this.#held = Buffer.allocUnsafe(wanted);
     this.#heldBytes = chunk.copy(this.#held, 0, at);
   }
 
-  /** Adds to the held frame and hands it on if that completes it. Returns where in `chunk` the next frame begins. */
+  /** Appends to the partial frame and dispatches it if complete. Returns the offset of the next frame in `chunk`. */
   #completeHeld(chunk: Buffer, position: number): number {
     let at = position;
     let held = this.#held!;
@@ -75,7 +75,7 @@ export class FrameReader {
     return at;
   }
 
-  /** Copies from `chunk` until the held frame has `wanted` bytes; returns how many were copied. */
+  /** Copies from `chunk` until the partial frame has `wanted` bytes. Returns the number of bytes copied. */
   #fill(chunk: Buffer, at: number, wanted: number): number {
     const copied = chunk.copy(this.#held!, this.#heldBytes, at, Math.min(chunk.length, at + wanted - this.#heldBytes));
     this.#heldBytes += copied;
@@ -83,11 +83,14 @@ export class FrameReader {
   }
 }
 
-/** Frames larger than SETTINGS_MAX_FRAME_SIZE, which this server leaves at its default, end the connection. */
+/** Reads a frame's payload length. Throws a connection error if it exceeds SETTINGS_MAX_FRAME_SIZE. */
 function frameLength(bytes: Buffer, at: number): number {
   const length = (bytes[at]! << 16) | (bytes[at + 1]! << 8) | bytes[at + 2]!;
   if (length > frameBytesDefault) {
-    throw new ConnectionError(errorCode.frameSizeError, `frame of ${length} bytes, the limit is ${frameBytesDefault}`);
+    throw new ConnectionError(
+      errorCode.frameSizeError,
+      `frame size ${length} exceeds the limit of ${frameBytesDefault}`,
+    );
   }
   return length;
 }

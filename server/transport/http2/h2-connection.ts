@@ -1,5 +1,5 @@
-// Binds an HTTP/2 session to its socket: reads at a bounded pace, writes once per turn, stops reading while the client
-// does not read, and closes both together. What is on the wire is the session's business.
+// Connects an H2Session to its socket. It limits the bytes read per event loop iteration, batches writes, and pauses
+// reading while the socket's write buffer is full.
 import type { Clock } from "../../lib/clock.ts";
 import type { ByteSocket } from "../byte-socket.ts";
 import type { TransportLimits } from "../limits.ts";
@@ -9,15 +9,15 @@ import { H2Session, type H2SessionOptions } from "./h2-session.ts";
 export interface H2ConnectionOptions extends Omit<H2SessionOptions, "requestFlush" | "onFinished"> {
   readonly socket: ByteSocket;
   readonly flushQueue: FlushQueue;
-  /** The socket is closed; `reason` is for the log. Called once. */
+  /** Called once when the socket has closed. `reason` is for logging. */
   readonly onClosed: (reason: string) => void;
   readonly onBytes?: (received: number, sent: number) => void;
 }
 
-/** A client gets this long to read our last words, and to close its side, before the socket is destroyed. */
+/** Time for the client to read the final frames and close its side before the socket is destroyed. */
 const lingerMs = { graceful: 10_000, failed: 1_000 } as const;
 
-/** What a request weighs among the bytes of a turn, beside its own: its handler takes longer than reading it does. */
+/** Extra bytes charged against the read limit for each new request, to account for the cost of its handler. */
 const requestBytes = 384;
 
 export class H2Connection implements Flushable {
@@ -28,7 +28,7 @@ export class H2Connection implements Flushable {
   readonly #onClosed: (reason: string) => void;
   readonly #onBytes: ((received: number, sent: number) => void) | undefined;
   #bytesThisTurn = 0;
-  /** Why reading is paused; it goes on when no reason is left. */
+  /** The two reasons for pausing the socket. Reading resumes when both are false. */
   #waitsForTurn = false;
   #waitsForDrain = false;
   #endReason = "closed by the client";
@@ -55,14 +55,14 @@ export class H2Connection implements Flushable {
     socket.on("close", () => this.#onSocketClose());
   }
 
-  /** Takes in bytes that arrived on the socket. */
+  /** Processes bytes received from the socket. */
   receive(chunk: Buffer): void {
     this.#onBytes?.(chunk.length, 0);
     const { streams } = this.session;
     const requestsBefore = streams.openedCount;
     this.session.receive(chunk);
     this.#bytesThisTurn += chunk.length + (streams.openedCount - requestsBefore) * requestBytes;
-    // Counted without asking where a turn ends: a pause too many costs little.
+    // The counter is reset only after a pause, not on every iteration. An unnecessary pause is cheap.
     if (this.#bytesThisTurn < this.#limits.maxReadBytesPerTurn || this.#waitsForTurn) return;
     this.#waitsForTurn = true;
     this.#socket.pause();
@@ -85,12 +85,12 @@ export class H2Connection implements Flushable {
     if (this.session.isFinished && sender.output.waitingBytes === 0) this.#socket.end();
   }
 
-  /** Begins a graceful shutdown. */
+  /** Starts a graceful shutdown. */
   drain(): void {
     this.session.drain();
   }
 
-  /** Closes at once, without a word. */
+  /** Destroys the socket immediately, without sending GOAWAY. */
   destroy(reason: string): void {
     this.#endReason = reason;
     this.#socket.destroy();
@@ -124,7 +124,7 @@ export class H2Connection implements Flushable {
     if (!this.#waitsForTurn && !this.#waitsForDrain && !this.#isClosed) this.#socket.resume();
   }
 
-  /** The session said its last word, which the flush at the end of this turn sends. */
+  /** The session has ended. The next flush sends its remaining output and half-closes the socket. */
   #onFinished(reason: string, isGraceful: boolean): void {
     this.#endReason = reason;
     this.#clock.setTimer(isGraceful ? lingerMs.graceful : lingerMs.failed, () => this.#socket.destroy());

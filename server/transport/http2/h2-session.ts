@@ -1,6 +1,6 @@
-// The state of one HTTP/2 connection without its socket (RFC 9113, server role, no push, no priorities): bytes in
-// through `receive`, bytes out through the sender. It keeps the rules of the connection as a whole: preface, SETTINGS,
-// PING, GOAWAY, the connection's windows, graceful shutdown, and giving up.
+// The server side of an HTTP/2 connection (RFC 9113), without I/O, server push or priorities. Input arrives through
+// `receive`, and output goes to the Sender. This class handles connection-level state: the preface, SETTINGS, PING,
+// GOAWAY, flow control and graceful shutdown.
 
 import type { Clock } from "../../lib/clock.ts";
 import { readUint32 } from "../../lib/wire-get.ts";
@@ -37,24 +37,24 @@ export interface H2SessionOptions {
   readonly sendQuota: SendQuota;
   readonly streamBudgets: StreamBudgets;
   readonly onRequest: (stream: H2Stream, head: RequestHead) => StreamOwner;
-  /** Output waits: take it with {@link Sender.output} at the end of the turn and call {@link Sender.onFlush}. */
+  /** Called when output is pending. The owner must flush {@link Sender.output} and then call {@link Sender.onFlush}. */
   readonly requestFlush: () => void;
   /**
-   * Nothing more will be sent or received after the output that waits: close the connection. `isGraceful` where every call
-   * on it has come to its end. Called once.
+   * Called once when the session ends. The owner must flush the pending output and close the socket. `isGraceful` is
+   * true if all calls completed.
    */
   readonly onFinished: (reason: string, isGraceful: boolean) => void;
 }
 
-/** The pings of ours that must be told apart when they come back. */
+/** The 8-byte PING payloads, which distinguish the acknowledgement of a shutdown ping from that of a keepalive. */
 const drainPing = Buffer.from("drained?", "latin1");
-const keepalivePing = Buffer.from("still on", "latin1");
+const keepalivePing = Buffer.from("liveness", "latin1");
 
-/** A client gets this long to answer the ping behind the first GOAWAY before the second one is sent. */
+/** Time to wait for the PING acknowledgement after the first GOAWAY before sending the final GOAWAY. */
 const drainPingTimeoutMs = 1_000;
 /**
- * Window updates that one DATA frame of ours explains: one for the stream, one for the connection, and some slack. A new
- * stream explains as many: gRPC's C core widens a stream's window as soon as it has opened it.
+ * WINDOW_UPDATE frames allowed per DATA frame sent: one for the stream, one for the connection, and some slack. Each
+ * new stream gets the same allowance, because gRPC's C core increases a stream's window right after opening it.
  */
 const windowUpdatesPerCause = 4;
 
@@ -72,9 +72,9 @@ export class H2Session implements FrameSink {
   #prefaceBytes = 0;
   #hasSettings = false;
   #windowUpdates = 0;
-  /** What was incomplete at the latest sweep, and since when the same thing has been. */
+  /** The frame or header block that was incomplete at the last sweep, and when it was first seen. */
   #incomplete: { readonly what: number; readonly sinceMs: number } | undefined;
-  /** Graceful shutdown: not begun, first GOAWAY sent at a time, or second GOAWAY sent. */
+  /** Graceful shutdown state. Set when the first GOAWAY is sent; `isFinal` is set with the second. */
   #drain: { readonly startedAtMs: number; isFinal: boolean } | undefined;
 
   constructor(options: H2SessionOptions) {
@@ -110,7 +110,7 @@ export class H2Session implements FrameSink {
     return this.#isFinished;
   }
 
-  /** Takes in what the client sent. */
+  /** Processes bytes received from the client. */
   receive(chunk: Buffer): void {
     if (this.#isFinished) return;
     this.#keepalive.onActivity(this.sender.coarseNowMs);
@@ -123,21 +123,21 @@ export class H2Session implements FrameSink {
     }
   }
 
-  /** Ends the connection with GOAWAY; every call on it is aborted. */
+  /** Sends GOAWAY, ends the session and aborts all calls. */
   finish(code: ErrorCode, reason: string): void {
     if (this.#isFinished) return;
     writeGoaway(this.sender.output, this.streams.lastId, code, reason);
     this.#end(reason);
   }
 
-  /** The socket is gone. */
+  /** Ends the session after the socket has closed. */
   onDisconnected(reason: string): void {
     if (!this.#isFinished) this.#end(reason);
   }
 
   /**
-   * Begins a graceful shutdown (RFC 9113 section 6.8): the client is told to open no further streams, those that it has
-   * opened meanwhile are still served, and the connection ends with its last stream.
+   * Starts a graceful shutdown (RFC 9113 section 6.8). Streams that the client opens before it receives GOAWAY are
+   * still served, and the session ends when the last stream closes.
    */
   drain(): void {
     if (this.#isFinished || this.#drain !== undefined) return;
@@ -148,13 +148,13 @@ export class H2Session implements FrameSink {
     for (const stream of [...this.streams.values()]) stream.owner?.onShutdown();
   }
 
-  /** What time brings: to be called about once a second. */
+  /** Enforces timeouts and keepalive. Must be called about once a second. */
   sweep(nowMs: number): void {
     if (this.#isFinished) return;
     this.sender.coarseNowMs = nowMs;
     this.streams.sweepCount += 1;
     if (this.#isStuckIncomplete(nowMs)) {
-      this.finish(errorCode.enhanceYourCalm, "a frame or header block stayed incomplete");
+      this.finish(errorCode.enhanceYourCalm, "timed out waiting for the rest of a frame or header block");
       return;
     }
     for (const stream of [...this.streams.values()]) {
@@ -167,7 +167,9 @@ export class H2Session implements FrameSink {
     this.#sweepKeepalive(nowMs);
   }
 
-  /** While responses take all the room that there is, who does not take one makes others wait. */
+  /**
+   * Uses a shorter timeout while the response pool is congested, because a stalled stream then delays other clients.
+   */
   #stallTimeoutMsOf(stream: H2Stream): number {
     const { sendStallTimeoutMs, congestedStallTimeoutMs } = this.#limits;
     return stream.isInCongestedPool ? Math.min(congestedStallTimeoutMs, sendStallTimeoutMs) : sendStallTimeoutMs;
@@ -177,7 +179,7 @@ export class H2Session implements FrameSink {
     if (this.#isFinished) return;
     if (!this.#hasSettings) this.#requireSettings(type, flags);
     if (this.#requests.openBlockStreamId !== 0 && type !== frameType.continuation) {
-      throw new ConnectionError(errorCode.protocolError, "a frame within a header block");
+      throw new ConnectionError(errorCode.protocolError, "expected CONTINUATION frame");
     }
     switch (type) {
       case frameType.data:
@@ -205,15 +207,15 @@ export class H2Session implements FrameSink {
         this.#onPriority(streamId, bytes, start, end);
         break;
       case frameType.goaway:
-        // The client opens no more streams; those that are open go on. Nothing to do but to check the form.
-        if (streamId !== 0) throw new ConnectionError(errorCode.protocolError, "GOAWAY on a stream");
-        if (end - start < 8) throw new ConnectionError(errorCode.frameSizeError, "GOAWAY too short");
+        // The client will open no more streams, and open streams continue. Only validate the frame.
+        if (streamId !== 0) throw new ConnectionError(errorCode.protocolError, "GOAWAY with non-zero stream ID");
+        if (end - start < 8) throw new ConnectionError(errorCode.frameSizeError, "GOAWAY frame too short");
         this.#requests.charge();
         break;
       case frameType.pushPromise:
-        throw new ConnectionError(errorCode.protocolError, "PUSH_PROMISE from a client");
+        throw new ConnectionError(errorCode.protocolError, "received PUSH_PROMISE from a client");
       default:
-        // RFC 9113 section 5.5: frames of types we do not know are ignored.
+        // Frames of unknown types must be ignored (RFC 9113 section 5.5).
         this.#requests.charge();
     }
   }
@@ -229,12 +231,12 @@ export class H2Session implements FrameSink {
     this.sender.scheduleFlush();
   }
 
-  /** Returns where the first frame begins, or the end of `chunk` while the preface is incomplete. */
+  /** Validates the client preface. Returns the number of preface bytes consumed from `chunk`. */
   #checkPreface(chunk: Buffer): number {
     const length = Math.min(chunk.length, clientPreface.length - this.#prefaceBytes);
     const expected = clientPreface.subarray(this.#prefaceBytes, this.#prefaceBytes + length);
     if (!chunk.subarray(0, length).equals(expected)) {
-      throw new ConnectionError(errorCode.protocolError, "the client preface is not HTTP/2's");
+      throw new ConnectionError(errorCode.protocolError, "invalid HTTP/2 client preface");
     }
     this.#prefaceBytes += length;
     return length;
@@ -248,40 +250,41 @@ export class H2Session implements FrameSink {
   }
 
   #onSettings(flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {
-    if (streamId !== 0) throw new ConnectionError(errorCode.protocolError, "SETTINGS on a stream");
+    if (streamId !== 0) throw new ConnectionError(errorCode.protocolError, "SETTINGS with non-zero stream ID");
     if ((flags & frameFlag.ack) !== 0) {
-      if (end > start) throw new ConnectionError(errorCode.frameSizeError, "SETTINGS acknowledgement with a payload");
+      if (end > start) throw new ConnectionError(errorCode.frameSizeError, "SETTINGS ACK with a payload");
       this.#requests.charge();
       return;
     }
-    if ((end - start) % 6 !== 0) throw new ConnectionError(errorCode.frameSizeError, "SETTINGS not of whole settings");
-    // Each open stream's window has to follow, so a change is dearer the more there are.
+    if ((end - start) % 6 !== 0)
+      throw new ConnectionError(errorCode.frameSizeError, "SETTINGS length is not a multiple of 6");
+    // A SETTINGS frame can adjust the window of every open stream, so its cost grows with their number.
     this.#requests.charge(1 + this.streams.openCount / 100);
     const windowBefore = this.#settings.initialWindowBytes;
     this.#settings.apply(bytes, start, end);
     this.sender.encoder.onTableSize(this.#settings.headerTableBytes);
-    // Before anything that follows from the new values.
+    // Send the acknowledgement before any frame that depends on the new settings.
     writeSettingsAck(this.sender.output);
     this.sender.scheduleFlush();
     const change = this.#settings.initialWindowBytes - windowBefore;
     if (change !== 0) {
       for (const stream of [...this.streams.values()]) {
         if (!stream.increaseSendWindow(change))
-          throw new ConnectionError(errorCode.flowControlError, "a stream's window above 2^31-1");
+          throw new ConnectionError(errorCode.flowControlError, "stream flow-control window overflow");
       }
     }
   }
 
   #onWindowUpdate(streamId: number, bytes: Buffer, start: number, end: number): void {
-    if (end - start !== 4) throw new ConnectionError(errorCode.frameSizeError, "WINDOW_UPDATE not of 4 bytes");
+    if (end - start !== 4) throw new ConnectionError(errorCode.frameSizeError, "invalid WINDOW_UPDATE frame length");
     const increment = readUint32(bytes, start) & 0x7fff_ffff;
     this.#windowUpdates += 1;
     const causes = this.sender.dataFramesSent + this.streams.openedCount;
     if (this.#windowUpdates > causes * windowUpdatesPerCause) this.#requests.charge();
     if (streamId === 0) {
-      if (increment === 0) throw new ConnectionError(errorCode.protocolError, "WINDOW_UPDATE of 0");
+      if (increment === 0) throw new ConnectionError(errorCode.protocolError, "WINDOW_UPDATE with zero increment");
       if (!this.sender.onWindowUpdate(increment)) {
-        throw new ConnectionError(errorCode.flowControlError, "connection window above 2^31-1");
+        throw new ConnectionError(errorCode.flowControlError, "connection flow-control window overflow");
       }
       return;
     }
@@ -298,8 +301,8 @@ export class H2Session implements FrameSink {
   }
 
   #onPing(flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {
-    if (streamId !== 0) throw new ConnectionError(errorCode.protocolError, "PING on a stream");
-    if (end - start !== 8) throw new ConnectionError(errorCode.frameSizeError, "PING not of 8 bytes");
+    if (streamId !== 0) throw new ConnectionError(errorCode.protocolError, "PING with non-zero stream ID");
+    if (end - start !== 8) throw new ConnectionError(errorCode.frameSizeError, "invalid PING frame length");
     this.#requests.charge();
     const opaque = bytes.subarray(start, end);
     if ((flags & frameFlag.ack) !== 0) {
@@ -317,19 +320,19 @@ export class H2Session implements FrameSink {
     }
   }
 
-  /** Priorities are not served, but a malformed one is still an error (RFC 9113 section 6.3). */
+  /** Priorities are ignored, but a malformed PRIORITY frame is still an error (RFC 9113 section 6.3). */
   #onPriority(streamId: number, bytes: Buffer, start: number, end: number): void {
     if (streamId === 0) throw new ConnectionError(errorCode.protocolError, "PRIORITY on stream 0");
-    if (end - start !== 5) throw new ConnectionError(errorCode.frameSizeError, "PRIORITY not of 5 bytes");
+    if (end - start !== 5) throw new ConnectionError(errorCode.frameSizeError, "invalid PRIORITY frame length");
     if ((readUint32(bytes, start) & 0x7fff_ffff) === streamId) {
-      throw new ConnectionError(errorCode.protocolError, "a stream that depends on itself");
+      throw new ConnectionError(errorCode.protocolError, "stream depends on itself");
     }
     this.#requests.charge();
   }
 
   /**
-   * Whether the client began something long ago that it has to finish: its preface, a frame or a header block. A client
-   * that is busy sending is likely to be seen within a frame each time, but never within the same one.
+   * Returns whether the preface, a frame or a header block has been incomplete for too long. A busy client is often
+   * mid-frame at a sweep, so the timeout applies only while it is the same frame.
    */
   #isStuckIncomplete(nowMs: number): boolean {
     const openBlock = this.#requests.openBlockStreamId;
@@ -344,14 +347,14 @@ export class H2Session implements FrameSink {
 
   #sweepKeepalive(nowMs: number): void {
     const due = this.#keepalive.due(nowMs);
-    if (due === "give-up") this.finish(errorCode.noError, "keepalive ping was not answered");
+    if (due === "give-up") this.finish(errorCode.noError, "keepalive ping timed out");
     else if (due === "ping") {
       writePing(this.sender.output, keepalivePing, false);
       this.sender.scheduleFlush();
     }
   }
 
-  /** The client has seen the first GOAWAY: what it opened until now is served, nothing after it. */
+  /** Sends the final GOAWAY. Streams opened so far are served, and later ones are ignored. */
   #endDrain(): void {
     const drain = this.#drain;
     if (drain === undefined || drain.isFinal || this.#isFinished) return;

@@ -1,12 +1,13 @@
-// One HTTP/2 stream as the server sees it: who may still send, what both windows hold, and the DATA that waits for the
-// client's. It knows frames and not gRPC; the owner (a call, or a plain HTTP exchange) knows what the bytes mean.
+// The server side of an HTTP/2 stream: its state (RFC 9113 section 5.1), its flow-control windows and its send buffer.
+// The stream's owner, a gRPC call or an HTTP exchange, interprets the payload.
 //
-//                       HEADERS
-//   idle ──────────────────────────────► open ── we end ──► half-closed (local)
-//                                          │                       │
-//                                 client ends                 client ends, or we reset with NO_ERROR
-//                                          ▼                       ▼
-//                              half-closed (remote) ── we end ──► closed        RST_STREAM of either side: closed
+//   idle ── recv HEADERS ──► open ── send END_STREAM ──► half-closed (local)
+//                             │                                  │
+//                       recv END_STREAM              send RST_STREAM (NO_ERROR)
+//                             ▼                                  ▼
+//                   half-closed (remote) ── send END_STREAM ──► closed
+//
+// RST_STREAM from either side closes the stream in any state.
 import { assert } from "../../lib/assert.ts";
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { putFrameHeader } from "../frame-writer.ts";
@@ -22,48 +23,47 @@ import {
 import { referenceBytesMin } from "../output-buffer.ts";
 import type { Sender, WaitingStream } from "./sender.ts";
 
-/** Why a stream ended before its exchange was complete. */
+/** The reason why a stream was aborted. */
 export type AbortCause =
-  /** The client reset the stream. */
+  /** The client sent RST_STREAM. */
   | "cancelled"
-  /** The connection is gone. */
+  /** The connection was closed. */
   | "disconnected"
-  /** The client broke a rule, or stalled. */
+  /** The client violated the protocol or stalled. */
   | "protocol";
 
-/** Whoever serves the request. No method may throw. */
+/** Receives the events of a stream. Its methods must not throw. */
 export interface StreamOwner {
   /**
-   * Payload of a DATA frame, `isLast` where the client sends no more. The owner gives every byte back through
-   * {@link H2Stream.consumed} once it no longer occupies memory that the client should wait for.
+   * Receives the payload of a DATA frame. `isLast` is true if END_STREAM is set. The owner must return the bytes to the
+   * flow-control window with {@link H2Stream.consumed} once it has processed them.
    */
   onData(bytes: Buffer, start: number, end: number, isLast: boolean): void;
-  /** The client sends no more; not called after an `onData` that was the last. */
+  /** The client has half-closed the stream. Not called if `onData` already reported END_STREAM. */
   onEnd(): void;
-  /** The stream is closed; nothing more may be sent. */
+  /** The stream was aborted. The owner must not send anything more. */
   onAbort(cause: AbortCause): void;
-  /** All DATA that waited has been sent. */
+  /** The send buffer has been drained. */
   onDrain(): void;
-  /** The server is shutting down; the stream goes on. */
+  /** The server has started a graceful shutdown. The stream remains open. */
   onShutdown(): void;
-  /** A turn of the clock, about once a second. */
+  /** Called about once a second to check timeouts. */
   onSweep(nowMs: number): void;
 }
 
-/** What a stream needs of its connection beside the sender. */
+/** The connection-level operations that a stream uses. */
 export interface StreamHost {
   readonly sender: Sender;
-  /** The server's side is done: END_STREAM went out. */
+  /** Called after END_STREAM has been sent. */
   onSent(stream: H2Stream): void;
-  /** Ends the stream with RST_STREAM. */
+  /** Sends RST_STREAM and closes the stream. */
   reset(stream: H2Stream, code: ErrorCode): void;
-  /** Gives the client room to send again. */
   sendWindowUpdate(streamId: number, increment: number): void;
-  /** A handler of a closed stream has finished. */
+  /** Called when a handler finishes after its stream has closed. */
   onOrphanDone(stream: H2Stream): void;
 }
 
-/** What ends a response: fields of a last HEADERS frame, the gRPC status OK, or just the end of the body. */
+/** How a response ends: with custom trailers, with `grpc-status: 0`, or with an empty DATA frame. */
 export type ResponseEnd = ResponseFields | "grpc-ok" | "bare";
 
 const noChunks: Uint8Array[] = [];
@@ -71,33 +71,33 @@ const noChunks: Uint8Array[] = [];
 export class H2Stream implements WaitingStream {
   readonly id: number;
   owner: StreamOwner | undefined = undefined;
-  /** The client may still send. */
+  /** The client has not half-closed the stream. */
   isReceiving = true;
-  /** We may still send. */
+  /** The server has not half-closed the stream. */
   isSending = true;
   isClosed = false;
-  /** Its table's `sweepCount` when it was opened. */
+  /** The value of `StreamTable.sweepCount` when the stream was opened. */
   openedAtSweep = 0;
-  /** A handler is at work for this stream, even if it is closed meanwhile. */
+  /** The stream's handler is running. It can outlive the stream. */
   isBusy = false;
-  /** What its headers take in memory, beside those of other streams. */
+  /** Bytes charged to the connection's header budget for this stream. */
   headersBytes = 0;
-  /** Room that the client has left us. May be negative after a SETTINGS change. */
+  /** The flow-control window for sending. It can be negative after a SETTINGS change. */
   sendWindow: number;
-  /** Room that we have left the client. */
+  /** The flow-control window for receiving. */
   receiveWindow: number;
-  /** What content-length promised and has not come; negative where nothing was promised. */
+  /** Body bytes still expected according to `content-length`, or -1 if that header is absent. */
   bodyBytesLeft = -1;
-  /** When waiting DATA last moved; meaningful while {@link waitingBytes} is not 0. */
+  /** When buffered data last made progress. Valid only while {@link waitingBytes} is not 0. */
   movedAtMs = 0;
   readonly #host: StreamHost;
   readonly #maxReceiveWindow: number;
   #consumedBytes = 0;
   #waiting = noChunks;
   #waitingBytes = 0;
-  /** Where the waiting bytes count. */
+  /** The budget that the buffered bytes are charged to. */
   #budget: MemoryBudget | undefined = undefined;
-  /** How much of the first waiting chunk has been sent. */
+  /** Bytes of the first buffered chunk that have already been sent. */
   #sentOfFirst = 0;
   #isQueued = false;
   #ending: ResponseEnd | undefined = undefined;
@@ -110,19 +110,19 @@ export class H2Stream implements WaitingStream {
     this.#maxReceiveWindow = receiveWindow;
   }
 
-  /** Bytes of DATA that wait for the client or the socket. */
+  /** Bytes buffered because of flow control or socket backpressure. */
   get waitingBytes(): number {
     return this.#waitingBytes;
   }
 
-  /** Whether they occupy a pool that is at least half full. */
+  /** Whether the buffered bytes are charged to a server-wide pool that is at least half full. */
   get isInCongestedPool(): boolean {
     return this.#budget !== undefined && this.#host.sender.sendQuota.isServerCongested(this.#budget);
   }
 
-  // ---- receiving
+  // ---- Receiving
 
-  /** The owner has taken `bytes` bytes; the client may send that much more. */
+  /** Marks `bytes` as processed. Sends WINDOW_UPDATE once half of the window has been consumed. */
   consumed(bytes: number): void {
     this.#consumedBytes += bytes;
     if (!this.isReceiving || this.#consumedBytes * 2 < this.#maxReceiveWindow) return;
@@ -131,15 +131,15 @@ export class H2Stream implements WaitingStream {
     this.#consumedBytes = 0;
   }
 
-  // ---- sending
+  // ---- Sending
 
-  /** The HEADERS that open a gRPC response. */
+  /** Sends the default gRPC response headers. */
   sendGrpcHeaders(): void {
     this.#host.sender.encoder.writeGrpcHeaders(this.id);
     this.#onHeadersWritten();
   }
 
-  /** HEADERS that open any other response, and end it too if `endsStream`. */
+  /** Sends response headers, with END_STREAM if `endsStream` is true. */
   sendHeaders(status: number, fields: ResponseFields, endsStream: boolean): void {
     this.#host.sender.encoder.write(this.id, status, fields, endsStream);
     this.#onHeadersWritten();
@@ -147,9 +147,9 @@ export class H2Stream implements WaitingStream {
   }
 
   /**
-   * Starts one DATA frame of at most `bytesMax` payload bytes right in the output. Returns where in
-   * `sender.output.bytes` the payload begins, or -1 where the frame may not be sent now: use {@link send} then. Must be
-   * followed by {@link endData} before anything else is written.
+   * Reserves a DATA frame of up to `bytesMax` payload bytes directly in the output buffer, and returns the payload's
+   * offset in `sender.output.bytes`. Call {@link endData} before writing anything else. Returns -1 if the frame cannot
+   * be sent now, in which case use {@link send}.
    */
   beginData(bytesMax: number): number {
     const { sender } = this.#host;
@@ -164,7 +164,7 @@ export class H2Stream implements WaitingStream {
     return sender.output.reserve(frameHeaderBytes + bytesMax) + frameHeaderBytes;
   }
 
-  /** Ends the DATA frame that {@link beginData} started at `start`; its payload ends at `end`. */
+  /** Completes the frame reserved by {@link beginData}. The payload is `[start, end)`. */
   endData(start: number, end: number): void {
     const { sender } = this.#host;
     const length = end - start;
@@ -173,14 +173,14 @@ export class H2Stream implements WaitingStream {
     this.#onDataWritten(length);
   }
 
-  /** Takes back the DATA frame that {@link beginData} started at `start`. */
+  /** Discards the frame reserved by {@link beginData}. */
   dropData(start: number): void {
     this.#host.sender.output.endAt(start - frameHeaderBytes);
   }
 
   /**
-   * Sends DATA, now as far as the client and the socket have room, the rest later. The chunks must not change any more.
-   * False, and nothing is sent, where too much waits already.
+   * Sends data, buffering whatever flow control or the socket cannot accept yet. The chunks must not be modified
+   * afterwards. Returns false without sending if the send quota is exhausted.
    */
   send(chunks: readonly Uint8Array[]): boolean {
     const { sender } = this.#host;
@@ -199,19 +199,19 @@ export class H2Stream implements WaitingStream {
     return true;
   }
 
-  /** Ends the response once everything before has been sent. */
+  /** Ends the response after all buffered data has been sent. */
   end(ending: ResponseEnd): void {
-    assert(this.isSending && this.#ending === undefined, "h2: a stream was ended twice");
+    assert(this.isSending && this.#ending === undefined, "http2: stream ended twice");
     if (this.#waitingBytes > 0) this.#ending = ending;
     else this.#writeEnding(ending);
   }
 
-  /** Ends the stream at once; DATA that waits is dropped. */
+  /** Sends RST_STREAM and discards buffered data. */
   reset(code: ErrorCode): void {
     if (!this.isClosed) this.#host.reset(this, code);
   }
 
-  /** The client made room, by WINDOW_UPDATE or SETTINGS. False where its window would exceed 2^31-1. */
+  /** Applies a WINDOW_UPDATE or SETTINGS change. Returns false if the window would exceed 2^31-1. */
   increaseSendWindow(increment: number): boolean {
     if (this.sendWindow + increment > windowBytesLimit) return false;
     this.sendWindow += increment;
@@ -242,9 +242,9 @@ export class H2Stream implements WaitingStream {
     return this.#isQueued;
   }
 
-  // ---- closing, called by the connection
+  // ---- Closing
 
-  /** Both sides are done, or one has reset the stream. Gives back what it held. */
+  /** Marks the stream as closed and releases its send buffer. Called by the stream table. */
   close(): void {
     this.isClosed = true;
     this.isReceiving = false;
@@ -256,13 +256,13 @@ export class H2Stream implements WaitingStream {
     this.#ending = undefined;
   }
 
-  /** The handler has finished, whether or not the stream was still open. */
+  /** Called when the handler finishes, whether or not the stream is still open. */
   onHandlerDone(): void {
     this.isBusy = false;
     if (this.isClosed) this.#host.onOrphanDone(this);
   }
 
-  // ---- inside
+  // ---- Internals
 
   #enqueue(): void {
     if (this.#isQueued || this.sendWindow <= 0) return;
@@ -270,7 +270,7 @@ export class H2Stream implements WaitingStream {
     this.#host.sender.enqueue(this);
   }
 
-  /** Appends the next `bytes` waiting bytes to the output. */
+  /** Moves the next `bytes` bytes from the send buffer to the connection's output. */
   #moveWaiting(bytes: number): void {
     const { output } = this.#host.sender;
     let left = bytes;

@@ -1,15 +1,15 @@
-// Pings in both directions, by the rules of grpc-go as etcd sets them. Inwards: a client may ping every so often, and
-// hardly at all while it has no stream; the third ping too soon ends the connection. Outwards: a connection on which
-// nothing was heard for long is pinged and closed if even that is not answered.
+// gRPC keepalive, with grpc-go's rules and etcd's defaults. The enforcement policy limits how often a client may ping,
+// and closes the connection on the third violation. The server also pings idle connections and closes them if they do
+// not respond.
 
 export interface KeepaliveOptions {
-  /** Least time between two pings of a client. etcd: --grpc-keepalive-min-time, 5 s. */
+  /** Minimum interval between client pings (--grpc-keepalive-min-time). Default: 5 s. */
   readonly clientPingIntervalMinMs: number;
-  /** Whether a client may ping that often while it has no stream. etcd: no. */
+  /** Whether clients may send keepalive pings while they have no active streams. Default: false. */
   readonly permitWithoutStream: boolean;
-  /** A connection silent for this long is pinged. etcd: --grpc-keepalive-interval, 2 h. 0 is never. */
+  /** Idle time after which the server sends a ping (--grpc-keepalive-interval). 0 disables it. Default: 2 h. */
   readonly serverPingAfterMs: number;
-  /** Time for the answer. etcd: --grpc-keepalive-timeout, 20 s. */
+  /** Time to wait for the ping's acknowledgement (--grpc-keepalive-timeout). Default: 20 s. */
   readonly serverPingTimeoutMs: number;
 }
 
@@ -20,9 +20,9 @@ export const defaultKeepalive: KeepaliveOptions = {
   serverPingTimeoutMs: 20_000,
 };
 
-/** Pings that may come too soon before the connection ends: grpc-go's maxPingStrikes. */
+/** Number of too-frequent pings tolerated before the connection is closed (grpc-go's maxPingStrikes). */
 const maxStrikes = 2;
-/** Without a stream, a ping is expected no sooner than this: grpc-go's defaultPingTimeout. */
+/** Minimum interval between client pings on a connection without streams (grpc-go's defaultPingTimeout). */
 const intervalWithoutStreamMs = 2 * 3600_000;
 
 export class Keepalive {
@@ -31,7 +31,7 @@ export class Keepalive {
   #lastPingMs = Number.NEGATIVE_INFINITY;
   #lastActivityMs: number;
   #pingedAtMs: number | undefined;
-  /** Set by whoever sends HEADERS or DATA: a client may ping after it got something, to measure the path. */
+  /** Set after sending HEADERS or DATA. Clients may then ping without a strike, for bandwidth (BDP) estimation. */
   hasSent = false;
 
   constructor(options: KeepaliveOptions, nowMs: number) {
@@ -39,7 +39,7 @@ export class Keepalive {
     this.#lastActivityMs = nowMs;
   }
 
-  /** A ping of the client. False where it was one too many. */
+  /** Records a client ping. Returns false if the client has exceeded the strike limit. */
   onPing(nowMs: number, hasStreams: boolean): boolean {
     const previousMs = this.#lastPingMs;
     this.#lastPingMs = nowMs;
@@ -54,13 +54,13 @@ export class Keepalive {
     return this.#strikes <= maxStrikes;
   }
 
-  /** Anything came from the client. */
+  /** Records that data was received from the client. */
   onActivity(nowMs: number): void {
     this.#lastActivityMs = nowMs;
     this.#pingedAtMs = undefined;
   }
 
-  /** What is due: a ping, giving the connection up, or nothing. */
+  /** Returns the action that is due now: send a ping, close the connection, or none. */
   due(nowMs: number): "ping" | "give-up" | undefined {
     if (this.#pingedAtMs !== undefined) {
       return nowMs - this.#pingedAtMs >= this.#options.serverPingTimeoutMs ? "give-up" : undefined;

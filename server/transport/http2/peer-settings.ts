@@ -1,4 +1,4 @@
-// The client's SETTINGS (RFC 9113 section 6.5): reading a frame's payload, and the values in force.
+// Parses and stores the client's SETTINGS (RFC 9113 section 6.5).
 
 import { readUint32 } from "../../lib/wire-get.ts";
 import {
@@ -13,11 +13,11 @@ import {
 import { ConnectionError } from "../http2-error.ts";
 
 export class PeerSettings {
-  /** Room that each new stream has for our DATA. */
+  /** The initial send window of new streams. */
   initialWindowBytes = windowBytesDefault;
   headerTableBytes = headerTableBytesDefault;
 
-  /** Takes in the payload of one SETTINGS frame, in order. Throws {@link ConnectionError} on a value out of range. */
+  /** Applies the payload of a SETTINGS frame. Throws {@link ConnectionError} if a value is out of range. */
   apply(bytes: Buffer, start: number, end: number): void {
     for (let at = start; at < end; at += 6) {
       this.#set((bytes[at]! << 8) | bytes[at + 1]!, readUint32(bytes, at + 2));
@@ -30,22 +30,22 @@ export class PeerSettings {
         this.headerTableBytes = value;
         break;
       case settingId.enablePush:
-        if (value > 1) throw new ConnectionError(errorCode.protocolError, "ENABLE_PUSH is neither 0 nor 1");
+        if (value > 1) throw new ConnectionError(errorCode.protocolError, "invalid SETTINGS_ENABLE_PUSH value");
         break;
       case settingId.initialWindowSize:
         if (value > windowBytesLimit) {
-          throw new ConnectionError(errorCode.flowControlError, "INITIAL_WINDOW_SIZE above 2^31-1");
+          throw new ConnectionError(errorCode.flowControlError, "SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1");
         }
         this.initialWindowBytes = value;
         break;
       case settingId.maxFrameSize:
         if (value < frameBytesDefault || value > frameBytesLimit) {
-          throw new ConnectionError(errorCode.protocolError, "MAX_FRAME_SIZE out of range");
+          throw new ConnectionError(errorCode.protocolError, "SETTINGS_MAX_FRAME_SIZE out of range");
         }
-        // The client takes larger frames than the default; this server sends none.
+        // The value is only validated, because this server never sends frames larger than the default.
         break;
       default:
-        // MAX_CONCURRENT_STREAMS limits push, MAX_HEADER_LIST_SIZE is advice, others are not known: all ignored.
+        // Ignored: MAX_CONCURRENT_STREAMS limits only push, MAX_HEADER_LIST_SIZE is advisory, and others are unknown.
         break;
     }
   }

@@ -1,5 +1,5 @@
-// The frames that carry requests: HEADERS, CONTINUATION, DATA, RST_STREAM. What each may do in each stream state is
-// RFC 9113 section 5.1; faults of one stream are answered with RST_STREAM and charged, faults of the connection thrown.
+// Handles HEADERS, CONTINUATION, DATA and RST_STREAM frames according to the stream states of RFC 9113 section 5.1.
+// Stream errors send RST_STREAM and are charged to the AbuseGuard. Connection errors are thrown.
 import { readUint32 } from "../../lib/wire-get.ts";
 import { HeaderBlockReader, type HeaderBlockResult } from "../hpack/header-block.ts";
 import type { RequestHead } from "../hpack/request-head.ts";
@@ -16,7 +16,7 @@ export interface RequestFramesOptions {
   readonly streams: StreamTable;
   readonly guard: AbuseGuard;
   readonly settings: PeerSettings;
-  /** Names the owner of a new stream. It may answer at once. */
+  /** Returns the owner of a new stream. It may respond synchronously. */
   readonly onRequest: (stream: H2Stream, head: RequestHead) => StreamOwner;
 }
 
@@ -29,17 +29,17 @@ export class RequestFrames {
   readonly #settings: PeerSettings;
   readonly #onRequest: RequestFramesOptions["onRequest"];
   readonly #headers: HeaderBlockReader;
-  /** Of the HEADERS frame whose block is still open. */
+  /** Flags from the HEADERS frame of the incomplete header block. */
   #openBlockEndsStream = false;
   #openBlockDependsOnItself = false;
-  /** What the client may still send on the whole connection, and what it has sent since it was last told. */
+  /** The connection's receive window. `#receivedBytes` counts the bytes received since the last WINDOW_UPDATE. */
   #receiveWindow: number;
   #receivedBytes = 0;
-  /** A client that repeats its headers has them here once, however many streams they open. */
+  /** Consecutive requests with identical headers share this head, so its memory is charged only once. */
   #latestHead: HeaderBlockResult | undefined;
-  /** Resets of streams that were closed already. */
+  /** Number of RST_STREAM frames received for streams that were already closed. */
   #lateResets = 0;
-  /** Requests above this id are not looked at any more: the final GOAWAY named it. */
+  /** The last stream ID of the final GOAWAY. Requests with a higher ID are ignored. */
   ignoreAboveId = Number.POSITIVE_INFINITY;
 
   constructor(options: RequestFramesOptions) {
@@ -52,13 +52,13 @@ export class RequestFrames {
     this.#receiveWindow = options.limits.connectionWindowBytes;
   }
 
-  /** The stream whose header block is incomplete, else 0. */
+  /** The ID of the stream with an incomplete header block, or 0. */
   get openBlockStreamId(): number {
     return this.#headers.openStreamId;
   }
 
   onHeaders(flags: number, id: number, bytes: Buffer, start: number, end: number): void {
-    if (id % 2 === 0) throw new ConnectionError(errorCode.protocolError, "HEADERS on a stream that no client may open");
+    if (id % 2 === 0) throw new ConnectionError(errorCode.protocolError, "HEADERS with an invalid client stream ID");
     let from = start;
     let to = end;
     if ((flags & frameFlag.padded) !== 0) {
@@ -67,7 +67,7 @@ export class RequestFrames {
     }
     let dependsOnItself = false;
     if ((flags & frameFlag.priority) !== 0) {
-      if (to - from < 5) throw new ConnectionError(errorCode.frameSizeError, "HEADERS too short for its priority");
+      if (to - from < 5) throw new ConnectionError(errorCode.frameSizeError, "HEADERS too short for priority fields");
       dependsOnItself = (readUint32(bytes, from) & 0x7fff_ffff) === id;
       from += 5;
     }
@@ -81,11 +81,10 @@ export class RequestFrames {
     this.#headers.begin(id, bytes, from, to);
   }
 
-  /** The caller has checked that this continues the open block. */
   onContinuation(flags: number, id: number, bytes: Buffer, start: number, end: number): void {
-    // Zero is both the connection's id and "no block is open".
+    // Stream ID 0 needs its own check, because `openStreamId` is also 0 when no block is open.
     if (id === 0 || this.#headers.openStreamId !== id) {
-      throw new ConnectionError(errorCode.protocolError, "CONTINUATION without a header block to continue");
+      throw new ConnectionError(errorCode.protocolError, "unexpected CONTINUATION frame");
     }
     this.#headers.continue(bytes, start, end);
     if ((flags & frameFlag.endHeaders) === 0) return;
@@ -120,7 +119,7 @@ export class RequestFrames {
       return;
     }
     const isLast = (flags & frameFlag.endStream) !== 0;
-    // Padding is used up as soon as it is here.
+    // Padding counts against flow control, so return it to the window immediately.
     if (to - from < length) stream.consumed(length - (to - from));
     if (stream.bodyBytesLeft >= 0) {
       stream.bodyBytesLeft -= to - from;
@@ -139,7 +138,7 @@ export class RequestFrames {
 
   onRstStream(id: number, start: number, end: number): void {
     if (id === 0) throw new ConnectionError(errorCode.protocolError, "RST_STREAM on stream 0");
-    if (end - start !== 4) throw new ConnectionError(errorCode.frameSizeError, "RST_STREAM not of 4 bytes");
+    if (end - start !== 4) throw new ConnectionError(errorCode.frameSizeError, "invalid RST_STREAM frame length");
     if (id > this.#streams.lastId) throw new ConnectionError(errorCode.protocolError, "RST_STREAM on an idle stream");
     const stream = this.#streams.get(id);
     this.charge(this.#isExpectedReset(stream) ? expectedResetWeight : 1);
@@ -147,8 +146,8 @@ export class RequestFrames {
   }
 
   /**
-   * A client whose calls all wait gives up thousands at once when their deadlines come, and for some of them the answer
-   * is under way by then: that is no rapid reset.
+   * Distinguishes ordinary cancellation from a rapid reset attack. When deadlines expire, a client can reset thousands
+   * of long-running calls at once, including some whose response is already in flight.
    */
   #isExpectedReset(stream: H2Stream | undefined): boolean {
     if (stream !== undefined) return this.#streams.isLongLived(stream);
@@ -156,15 +155,19 @@ export class RequestFrames {
     return this.#lateResets <= this.#streams.openedCount;
   }
 
-  /** Counts one nuisance, or as many as `weight` says. */
+  /** Charges the AbuseGuard. Throws {@link ConnectionError} ENHANCE_YOUR_CALM if the limit is exceeded. */
   charge(weight = 1): void {
-    if (!this.#guard.charge(weight)) throw new ConnectionError(errorCode.enhanceYourCalm, "too many useless frames");
+    if (!this.#guard.charge(weight))
+      throw new ConnectionError(errorCode.enhanceYourCalm, "too many control or invalid frames");
   }
 
-  /** The connection's window is refilled as bytes come in: what may pile up is bounded per stream and by budgets. */
+  /**
+   * Replenishes the connection window on receipt. Stream windows and memory budgets bound the buffered data instead.
+   */
   #receiveOnConnection(length: number): void {
     this.#receiveWindow -= length;
-    if (this.#receiveWindow < 0) throw new ConnectionError(errorCode.flowControlError, "connection window exceeded");
+    if (this.#receiveWindow < 0)
+      throw new ConnectionError(errorCode.flowControlError, "connection flow-control window exceeded");
     this.#receivedBytes += length;
     if (this.#receivedBytes * 2 < this.#limits.connectionWindowBytes) return;
     this.#streams.sendWindowUpdate(0, this.#receivedBytes);
@@ -175,7 +178,7 @@ export class RequestFrames {
   #onStrayData(id: number): void {
     if (id > this.#streams.lastId) throw new ConnectionError(errorCode.protocolError, "DATA on an idle stream");
     if (id > this.ignoreAboveId) return;
-    // Under way when we ended the stream: nothing is wrong with it, unless it goes on and on.
+    // DATA may have been in flight when the server closed the stream. Ignore it, but still charge for it.
     if (this.#streams.closeReasonOf(id) !== "by-us") this.#streams.sendReset(id, errorCode.streamClosed);
     this.charge();
   }
@@ -203,7 +206,8 @@ export class RequestFrames {
 
   #onLateHeaders(id: number, block: Buffer, start: number, end: number): void {
     const reason = this.#streams.closeReasonOf(id);
-    if (reason === undefined) throw new ConnectionError(errorCode.protocolError, "stream ids must grow");
+    if (reason === undefined)
+      throw new ConnectionError(errorCode.protocolError, "stream ID is not greater than the previous one");
     if (reason !== "by-us") throw new ConnectionError(errorCode.streamClosed, "HEADERS on a closed stream");
     this.#headers.readTrailers(block, start, end);
     this.charge();
@@ -218,7 +222,7 @@ export class RequestFrames {
     end: number,
   ): void {
     this.#streams.lastId = id;
-    // Decoded whatever becomes of the request: the two ends' header tables must stay in step.
+    // Decode the block even if the request is rejected, to keep the HPACK dynamic table in sync.
     const head = this.#headers.readRequest(block, start, end);
     if (id > this.ignoreAboveId) return;
     if (this.#streams.isFull) {
@@ -258,10 +262,10 @@ export class RequestFrames {
   }
 }
 
-/** Where the payload of a padded frame ends; the byte at `start` says how much padding follows. */
+/** Returns the end of a padded frame's payload. The byte at `start` is the pad length. */
 function unpaddedEnd(bytes: Buffer, start: number, end: number): number {
   if (end === start) throw new ConnectionError(errorCode.frameSizeError, "padded frame without a pad length");
   const paddedEnd = end - bytes[start]!;
-  if (paddedEnd < start + 1) throw new ConnectionError(errorCode.protocolError, "more padding than payload");
+  if (paddedEnd < start + 1) throw new ConnectionError(errorCode.protocolError, "pad length exceeds the frame payload");
   return paddedEnd;
 }

@@ -1,34 +1,34 @@
-// The sending half of a connection: its output, the client's connection window, and the streams that wait for either.
-// Waiting streams take turns of one frame, so that a large response does not hold up small ones.
+// The sending side of a connection: the output buffer, the connection's flow-control window, and the queue of streams
+// with buffered data. Streams are scheduled round-robin, one frame each, so a large response does not block small ones.
 import { HpackEncoder } from "../hpack/hpack-encoder.ts";
 import { windowBytesDefault, windowBytesLimit } from "../http2-constants.ts";
 import { OutputBuffer, type SlabPool } from "../output-buffer.ts";
 import type { SendQuota } from "../send-quota.ts";
 
-/** A stream with DATA that could not be sent at once. */
+/** A stream with buffered DATA. */
 export interface WaitingStream {
-  /** Sends at most one frame. True where the stream waits for the connection's turn again. */
+  /** Sends at most one frame. Returns true if the stream should be queued again. */
   sendTurn(): boolean;
 }
 
 export class Sender {
   readonly output: OutputBuffer;
   readonly encoder: HpackEncoder;
-  /** Bytes of DATA that wait in streams. */
+  /** Accounts for the DATA buffered in this connection's streams. */
   readonly sendQuota: SendQuota;
-  /** What the client's connection window has room for. */
+  /** The connection's flow-control window for sending. */
   window = windowBytesDefault;
-  /** The socket holds too much already: nothing more is sent until it drains. */
+  /** The socket's write buffer is full. No DATA is sent until it drains. */
   isBacklogged = false;
-  /** HEADERS or DATA went out since this was last cleared. */
+  /** Whether HEADERS or DATA were sent since this flag was last cleared. */
   hasSent = false;
   dataFramesSent = 0;
-  /** The time at the latest sweep, about a second old at most: enough to see that something stalls. */
+  /** The time of the last sweep. It can be a second old, which is precise enough for stall detection. */
   coarseNowMs: number;
   readonly #maxBacklogBytes: number;
   readonly #requestFlush: () => void;
   #isFlushRequested = false;
-  /** First in, first out; the consumed part before #next is cut off from time to time. */
+  /** A FIFO queue whose head is at `#next`. Consumed entries are removed periodically. */
   #queue: WaitingStream[] = [];
   #next = 0;
   #isPumping = false;
@@ -37,7 +37,7 @@ export class Sender {
     readonly slabs: SlabPool;
     readonly sendQuota: SendQuota;
     readonly maxBacklogBytes: number;
-    /** Asks for {@link Sender.onFlush} at the end of the turn. */
+    /** Schedules a flush, after which {@link Sender.onFlush} must be called. */
     readonly requestFlush: () => void;
     readonly nowMs: number;
   }) {
@@ -53,26 +53,26 @@ export class Sender {
     return this.#next < this.#queue.length;
   }
 
-  /** Whether DATA of `bytes` bytes may be written now, as far as the connection is concerned. */
+  /** Returns whether the connection window and the socket allow sending `bytes` of DATA now. */
   canSend(bytes: number): boolean {
     return bytes <= this.window && !this.isBacklogged && this.output.waitingBytes < this.#maxBacklogBytes;
   }
 
-  /** To be called after anything was written to {@link output}. */
+  /** Must be called after every write to {@link output}. */
   scheduleFlush(): void {
     if (this.#isFlushRequested) return;
     this.#isFlushRequested = true;
     this.#requestFlush();
   }
 
-  /** The output was handed to the socket. */
+  /** Called after the output has been written to the socket. */
   onFlush(isBacklogged: boolean): void {
     this.#isFlushRequested = false;
     this.isBacklogged = isBacklogged;
     this.pump();
   }
 
-  /** A WINDOW_UPDATE for the connection. False where the window would exceed 2^31-1. */
+  /** Applies a connection-level WINDOW_UPDATE. Returns false if the window would exceed 2^31-1. */
   onWindowUpdate(increment: number): boolean {
     if (this.window + increment > windowBytesLimit) return false;
     this.window += increment;
@@ -84,9 +84,9 @@ export class Sender {
     this.#queue.push(stream);
   }
 
-  /** Lets waiting streams send as long as there is room. */
+  /** Sends buffered DATA from queued streams until the window or the socket is full. */
   pump(): void {
-    // A stream that is drained may have its owner send more at once; the loop below will come to it.
+    // Not reentrant: a drained stream's owner may send more immediately, and the running loop picks that up.
     if (this.#isPumping) return;
     this.#isPumping = true;
     while (this.#next < this.#queue.length && this.canSend(1)) {

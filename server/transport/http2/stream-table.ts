@@ -1,5 +1,5 @@
-// The streams of one connection: those that are open, those whose handlers outlive them, and what is remembered of the
-// closed ones. Every way in which a stream can end goes through here.
+// Tracks a connection's open streams, its recently closed streams, and handlers that outlive their stream. All stream
+// closures go through this class.
 
 import type { MemoryBudget } from "../../lib/memory-budget.ts";
 import { writeRstStream, writeWindowUpdate } from "../frame-writer.ts";
@@ -9,7 +9,7 @@ import { ClosedStreams, type CloseReason } from "./closed-streams.ts";
 import { type AbortCause, H2Stream, type StreamHost } from "./h2-stream.ts";
 import type { Sender } from "./sender.ts";
 
-/** A connection's memory for its open streams, and for their headers. */
+/** A connection's memory budgets for open streams and for their headers. */
 export interface StreamBudgets {
   readonly streams: MemoryBudget;
   readonly headers: MemoryBudget;
@@ -17,11 +17,11 @@ export interface StreamBudgets {
 
 export class StreamTable implements StreamHost {
   readonly sender: Sender;
-  /** The highest stream id that the client has used. */
+  /** The highest stream ID that the client has used. */
   lastId = 0;
-  /** Streams that were opened, ever. */
+  /** Total number of streams opened on this connection. */
   openedCount = 0;
-  /** Goes up by one about once a second. */
+  /** Incremented about once a second. */
   sweepCount = 0;
   readonly #maxStreams: number;
   readonly #headersBudget: MemoryBudget;
@@ -29,10 +29,10 @@ export class StreamTable implements StreamHost {
   readonly #onIdle: () => void;
   readonly #open = new Map<number, H2Stream>();
   readonly #closed = new ClosedStreams();
-  /** Handlers at work for streams that are closed: they count as streams until they finish. */
+  /** Handlers still running for closed streams. They count against the stream limit until they finish. */
   #orphans = 0;
 
-  /** `onIdle` is called whenever the last open stream has closed. */
+  /** @param onIdle Called whenever the number of open streams drops to zero. */
   constructor(sender: Sender, maxStreams: number, budgets: StreamBudgets, onIdle: () => void) {
     this.sender = sender;
     this.#maxStreams = maxStreams;
@@ -53,7 +53,7 @@ export class StreamTable implements StreamHost {
     return this.#open.get(id);
   }
 
-  /** How a closed stream ended; undefined where it was never open or is forgotten. */
+  /** Returns how a stream was closed, or undefined if it was never opened or its record has been evicted. */
   closeReasonOf(id: number): CloseReason | undefined {
     return this.#closed.closeReasonOf(id);
   }
@@ -62,10 +62,7 @@ export class StreamTable implements StreamHost {
     return this.#open.values();
   }
 
-  /**
-   * Undefined where there is no memory for a stream with `headersBytes` of headers. `id` must be above {@link lastId}, which the caller
-   * moves.
-   */
+  /** Opens a stream, or returns undefined if a memory budget is exhausted. The caller updates {@link lastId}. */
   open(id: number, sendWindow: number, receiveWindow: number, headersBytes: number): H2Stream | undefined {
     if (!this.#streamsBudget.tryReserve(streamOverheadBytes)) return undefined;
     if (headersBytes > 0 && !this.#headersBudget.tryReserve(headersBytes)) {
@@ -80,24 +77,24 @@ export class StreamTable implements StreamHost {
     return stream;
   }
 
-  /** Whether the stream has been open for a second or two at least. */
+  /** Returns whether the stream has been open for at least two sweeps (one to two seconds). */
   isLongLived(stream: H2Stream): boolean {
     return this.sweepCount - stream.openedAtSweep >= 2;
   }
 
-  /** Answers a request that gets no stream at all. */
+  /** Sends RST_STREAM and records that the server closed the stream. */
   reject(id: number, code: ErrorCode): void {
     this.#closed.add(id, "by-us");
     this.sendReset(id, code);
   }
 
-  /** Says that a stream is not open, without remembering anything. */
+  /** Sends RST_STREAM without recording the closure. */
   sendReset(id: number, code: ErrorCode): void {
     writeRstStream(this.sender.output, id, code);
     this.sender.scheduleFlush();
   }
 
-  /** The client has said that it sends no more on this stream. */
+  /** Called when END_STREAM is received. */
   onReceivedEnd(stream: H2Stream): void {
     stream.isReceiving = false;
     if (!stream.isSending) this.#remove(stream, "complete");
@@ -108,7 +105,7 @@ export class StreamTable implements StreamHost {
       this.#remove(stream, "complete");
       return;
     }
-    // The answer is complete without the rest of the request (RFC 9113 section 8.1): tell the client to stop sending.
+    // The response finished before the request did. Ask the client to stop sending (RFC 9113 section 8.1).
     this.sendReset(stream.id, errorCode.noError);
     this.#remove(stream, "by-us");
   }
@@ -118,19 +115,19 @@ export class StreamTable implements StreamHost {
     this.#remove(stream, undefined);
   }
 
-  /** The client broke a rule on this stream. */
+  /** Resets the stream because of a stream error, and notifies its owner. */
   fail(stream: H2Stream, code: ErrorCode): void {
     this.reset(stream, code);
     stream.owner?.onAbort("protocol");
   }
 
-  /** The client reset the stream. */
+  /** Closes the stream after the client sent RST_STREAM. */
   cancel(stream: H2Stream): void {
     this.#remove(stream, "reset-by-client");
     stream.owner?.onAbort("cancelled");
   }
 
-  /** The connection is gone, and all streams with it. */
+  /** Aborts all streams when the connection closes. */
   abortAll(cause: AbortCause): void {
     for (const stream of [...this.#open.values()]) {
       this.#remove(stream, "by-us");

@@ -1,15 +1,15 @@
-// Whether somebody calls from where its certificate says it lives. etcd asks it of members: a certificate that was taken
-// from one is then of no use elsewhere. Names are looked up both ways.
+// Checks that a peer's remote address matches its certificate's SANs, as etcd does, so that a stolen peer certificate
+// cannot be used from another host. DNS names are checked with both reverse and forward lookups.
 import { lookup, reverse } from "node:dns/promises";
 import type { TLSSocket } from "node:tls";
 import type { ClientCertificate } from "../call-context.ts";
 import { certificateRejection, type Rejection } from "./rejection.ts";
 
-/** The name service as it is asked here. */
+/** DNS lookups, injectable for tests. */
 export interface Resolver {
-  /** Names of an address. */
+  /** Returns the host names of an IP address. */
   readonly reverse: (address: string) => Promise<readonly string[]>;
-  /** Addresses of a name. */
+  /** Returns the IP addresses of a host name. */
   readonly addresses: (name: string) => Promise<readonly string[]>;
 }
 
@@ -18,14 +18,14 @@ export const systemResolver: Resolver = {
   addresses: async (name) => (await lookup(name, { all: true })).map(({ address }) => address),
 };
 
-/** Undefined for a certificate that is for this address, or says nothing of hosts. */
+/** Returns a rejection unless the certificate matches the remote address or has no DNS or IP SANs. */
 export async function verifyAddress(
   { remoteAddress = "" }: Pick<TLSSocket, "remoteAddress">,
   { dnsNames, ipAddresses }: Pick<ClientCertificate, "dnsNames" | "ipAddresses">,
   names: Resolver = systemResolver,
 ): Promise<Rejection | undefined> {
   if (dnsNames.length === 0 && ipAddresses.length === 0) return undefined;
-  // On a unix socket there is no address.
+  // Unix sockets have no remote address.
   if (remoteAddress === "") return undefined;
   const address = remoteAddress.replace(/^::ffff:(?=\d+\.)/, "");
   if (ipAddresses.some((candidate) => isSameAddress(candidate, address))) return undefined;

@@ -1,5 +1,5 @@
-// Decides whether a TLS client is let in, after the handshake and for every connection alike, resumed or not: trusted
-// certificate, not revoked, of an allowed name. One object serves all listeners, so that none of them forgets a rule.
+// Verifies a TLS client certificate after the handshake: it must be trusted, not revoked, and have an allowed name.
+// Client and peer listeners share this code.
 import type { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
@@ -9,13 +9,13 @@ import { type CertificateProblem, certificateRejection, type Rejection } from ".
 import type { Revocations } from "./revocations.ts";
 
 export interface ClientRules {
-  /** A certificate signed by a trusted authority must be shown. */
+  /** Whether the client must present a certificate signed by a trusted CA. */
   readonly isCertificateRequired: boolean;
-  /** The subject's common name must be one of these. Empty: any. */
+  /** Allowed subject common names. An empty list allows any. */
   readonly allowedCommonNames: readonly string[];
-  /** The certificate must be for one of these host names or addresses. Empty: any. */
+  /** The certificate's SANs must match one of these host names or IP addresses. An empty list allows any. */
   readonly allowedHostnames: readonly string[];
-  /** Undefined without a CRL file. */
+  /** Undefined if no CRL file is configured. */
   readonly revocations: Revocations | undefined;
 }
 
@@ -23,12 +23,12 @@ export type ClientVerification =
   | {
       readonly kind: "accepted";
       readonly certificate: ClientCertificate | undefined;
-      /** Every certificate that the client sent, its own first. */
+      /** The certificates that the client sent, leaf first. */
       readonly chain: readonly X509Certificate[];
     }
   | { readonly kind: "rejected"; readonly rejection: Rejection };
 
-/** Call it once per connection: on Node.js 20 and 22, reading the client's chain removes it from the socket. */
+/** Call this only once per connection: on Node.js 20 and 22, reading the client's chain removes it from the socket. */
 export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerification {
   if (!rules.isCertificateRequired) return { kind: "accepted", certificate: undefined, chain: [] };
   const chain = presentedCertificates(socket);
@@ -45,7 +45,7 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerif
   }
 }
 
-/** Whether a trusted certificate is of a name that is not allowed. */
+/** Returns a problem if the certificate's common name or SANs are not in the allow lists. */
 export function checkAllowedNames(
   leaf: X509Certificate,
   commonName: string,
@@ -63,7 +63,7 @@ const rejected = (fault: CertificateProblem): ClientVerification => ({
   rejection: certificateRejection(fault),
 });
 
-/** By its alternative names only: a common name is no host name (RFC 9110 section 4.3.4). */
+/** Matches SANs only. The common name must not be used as a host name (RFC 9110 section 4.3.4). */
 function matchesHost(certificate: X509Certificate, host: string): boolean {
   const options = { subject: "never", partialWildcards: false } as const;
   const found = isIP(host) === 0 ? certificate.checkHost(host, options) : certificate.checkIP(host);
@@ -71,8 +71,8 @@ function matchesHost(certificate: X509Certificate, host: string): boolean {
 }
 
 /**
- * Every certificate that the other side sent, in its order. `getPeerCertificate(true)` would not do: it links certificates by
- * name, so an unrelated certificate of the same name hides the CA that the handshake was verified with.
+ * Returns the certificates that the peer sent, in order. `getPeerCertificate(true)` is not safe here: it links
+ * certificates by name, so an unrelated certificate with the same name can hide the CA that verified the handshake.
  */
 export function presentedCertificates(socket: TLSSocket): X509Certificate[] {
   const chain: X509Certificate[] = [];

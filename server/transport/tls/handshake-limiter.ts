@@ -1,5 +1,5 @@
-// Bounds TLS handshakes that have begun and not ended, in total and per address, so that half-open ones cannot use up
-// the memory and the file descriptors of everybody else.
+// Limits concurrent TLS handshakes, in total and per remote address, so that half-open connections cannot exhaust
+// memory or file descriptors.
 import type { Socket } from "node:net";
 
 export class HandshakeLimiter {
@@ -13,12 +13,12 @@ export class HandshakeLimiter {
     this.#maxPerAddress = maxPerAddress;
   }
 
-  /** Handshakes under way. */
+  /** Number of handshakes in progress. */
   get total(): number {
     return this.#total;
   }
 
-  /** Counts a new connection until it leaves or is closed. False where there are too many. */
+  /** Tracks a connection until its handshake completes or it closes. Returns false if a limit is reached. */
   enter(socket: Socket): boolean {
     const address = socket.remoteAddress ?? "";
     const ofAddress = this.#byAddress.get(address) ?? new Set();
@@ -29,18 +29,18 @@ export class HandshakeLimiter {
     return true;
   }
 
-  /** A handshake of a client at this address and port has ended. */
+  /** Stops tracking the connection from this address and port. */
   leave(remoteAddress: string | undefined, remotePort: number | undefined): void {
     const address = remoteAddress ?? "";
     for (const socket of this.#byAddress.get(address) ?? []) {
-      // Unix sockets have no port: which of them it was makes no difference to the count.
+      // Unix sockets have no port, so the first one matches. Only the count matters.
       if (socket.remotePort !== remotePort) continue;
       this.#leave(address, socket);
       return;
     }
   }
 
-  /** Closes the connections whose handshakes are under way. Of unix sockets it is not known which those are. */
+  /** Closes connections with a handshake in progress, except Unix sockets, which cannot be told apart. */
   closeAll(): void {
     for (const sockets of [...this.#byAddress.values()]) {
       for (const socket of [...sockets]) if (socket.remotePort !== undefined) socket.destroy();

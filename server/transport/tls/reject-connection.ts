@@ -1,15 +1,15 @@
-// Tells a client that came through the TLS handshake, and is not let in all the same, why: in the protocol that it wants
-// to speak. TLS has an alert for it, which Node.js does not send.
+// Reports a certificate rejection to the client in its application protocol, because Node.js cannot send a TLS alert
+// after the handshake.
 import type { TLSSocket } from "node:tls";
 import type { Clock } from "../../lib/clock.ts";
 import { putUint32 } from "../../lib/wire-put.ts";
 import { putFrameHeader } from "../frame-writer.ts";
 import { errorCode, frameHeaderBytes, frameType } from "../http2-constants.ts";
 
-/** Time for the client to read it and close. */
+/** Time for the client to read the response and close the connection. */
 const lingerMs = 1000;
 
-/** Says `reason` and closes. Nothing that the client says is looked at. */
+/** Sends `reason` and closes the connection. Data from the client is discarded. */
 export function rejectConnection(socket: TLSSocket, reason: string, clock: Clock): void {
   const text = rejectionResponse(socket.alpnProtocol, reason);
   if (text === undefined) {
@@ -19,7 +19,7 @@ export function rejectConnection(socket: TLSSocket, reason: string, clock: Clock
   const timer = clock.setTimer(lingerMs, () => socket.destroy());
   socket.once("close", () => timer.cancel());
   socket.end(text);
-  // What comes must be read, or the kernel would take back what was said.
+  // Drain the socket: closing with unread data sends RST, and the client may lose our response.
   socket.resume();
 }
 
@@ -30,7 +30,7 @@ function rejectionResponse(protocol: string | false | null, reason: string): str
     return [...head, `content-length: ${Buffer.byteLength(body)}`, "", body].join("\r\n");
   }
   if (protocol !== "h2") return undefined;
-  // Empty SETTINGS, which must come first, and GOAWAY, whose text is for people.
+  // An empty SETTINGS frame, which must come first, followed by GOAWAY with the reason as debug data.
   const debugText = Buffer.from(reason);
   const frames = Buffer.alloc(frameHeaderBytes * 2 + 8 + debugText.length);
   putFrameHeader(frames, 0, 0, frameType.settings, 0, 0);

@@ -1,15 +1,15 @@
-// Why somebody is turned away from a TLS port: in our words, which say more, and in those of Go's TLS, which tools that
-// read etcd's log look for.
+// Describes why a TLS connection was rejected. `reason` is a detailed message, and `error` is the message that etcd
+// would log, which log-parsing tools match.
 
 export interface Rejection {
   readonly reason: string;
-  /** As etcd would log it. */
+  /** The equivalent error message of etcd or Go's crypto/tls. */
   readonly error: string;
 }
 
 export type CertificateProblem =
   | { readonly kind: "missing" }
-  /** `code` is OpenSSL's. */
+  /** `code` is OpenSSL's verification error code. */
   | { readonly kind: "untrusted"; readonly code: string }
   | { readonly kind: "revoked"; readonly serial: string }
   | { readonly kind: "common-name"; readonly name: string }
@@ -22,7 +22,7 @@ const notAllowed = "client certificate authentication failed";
 export function certificateRejection(fault: CertificateProblem): Rejection {
   switch (fault.kind) {
     case "missing":
-      return { reason: "client showed no certificate", error: "tls: client didn't provide a certificate" };
+      return { reason: "client certificate is missing", error: "tls: client didn't provide a certificate" };
     case "untrusted": {
       const isLate = fault.code === "CERT_HAS_EXPIRED" || fault.code === "CERT_NOT_YET_VALID";
       const why = isLate ? "certificate has expired or is not yet valid" : "certificate signed by unknown authority";
@@ -36,21 +36,21 @@ export function certificateRejection(fault: CertificateProblem): Rejection {
       };
     case "common-name":
       return {
-        reason: `client certificate's common name ${JSON.stringify(fault.name)} is not allowed`,
+        reason: `client certificate common name ${JSON.stringify(fault.name)} is not allowed`,
         error: notAllowed,
       };
     case "hostname":
-      return { reason: "client certificate is for none of the allowed host names", error: notAllowed };
+      return { reason: "client certificate matches none of the allowed host names", error: notAllowed };
     case "address": {
       const names = fault.names.map((name) => JSON.stringify(name)).join(" ");
       return {
-        reason: `client certificate is for ${fault.names.join(", ")}, and the client calls from ${fault.address}`,
+        reason: `client certificate is valid for ${fault.names.join(", ")}, not for the remote address ${fault.address}`,
         error: `tls: "${fault.address}" does not match any of DNSNames [${names}]`,
       };
     }
     case "unreadable":
       return {
-        reason: `client certificate is not readable: ${fault.message}`,
+        reason: `failed to parse client certificate: ${fault.message}`,
         error: "tls: failed to parse certificate",
       };
   }

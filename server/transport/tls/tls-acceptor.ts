@@ -14,10 +14,10 @@ export interface TlsAcceptorOptions {
   /** ALPN protocols, in order of preference. Default: no ALPN. */
   readonly protocols?: string[];
   readonly handshakeTimeoutMs: number;
-  /** The handshake has completed. */
+  /** Called when the handshake has completed, with the result of verifying the client certificate. */
   readonly onVerified: (socket: TLSSocket, verification: ClientVerification) => void;
   readonly onHandshakeFailed: (socket: TLSSocket, rejection: Rejection) => void;
-  /** A reloaded CRL revokes the certificate of an open connection. */
+  /** Called when a reloaded CRL revokes the certificate of an open connection. */
   readonly onRevoked: (socket: TLSSocket, rejection: Rejection) => void;
 }
 
@@ -29,7 +29,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): (socket: Socket)
     ...(protocols === undefined ? {} : { ALPNProtocols: protocols }),
     handshakeTimeout: options.handshakeTimeoutMs,
     requestCert: tls.rules.isCertificateRequired,
-    // The verifier decides, so that one rule holds everywhere and its reason is logged.
+    // verifyClient rejects untrusted clients instead, so that the reason can be logged and reported.
     rejectUnauthorized: false,
   });
   applyPartialTrustChain(server, tls.secureOptions);

@@ -1,8 +1,8 @@
-// Cipher suites and protocol versions under the names that etcd's flags use (Go's names), as OpenSSL knows them.
+// Maps the cipher suite and TLS version names of etcd's flags (Go's names) to OpenSSL's.
 import type { SecureVersion } from "node:tls";
 
-// Suites of TLS 1.2 that keep past traffic secret and authenticate what they encrypt, as RFC 9113 section 9.2.2 asks of
-// HTTP/2; those of TLS 1.3 are all good and cannot be chosen from in Go.
+// The default TLS 1.2 suites: forward secrecy with AEAD, as HTTP/2 requires (RFC 9113 section 9.2.2). As in Go, the TLS
+// 1.3 suites are always enabled.
 const modernSuites: { readonly [goName: string]: string } = {
   TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256: "ECDHE-ECDSA-AES128-GCM-SHA256",
   TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256: "ECDHE-RSA-AES128-GCM-SHA256",
@@ -12,7 +12,7 @@ const modernSuites: { readonly [goName: string]: string } = {
   TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256: "ECDHE-RSA-CHACHA20-POLY1305",
 };
 
-/** Only on request. */
+/** Enabled only if configured explicitly. */
 const olderSuites: { readonly [goName: string]: string } = {
   TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305: "ECDHE-RSA-CHACHA20-POLY1305",
   TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305: "ECDHE-ECDSA-CHACHA20-POLY1305",
@@ -31,7 +31,7 @@ const olderSuites: { readonly [goName: string]: string } = {
 
 const tls13Suites = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
-/** OpenSSL's cipher list for `goNames`; the modern ones where none are named. Throws on a name that is none. */
+/** Returns the OpenSSL cipher list for `goNames`, or the default list if it is empty. Throws on an unknown name. */
 export function cipherList(goNames: readonly string[]): string {
   if (goNames.length === 0) return [...tls13Suites, ...Object.values(modernSuites)].join(":");
   const names = goNames.map((name) => {
@@ -42,7 +42,7 @@ export function cipherList(goNames: readonly string[]): string {
   return [...new Set([...names, ...tls13Suites])].join(":");
 }
 
-/** `TLS1.2` or `TLS1.3`. Throws on anything else. */
+/** Converts `TLS1.2` or `TLS1.3` to Node's name. Throws on any other value. */
 export function tlsVersion(name: string): SecureVersion {
   if (name === "TLS1.2") return "TLSv1.2";
   if (name === "TLS1.3") return "TLSv1.3";

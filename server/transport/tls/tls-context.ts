@@ -1,6 +1,6 @@
-// What a listener needs to speak TLS, read from files: certificate and key, trusted authorities, revocation list. The
-// files are looked at again and again, and a change takes effect for new connections; a change that cannot be used is
-// logged and the old state kept, since half-written files are normal while certificates are being replaced.
+// Loads a listener's certificate, key, CA and CRL files, and polls them for changes. A change applies to new
+// connections. If the new files are invalid, the error is logged and the previous state is kept, because files are
+// often half-written during rotation.
 import { constants } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
@@ -11,22 +11,22 @@ import type { ClientRules } from "./client-verifier.ts";
 import { Revocations } from "./revocations.ts";
 import { cipherList, tlsVersion } from "./tls-ciphers.ts";
 
-/** Whom a TLS port lets in, and how. Named as etcd's flags are. */
+/** TLS settings of a listener. The names follow etcd's flags. */
 export interface TlsRules {
-  /** Authorities that client certificates must come from. Asks for client certificates, as etcd does. */
+  /** Path to the CA bundle for verifying client certificates. As in etcd, setting it makes them required. */
   readonly trustedCaFile?: string;
-  /** Asks for client certificates, of the system's authorities unless `trustedCaFile` names others. */
+  /** Requires client certificates. They are verified against `trustedCaFile`, or the default CAs if it is unset. */
   readonly clientCertAuth?: boolean;
-  /** Certificate revocation lists, PEM or DER. Their own dates and signatures are not looked at, as with etcd. */
+  /** Path to a CRL file, in PEM or DER. As in etcd, the CRL's dates and signature are not verified. */
   readonly crlFile?: string;
-  /** Not both of these two. */
+  /** Allowed common names of client certificates. Mutually exclusive with `allowedHostnames`. */
   readonly allowedCommonNames?: readonly string[];
   readonly allowedHostnames?: readonly string[];
-  /** `TLS1.2` (default) or `TLS1.3`. */
+  /** Minimum TLS version: `TLS1.2` (default) or `TLS1.3`. */
   readonly minVersion?: string;
-  /** Default: the latest. */
+  /** Maximum TLS version. Default: the highest supported. */
   readonly maxVersion?: string;
-  /** Go's names. Default: those fit for HTTP/2. */
+  /** Cipher suites, by their Go names. Default: the suites that HTTP/2 allows. */
   readonly cipherSuites?: readonly string[];
 }
 
@@ -35,7 +35,7 @@ export interface TlsOptions extends TlsRules {
   readonly keyFile: string;
 }
 
-/** How often the files are looked at. */
+/** Interval for polling the files. */
 const reloadIntervalMs = 1_000;
 
 interface Files {
@@ -73,7 +73,7 @@ export class TlsContext {
     this.#watch();
   }
 
-  /** For new connections. */
+  /** The options for new connections. */
   get secureOptions(): SecureContextOptions {
     return this.#secureOptions;
   }
@@ -82,7 +82,7 @@ export class TlsContext {
     return this.#rules;
   }
 
-  /** Calls `listener` with every new state of the files. */
+  /** Calls `listener` after each successful reload. */
   onChange(listener: (options: SecureContextOptions) => void): void {
     this.#onChange.add(listener);
   }
@@ -99,7 +99,7 @@ export class TlsContext {
           if (!this.#isClosed) this.#watch();
         },
         (error: unknown) => {
-          this.#logger.log("warn", "certificate files cannot be used, keeping the previous ones", { error });
+          this.#logger.log("warn", "failed to reload TLS certificates; keeping the previous ones", { error });
           if (!this.#isClosed) this.#watch();
         },
       );
@@ -125,10 +125,10 @@ export class TlsContext {
     const secureOptions = secureOptionsOf(this.#options, files);
     this.#rules = rulesOf(this.#options, files);
     this.#secureOptions = secureOptions;
-    // Only now: files that could not be used are tried again at the next look.
+    // Update the stamp last, so that a failed reload is retried at the next poll.
     this.#stamp = stamp;
     for (const listener of this.#onChange) listener(secureOptions);
-    if (!isFirstLook) this.#logger.log("info", "certificate files were read again", { certFile });
+    if (!isFirstLook) this.#logger.log("info", "reloaded TLS certificates", { certFile });
   }
 }
 
@@ -141,7 +141,7 @@ function checkOptions(options: TlsOptions): void {
     cipherSuites = [],
   } = options;
   if (allowedCommonNames.length > 0 && allowedHostnames.length > 0) {
-    throw new Error("allowed common names and allowed host names exclude each other: give one of the two");
+    throw new Error("allowed common names and allowed host names are mutually exclusive");
   }
   if (maxVersion !== undefined && tlsVersion(minVersion) > tlsVersion(maxVersion)) {
     throw new Error(`min version (${minVersion}) is greater than max version (${maxVersion})`);
@@ -151,19 +151,19 @@ function checkOptions(options: TlsOptions): void {
   }
 }
 
-/** Throws where the files do not fit together. */
+/** Builds the TLS options. Throws if a file is malformed or the key does not match the certificate. */
 function secureOptionsOf(options: TlsOptions, { cert, key, ca }: Files): SecureContextOptions {
   const asksForCertificate = isCertificateRequired(options);
   const secureOptions: SecureContextOptions = {
     cert,
     key,
-    // Every certificate of the CA file is a trust anchor, as in etcd, even an intermediate CA.
+    // As in etcd, every certificate in the CA file is a trust anchor, even an intermediate CA.
     ...(ca === undefined ? {} : { ca, allowPartialTrustChain: true }),
     minVersion: tlsVersion(options.minVersion ?? "TLS1.2"),
     ...(options.maxVersion === undefined ? {} : { maxVersion: tlsVersion(options.maxVersion) }),
     ciphers: cipherList(options.cipherSuites ?? []),
     honorCipherOrder: true,
-    // No session is resumed where clients are checked: what was good an hour ago may be revoked now.
+    // Disable session tickets if client certificates are required, because a certificate may since have been revoked.
     secureOptions:
       constants.SSL_OP_NO_RENEGOTIATION |
       constants.SSL_OP_NO_COMPRESSION |
@@ -182,7 +182,7 @@ function rulesOf(options: TlsOptions, { crl, ca }: Files): ClientRules {
   };
 }
 
-/** etcd asks for a certificate as soon as a trusted authority is named. */
+/** As in etcd, configuring a trusted CA implies that client certificates are required. */
 function isCertificateRequired(options: TlsOptions): boolean {
   return options.clientCertAuth === true || options.trustedCaFile !== undefined;
 }

@@ -104,11 +104,11 @@ test("whoever speaks neither is closed, and the log says why", async () => {
   await using open = createTestMux({ limits: { handshakeTimeoutMs: 2_000 } });
   const { port } = await open.listen("http://127.0.0.1:0");
   const cases: readonly (readonly [string | Buffer, RegExp])[] = [
-    [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /TLS handshake on a port without TLS/],
-    ["INVALID CONNECTION PREFACE\r\n\r\n", /neither HTTP\/2 nor HTTP\/1\.1/],
-    [Buffer.alloc(100, 0), /neither HTTP\/2 nor HTTP\/1\.1/],
-    ["PR", /said too little for too long/],
-    ["", /said too little for too long/],
+    [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /TLS handshake on a plaintext port/],
+    ["INVALID CONNECTION PREFACE\r\n\r\n", /unknown protocol: expected HTTP\/2 or HTTP\/1\.1/],
+    [Buffer.alloc(100, 0), /unknown protocol: expected HTTP\/2 or HTTP\/1\.1/],
+    ["PR", /timed out waiting for the first request bytes/],
+    ["", /timed out waiting for the first request bytes/],
   ];
   for (const [bytes, reason] of cases) {
     open.logger.lines.length = 0;
@@ -145,7 +145,7 @@ test("a preface that goes wrong late ends with GOAWAY", async () => {
   const client = await BareSocket.connect(port!);
   client.write("PRI * HTTP/3.0\r\n\r\nSM\r\n\r\n");
   await client.closed();
-  assert(client.received.includes("the client preface is not HTTP/2's"));
+  assert(client.received.includes("invalid HTTP/2 client preface"));
 });
 
 test("listeners can be kept to one of the two protocols", async () => {
@@ -268,5 +268,5 @@ test("listen URLs are read as etcd writes them", () => {
 
 test("an https URL without a certificate is refused in plain words", async () => {
   await using open = createTestMux();
-  await assert.rejects(open.listen("https://127.0.0.1:0"), /needs a certificate and a key/);
+  await assert.rejects(open.listen("https://127.0.0.1:0"), /require a TLS certificate and key/);
 });

@@ -87,7 +87,7 @@ for (const [name, attack] of Object.entries(nuisances)) {
       if (rounds % 50 === 0) await link.settle();
     }
     assert.equal(link.goawayCode, errorCode.enhanceYourCalm, `still going on after ${rounds} rounds`);
-    assert.equal(link.goawayText(), "too many useless frames");
+    assert.equal(link.goawayText(), "too many control or invalid frames");
     assert(rounds <= 500 + 2 * burst, `stopped only after ${rounds} rounds`);
     assert(started() <= rounds);
     assert(atOnceMax() <= 50, `${atOnceMax()} handlers ran at once`);

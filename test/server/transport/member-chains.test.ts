@@ -241,5 +241,5 @@ test("http:// and https:// on one port serve gRPC, HTTP/2 and HTTP/1.1, and TLS 
     await client.kv.put("k", url);
     for (const get of [http1, http2]) assert.equal((await get(`${url}/version`, {}, tls)).status, 200, url);
   }
-  assert.match(await askClientPort(secure, {}), /no certificate/);
+  assert.match(await askClientPort(secure, {}), /certificate is missing/);
 });

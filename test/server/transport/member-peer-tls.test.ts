@@ -94,7 +94,7 @@ test("members over TLS: they replicate, also after their certificates have chang
   const stranger = pki.authority("stranger").issue({ commonName: "m1", hosts });
   const fourth = authority.issue({ commonName: "m4", hosts });
   for (const [reason, identity] of [
-    [/^client showed no certificate$/, {}],
+    [/^client certificate is missing$/, {}],
     [/^client certificate not trusted: UNABLE_TO_/, { cert: stranger.certPem, key: stranger.keyPem }],
     [/common name "m4" is not allowed$/, { cert: fourth.certPem, key: fourth.keyPem }],
   ] as const) {
@@ -139,7 +139,7 @@ test("members over TLS: one of another authority stays outside, the others serve
   for (const member of members) {
     await waitFor("each says whom it does not trust", () => failures(member).some((said) => /certificate/.test(said)));
     await waitFor("and who does not trust it", () =>
-      rejections(member).includes("the other side hung up during the TLS handshake"),
+      rejections(member).includes("connection closed during the TLS handshake"),
     );
   }
   await assertReplicates(members.slice(0, 2), "still");
@@ -185,7 +185,7 @@ test("members over TLS: one that speaks plainly to a TLS port is not understood"
   const socket = connectTcp(port!, "127.0.0.1", () => socket.write('{"purpose":"members"}\n'));
   await closed(socket);
   await waitFor("the log says why", () =>
-    rejections(member).includes("no TLS on a TLS port, or a version that is not served"),
+    rejections(member).includes("received plaintext or an unsupported TLS version"),
   );
   await put(member, "k", "v");
 });

@@ -178,12 +178,12 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
     const metrics = await run("-sS", ...identity, `https://127.0.0.1:${metricsPort}/metrics`);
     assert.match(metrics.stdout.toString(), /^etcd_server_has_leader 1$/m);
     const naked = await run("-sS", "--cacert", authority.certFile, `https://127.0.0.1:${metricsPort}/metrics`);
-    assert.equal(naked.stdout.toString(), "client showed no certificate\n");
+    assert.equal(naked.stdout.toString(), "client certificate is missing\n");
   });
 
   await t.test("any other one", async () => {
     const others: readonly (readonly [RegExp, CertificateFiles | undefined])[] = [
-      [/^client showed no certificate$/, undefined],
+      [/^client certificate is missing$/, undefined],
       [/^client certificate not trusted: UNABLE_TO_/, stranger.issue({ commonName: "alice", ...host })],
       [
         /^client certificate not trusted: CERT_HAS_EXPIRED$/,
@@ -191,7 +191,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
       ],
       [/^client certificate [0-9a-f]+ is revoked$/, revoked],
       [
-        /^client certificate is for none of the allowed host names$/,
+        /^client certificate matches none of the allowed host names$/,
         authority.issue({ commonName: "alice", hosts: ["other.example.com"] }),
       ],
     ];
@@ -364,5 +364,5 @@ test("member: --auto-tls makes a certificate, keeps it, and still asks for the c
   assert.equal(readFileSync(made, "utf8"), first);
   await putBySdk(endpoint, made, alice);
   await assert.rejects(putBySdk(endpoint, made, undefined, refusedMs));
-  await waitFor("the log says why", () => rejections(checking).includes("client showed no certificate"));
+  await waitFor("the log says why", () => rejections(checking).includes("client certificate is missing"));
 });

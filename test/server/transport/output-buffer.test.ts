@@ -73,7 +73,7 @@ test("a reservation that is taken back leaves nothing behind", () => {
   assert.equal(output.waitingBytes, 0);
   output.flush(() => assert.fail("there is nothing to hand over"));
   const again = output.reserve(10);
-  assert.throws(() => output.endAt(again + 11), /outside what was reserved/);
+  assert.throws(() => output.endAt(again + 11), /outside the reservation/);
 });
 
 test("budgets: all or nothing, within the budget around them", () => {

@@ -102,7 +102,7 @@ test("tls: options that make no sense are refused at once", () => {
   assert.throws(make({ minVersion: "TLS1.3", maxVersion: "TLS1.2" }), /min version .* greater than max/);
   assert.throws(make({ minVersion: "TLS1.3", cipherSuites: ["TLS_AES_128_GCM_SHA256"] }), /only TLS1.3/);
   assert.throws(make({ cipherSuites: ["TLS_NOTHING"] }), /unexpected TLS cipher suite "TLS_NOTHING"/);
-  assert.throws(make({ allowedCommonNames: ["a"], allowedHostnames: ["b"] }), /exclude each other/);
+  assert.throws(make({ allowedCommonNames: ["a"], allowedHostnames: ["b"] }), /mutually exclusive/);
   assert.throws(make({ keyFile: other.keyFile }), /key values mismatch/);
   assert.throws(make({ certFile: "/nowhere" }), /ENOENT/);
   assert.throws(make({ crlFile: server.certFile }), /holds no revocation list/);
@@ -131,7 +131,7 @@ test("tls: every listener and protocol applies the same rules to clients", async
   ] as const;
   const always = [
     [good, undefined],
-    [undefined, /showed no certificate/],
+    [undefined, /certificate is missing/],
     [foreign, /not trusted/],
     [stranger, /not trusted/],
     [expired, /not trusted: CERT_HAS_EXPIRED/],
@@ -312,12 +312,12 @@ test("tls: changed files take effect for new connections, broken ones do not", a
   open.logger.lines.length = 0;
   const replaced = replace();
   await waitFor("the next look", () => isShown(replaced));
-  assert(open.logger.lines.some(({ message }) => message === "certificate files were read again"));
+  assert(open.logger.lines.some(({ message }) => message === "reloaded TLS certificates"));
   assert.equal((await http2On(before, "/page")).status, 200);
 
   open.logger.lines.length = 0;
   writeFileSync(server.certFile, replaced.certPem.slice(0, 200));
-  await open.logger.until(({ message }) => message.startsWith("certificate files cannot be used"));
+  await open.logger.until(({ message }) => message.startsWith("failed to reload TLS certificates"));
   assert(await isShown(replaced));
   const repaired = replace();
   await waitFor("the repaired files are read", () => isShown(repaired));
@@ -337,7 +337,7 @@ test("tls: plaintext on a TLS port is closed, and the log says why", async () =>
       const { port } = await open.listen("https://127.0.0.1:0");
       for (const [bytes, reason] of [
         ["GET / HTTP/1.1\r\nhost: x\r\n\r\n", /plain HTTP on a TLS port/],
-        ["PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", /no TLS on a TLS port/],
+        ["PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", /received plaintext or an unsupported TLS version/],
         [Buffer.alloc(64, 0x41), /TLS/],
       ] as const) {
         open.logger.lines.length = 0;
@@ -369,7 +369,7 @@ test("tls: unfinished handshakes are bounded and end, honest clients get in", as
       return client;
     }),
   );
-  await open.logger.until(({ fields }) => fields["reason"] === "too many unfinished TLS handshakes");
+  await open.logger.until(({ fields }) => fields["reason"] === "too many pending TLS handshakes");
   assert(open.mux.handshakeCount <= limits.maxHandshakesPerAddress);
   // From another address there is still room.
   const elsewhere = connect({ port: port!, host: "127.0.0.1", localAddress: "127.0.0.2" });

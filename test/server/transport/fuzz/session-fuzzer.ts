@@ -124,7 +124,7 @@ class ResponseChecker {
         this.#states.set(streamId, (flags & frameFlag.endStream) !== 0 ? "ended" : "headers");
         break;
       case frameType.data:
-        assert(state === "headers", `DATA on a stream that is ${state ?? "not answered"}`);
+        assert(state === "headers", `DATA on a stream that is ${state ?? "ping timed out"}`);
         if ((flags & frameFlag.endStream) !== 0) this.#states.set(streamId, "ended");
         if (view === undefined) break;
         view.connectionWindow -= payload.length;
@@ -214,7 +214,7 @@ function probe(link: MemoryLink, view: ClientView): void {
   const id = 1 + 2 * Math.ceil(Math.max(view.nextId, 1_001) / 2);
   link.send(headersFrame(id, grpcHeaders("/fuzz.Fuzz/Nothing"), true));
   const isAnswered = link.statusOf(id) === 12 || link.resetCode(id) === errorCode.refusedStream;
-  assert(isAnswered || link.goawayCode !== undefined, "an honest request was not answered");
+  assert(isAnswered || link.goawayCode !== undefined, "an honest request was ping timed out");
 }
 
 function clientAction(random: Random, view: ClientView): Buffer {

@@ -1,0 +1,42 @@
+// Renders docs/reference/metrics.md from the metric declarations. Requires a current build.
+
+function table(descriptions) {
+  const rows = Object.keys(descriptions)
+    .sort()
+    .map((name) => {
+      const { kind, labels = [], help } = descriptions[name];
+      return `| \`${name}\` | ${kind} | ${labels.map((label) => `\`${label}\``).join(", ")} | ${help} |`;
+    });
+  return ["| Name | Type | Labels | Description |", "|---|---|---|---|", ...rows].join("\n");
+}
+
+/** Returns the page as Markdown. */
+export async function render() {
+  const { descriptions, discoveryDescriptions } = await import("../../dist/server/services/metric-descriptions.js");
+  const select = (isProxy) =>
+    Object.fromEntries(
+      Object.entries(descriptions).filter(([name]) => name.startsWith("etcd_grpc_proxy_") === isProxy),
+    );
+  return `# Metrics
+
+<!-- Generated from server/services/metric-descriptions.ts. Do not edit. -->
+
+Metrics are served in the Prometheus text format at \`/metrics\`. Metrics that have an equivalent in etcd use etcd's name.
+Each process also exports prom-client's default \`process_*\` and \`nodejs_*\` metrics. They vary by platform and Node.js
+version and are not listed here.
+
+## Member
+
+${table(select(false))}
+
+## gRPC proxy
+
+These metrics are specific to the gRPC proxy.
+
+${table(select(true))}
+
+## Discovery server
+
+${table(discoveryDescriptions)}
+`;
+}
