@@ -2,7 +2,7 @@
 import { inFile, notShown, otherwise, type Shown } from "./surface-row.ts";
 
 const learner = inFile("server/services/learner")("a learner serves its status");
-const leaderless = inFile("server/replica/cluster")("without a leader nothing is proposed");
+const leaderless = inFile("server/replica/cluster")("without a leader, proposals fail");
 const timedOut = otherwise("it is `request timed out`, whatever the reason");
 const givenUp = otherwise("whoever has gone hears nothing, and a deadline is told in gRPC's own words");
 
@@ -17,7 +17,7 @@ export const otherErrors: { readonly [text: string]: Shown } = {
   "can only promote a learner member which is in sync with leader": learner,
   "too many learner members in cluster": learner,
   "cluster ID mismatch": otherwise("said by a client's library, never by a server"),
-  "too many requests": inFile("server/replica/admission")("beyond five thousand commands"),
+  "too many requests": inFile("server/replica/admission")("proposals are rejected when more than 5000"),
   "revision of auth store is old": inFile("server/services/auth/secrets")("a JSON web token lets its user in"),
   "no leader": leaderless,
   "not leader": inFile("server/replica/cluster")("leadership is handed over when asked"),

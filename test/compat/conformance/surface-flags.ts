@@ -79,7 +79,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   [
     "auto-compaction-mode auto-compaction-retention",
     flags("auto-compaction keeps hours, a time, or revisions"),
-    inFile("server/replica/auto-compactor")("periodic: after one retention"),
+    inFile("server/replica/auto-compactor")("periodic: first compacts"),
   ],
   [
     "corrupt-check-time compact-hash-check-time",

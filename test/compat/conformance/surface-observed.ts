@@ -200,7 +200,7 @@ export const observedRows: readonly Row[] = [
     "O34",
     "metrics that alerts and dashboards read",
     inFile("server/services/metrics")("every metric that is read elsewhere"),
-    inFile("server/peers/round-trip")("the time until a member answers is measured"),
+    inFile("server/peers/round-trip")("the round-trip time is measured"),
   ),
   row("O35", "systemd is told once, when the member serves", inFile("e2e/cli/serve")("systemd is told when")),
   row(

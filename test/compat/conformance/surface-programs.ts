@@ -134,7 +134,11 @@ export const limitRows: readonly Row[] = [
     "when a learner is ready",
     inFile("server/replica/cluster")("a learner is added, caught up, promoted only when it is"),
   ),
-  row("N11", "what may wait to be applied", inFile("server/replica/admission")("beyond five thousand commands")),
+  row(
+    "N11",
+    "what may wait to be applied",
+    inFile("server/replica/admission")("proposals are rejected when more than 5000"),
+  ),
   row(
     "N12",
     "commits of the store",
@@ -144,14 +148,14 @@ export const limitRows: readonly Row[] = [
   row(
     "N13",
     "steps of a compaction",
-    inFile("server/replica/alone")("compaction is swept"),
+    inFile("server/replica/alone")("a physical compaction resolves"),
     otherwise("steps go by the time they take, so that others get their turn on any machine"),
   ),
   row(
     "N14",
     "compactions by the clock",
-    compactor("periodic: after one retention"),
-    compactor("revision: every five minutes"),
+    compactor("periodic: first compacts"),
+    compactor("revision: compacts every five minutes"),
   ),
   row(
     "N15",
@@ -164,7 +168,7 @@ export const limitRows: readonly Row[] = [
     "N16",
     "times of leases, and how many end at once",
     lessor("a hundred thousand leases that end together"),
-    lessor("what long leases have left"),
+    lessor("checkpoints keep leader changes"),
   ),
   row(
     "N17",
@@ -175,7 +179,7 @@ export const limitRows: readonly Row[] = [
   row(
     "N18",
     "files of the log",
-    inFile("server/wal/release")("files that are given up while others still go"),
+    inFile("server/wal/release")("concurrent releases leave no gap"),
     otherwise("files are given up by what members still need, and used again"),
   ),
   row("N19", "simple tokens", cases("accounts: logins"), flags("defaults are etcd's")),
