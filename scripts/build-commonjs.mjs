@@ -17,7 +17,7 @@ export const entries = {
 };
 
 /** The protobuf runtime is bundled: of its 3 MB the wire format, all that is used, takes 30 kB. */
-const external = ["croner"];
+export const external = ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"];
 
 /**
  * What generated declarations take from other packages and nobody meets through the SDK. Those packages would be installed

@@ -6,7 +6,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statS
 import { createRequire } from "node:module";
 import { dirname, join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
-import { entries } from "./build-commonjs.mjs";
+import { entries, external } from "./build-commonjs.mjs";
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const target = join(root, "dist", "quorate-client");
@@ -36,7 +36,7 @@ function writeManifest() {
     main: "./index.js",
     types: "./index.d.ts",
     exports: { ...exports, "./package.json": "./package.json" },
-    dependencies: { croner: dependencies.croner },
+    dependencies: Object.fromEntries(external.map((name) => [name, dependencies[name]])),
   };
   writeFileSync(join(target, "package.json"), `${JSON.stringify(own, null, 2)}\n`);
 }

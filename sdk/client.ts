@@ -7,12 +7,14 @@ import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { Raw } from "./admin/raw.ts";
 import { agreedHeader, Guards, isBehind } from "./call/guards.ts";
-import { authMethods } from "./call/methods.ts";
+import { authMethods, methodsByPath } from "./call/methods.ts";
 import { Hold } from "./call/process-ref.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
 import { Caller, timeoutMsOf } from "./call/unary-invoker.ts";
-import type { Connection } from "./connection/connection.ts";
+import { parseProxy } from "./connection/address.ts";
+import { type Connection, loadGrpc } from "./connection/connection.ts";
+import { reservedChannelOptions } from "./connection/connection-options.ts";
 import type { MemberIdentity } from "./connection/endpoint.ts";
 import { EndpointPool, type PoolState } from "./connection/endpoint-pool.ts";
 import { CallFailure } from "./connection/grpc-status.ts";
@@ -258,6 +260,7 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
         isConnected: endpoint.connection !== undefined,
         isCurrent: this.#pool.current === endpoint,
         failures: endpoint.failures,
+        deadAfterMs: endpoint.deadAfterMs,
         lastFailure: endpoint.lastFailure?.message,
         memberId: endpoint.identity?.memberId.toString(16),
         version: endpoint.identity?.version,
@@ -419,6 +422,8 @@ export async function connect(options: string | readonly string[] | ClientOption
     );
   }
   const client = new Client(full);
+  // Loading the packages must not count against `connectTimeout`.
+  await loadGrpc();
   if (full.lazy) return client;
   try {
     await client.waitForReady();
@@ -432,7 +437,14 @@ export async function connect(options: string | readonly string[] | ClientOption
 const optionNames = Object.keys({
   ...{ endpoints: true, tls: true, credentials: true, token: true, namespace: true, loadBalancingPolicy: true },
   ...{ requestTimeout: true, connectTimeout: true, onStoreReplaced: true, lazy: true, liveness: true, retry: true },
-  ...{ electionTimeout: true, maxReceiveBytes: true, logger: true },
+  ...{
+    electionTimeout: true,
+    maxReceiveBytes: true,
+    middleware: true,
+    channelOptions: true,
+    proxy: true,
+    logger: true,
+  },
 } satisfies { readonly [Name in keyof Required<ClientOptions>]: true });
 
 function checkNames(options: ClientOptions): void {
@@ -443,6 +455,13 @@ function checkNames(options: ClientOptions): void {
   checkOptions(options.credentials, ["username", "password"], "credentials");
   checkOptions(options.liveness, ["probeAfter", "deadAfter"], "liveness");
   checkOptions(options.retry, ["maxAttempts", "budget", "backoff"], "retry");
+  const { middleware = [], channelOptions = {} } = options;
+  if (!Array.isArray(middleware) || middleware.some((item) => typeof item !== "function")) {
+    throw new InvalidArgumentError("invalid middleware: expected an array of nice-grpc client middleware functions");
+  }
+  for (const [name, instead] of reservedChannelOptions) {
+    if (name in channelOptions) throw new InvalidArgumentError(`unsupported channel option "${name}": use ${instead}`);
+  }
   checkChoice(options.loadBalancingPolicy, ["sticky", "pickFirst", "roundRobin"], "loadBalancingPolicy");
   checkChoice(options.onStoreReplaced, ["reject", "follow"], "onStoreReplaced");
 }
@@ -487,7 +506,11 @@ function readSettings(options: ClientOptions) {
       connectTimeoutMs,
       probeAfterMs,
       deadAfterMs,
-      messageBytesMax: options.maxReceiveBytes ?? 256 * 1024 * 1024,
+      maxReceiveBytes: options.maxReceiveBytes ?? 256 * 1024 * 1024,
+      proxy: options.proxy === undefined ? undefined : parseProxy(options.proxy),
+      channelOptions: options.channelOptions,
+      middleware: options.middleware,
+      messageTypes: methodsByPath,
     },
   };
 }

@@ -25,9 +25,9 @@ export type {
 export { methods, type Raw } from "./admin/raw.ts";
 export type { Method } from "./call/methods.ts";
 export { Client, type ClientEvents, type ClientStatus, type CloseOptions, connect } from "./client.ts";
-export type { StreamHandlers } from "./connection/call.ts";
-export type { Metadata, StreamCall } from "./connection/connection.ts";
+export type { Metadata } from "./connection/connection.ts";
 export { CallFailure } from "./connection/grpc-status.ts";
+export type { StreamCall, StreamHandlers } from "./connection/stream-call.ts";
 export { readTls } from "./connection/tls-source.ts";
 export type {
   CallDiagnostics,
@@ -107,7 +107,15 @@ export { createDeadlineSignal, type DeadlineSignal } from "./lease/deadline-sign
 export type { GrantOptions, LeaseGrant, LeaseInfo, Leases, OpenLeaseOptions } from "./lease/lease.ts";
 export { formatLeaseId, type LeaseHandle, type LeaseState } from "./lease/lease-handle.ts";
 export type { Logger, LogMethod } from "./logger.ts";
-export type { CallOptions, ClientOptions, Credentials, LoadBalancingPolicy, TlsOptions, TlsSource } from "./options.ts";
+export type {
+  CallOptions,
+  ChannelOptions,
+  ClientOptions,
+  Credentials,
+  LoadBalancingPolicy,
+  TlsOptions,
+  TlsSource,
+} from "./options.ts";
 export type { Collection, CollectionChange, CollectionDifference, CollectionEvents } from "./watch/collection.ts";
 export type { Watch } from "./watch/watch.ts";
 export type { BatchKind } from "./watch/watch-buffer.ts";

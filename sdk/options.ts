@@ -1,4 +1,5 @@
 // What `connect()` and the calls take, with their defaults.
+import type { ClientMiddleware } from "nice-grpc-common";
 import type { Duration } from "./duration.ts";
 import type { Logger } from "./logger.ts";
 
@@ -39,6 +40,10 @@ export interface Credentials {
  */
 export type LoadBalancingPolicy = "sticky" | "pickFirst" | "roundRobin";
 
+/** grpc-js channel options by name, such as `{ "grpc.keepalive_time_ms": 30_000 }`. */
+export type ChannelOptions = { readonly [name: string]: string | number | undefined };
+
+/** Options of {@link connect} and of the {@link Client} constructor. Unknown options are rejected. */
 export interface ClientOptions {
   /** Where members listen: `http://host:2379`, `https://…`, `unix:///path`, `unixs:///path`, or `host:port`; IPv6 in brackets, with its zone if it has one. */
   readonly endpoints: string | readonly string[];
@@ -82,6 +87,18 @@ export interface ClientOptions {
   readonly electionTimeout?: Duration;
   /** Largest answer that is accepted, in bytes. Default 256 MiB. */
   readonly maxReceiveBytes?: number;
+  /**
+   * nice-grpc client middleware, outermost first. Every unary and streaming call passes through it, once per attempt,
+   * including the SDK's own handshakes and health checks. It must pass its options on to `call.next`.
+   */
+  readonly middleware?: readonly ClientMiddleware[];
+  /** Options for the grpc-js channel of each connection. Options that conflict with the SDK's own are rejected. */
+  readonly channelOptions?: ChannelOptions;
+  /**
+   * An HTTP CONNECT proxy for all TCP endpoints: `http://[user:password@]host:port`. Default: none. The environment
+   * variables `http_proxy`, `https_proxy` and `grpc_proxy` are ignored.
+   */
+  readonly proxy?: string | undefined;
   /** Any logger with pino's methods. Default: silent. */
   readonly logger?: Logger;
 }

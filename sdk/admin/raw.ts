@@ -14,10 +14,10 @@ import {
 } from "../call/methods.ts";
 import { isTransient, isUnprocessed, toClientError } from "../call/server-errors.ts";
 import { type Caller, timeoutMsOf } from "../call/unary-invoker.ts";
-import type { StreamHandlers } from "../connection/call.ts";
-import type { Metadata, StreamCall, UnaryOptions } from "../connection/connection.ts";
+import type { Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
+import type { StreamCall, StreamHandlers } from "../connection/stream-call.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import { renewOnce } from "../lease/keep-alive.ts";
 import type { CallOptions } from "../options.ts";
@@ -82,7 +82,7 @@ export class Raw {
       const { endpoint, connection } = await this.#reach(options.signal);
       try {
         // It may be a write: see Caller.
-        if (connection.isSilent) await connection.prove(options.timeoutMs, options.signal);
+        if (connection.needsProbe) await connection.verifyAlive(options.timeoutMs, options.signal);
         const answer = await connection.unary(path, message, options);
         this.#caller.pool.succeed(endpoint);
         return answer;

@@ -1,4 +1,5 @@
 // Every call of etcd's API that the SDK makes: its path, its messages, and whether it can change the store.
+
 import {
   AuthDefinition,
   ClusterDefinition,
@@ -8,28 +9,24 @@ import {
   type ResponseHeader,
   WatchDefinition,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
+import type { MessageType } from "../connection/connection-options.ts";
 import type { CallKind } from "./server-errors.ts";
 
 /** An answer as every call has it. */
 export type AnswerWithHeader = { readonly header?: ResponseHeader | undefined };
 
-interface Messages<Message> {
-  encode(message: Message): { finish(): Uint8Array };
-  decode(bytes: Uint8Array): Message;
-}
-
 /** One remote procedure. */
 export interface Method<Request, Response> {
   readonly path: string;
   readonly kind: CallKind;
-  readonly request: Messages<Request>;
-  readonly response: Messages<Response>;
+  readonly request: MessageType<Request>;
+  readonly response: MessageType<Response>;
 }
 
 interface Definition<Request, Response> {
   readonly name: string;
-  readonly requestType: Messages<Request>;
-  readonly responseType: Messages<Response>;
+  readonly requestType: MessageType<Request>;
+  readonly responseType: MessageType<Response>;
 }
 
 function method<Request, Response>(
@@ -104,3 +101,9 @@ export const authMethods = {
   roleGrantPermission: method(AuthDefinition, auth.roleGrantPermission, "write"),
   roleRevokePermission: method(AuthDefinition, auth.roleRevokePermission, "write"),
 } as const;
+
+export const methodsByPath: ReadonlyMap<string, Method<unknown, unknown>> = new Map(
+  [kvMethods, { watchMethod }, leaseMethods, clusterMethods, maintenanceMethods, authMethods]
+    .flatMap((methods): Method<unknown, unknown>[] => Object.values(methods))
+    .map((entry) => [entry.path, entry]),
+);

@@ -1,7 +1,7 @@
 // From a failed call to the error that the caller sees. The one place that reads etcd's error texts: its codes alone do
 // not tell a compacted revision from a future one, nor whether a refused write can still happen.
 
-import { type CallFailure, grpcStatus } from "../connection/grpc-status.ts";
+import { type CallFailure, grpcStatus, LocalFailure } from "../connection/grpc-status.ts";
 import {
   AbortError,
   AuthError,
@@ -88,6 +88,7 @@ export function isTokenRefused(failure: CallFailure): boolean {
 
 /** True when the call provably changed nothing and another member may well take it. */
 export function isUnprocessed(failure: CallFailure): boolean {
+  if (failure instanceof LocalFailure) return false;
   const rejections = ["rpc not supported for learner", "unhealthy cluster member"];
   return failure.progress === "unsent" || rejections.some((text) => failure.message.includes(text));
 }

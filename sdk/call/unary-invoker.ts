@@ -221,8 +221,8 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
       this.#endpoint = ready.endpoint;
       this.#attempts += 1;
       // A write that vanishes with a dropped connection cannot be sent again, so after a silence it waits for proof.
-      if (this.#kind === "write" && ready.connection.isSilent) {
-        await ready.connection.prove(Math.max(1, this.#endMs - monotonicMs()), signal);
+      if (this.#kind === "write" && ready.connection.needsProbe) {
+        await ready.connection.verifyAlive(Math.max(1, this.#endMs - monotonicMs()), signal);
         this.#throwIfOver();
       }
       // What is to be written was made up with the old store in mind; a read is as good in the new one.

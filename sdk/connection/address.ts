@@ -1,4 +1,5 @@
 // Where a member listens, read from what the user wrote.
+import { unescape as percentDecode } from "node:querystring";
 import { InvalidArgumentError } from "../errors.ts";
 
 export interface Address {
@@ -59,4 +60,27 @@ export function parseAddress(endpoint: string): Address {
 function takeZone(endpoint: string): { readonly text: string; readonly zone: string | undefined } {
   const match = /^([^[]*\[[\da-fA-F:.]+)%(?:25(?=[^\]]))?([\w.~-]+)(\].*)$/.exec(endpoint);
   return match === null ? { text: endpoint, zone: undefined } : { text: `${match[1]}${match[3]}`, zone: match[2] };
+}
+
+/** An HTTP CONNECT proxy. */
+export interface HttpProxy {
+  /** The URL without credentials, for error messages. */
+  readonly url: string;
+  readonly target: { readonly host: string; readonly port: number };
+  /** The value of the `Proxy-Authorization` header. */
+  readonly authorization: string | undefined;
+}
+
+/** Parses `http://[user:password@]host[:port]`. The port defaults to 80. */
+export function parseProxy(proxy: string): HttpProxy {
+  const url = URL.canParse(proxy) ? new URL(proxy) : undefined;
+  // The value is not quoted, because it may contain a password.
+  if (url?.protocol !== "http:")
+    throw new InvalidArgumentError("invalid proxy: expected a URL such as http://host:3128");
+  const credentials = Buffer.from(`${percentDecode(url.username)}:${percentDecode(url.password)}`).toString("base64");
+  return {
+    url: url.origin,
+    target: { host: url.hostname.replace(/^\[(.*)\]$/, "$1"), port: Number(url.port || 80) },
+    authorization: url.username === "" ? undefined : `Basic ${credentials}`,
+  };
 }

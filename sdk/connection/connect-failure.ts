@@ -1,78 +1,84 @@
-// Why a connection could not be made, in words that say what to do: sockets and TLS libraries speak in codes.
-import { constants } from "node:http2";
+// Turns socket, TLS and HTTP/2 errors into messages that state the cause and the remedy.
 import type { TlsOptions } from "../options.ts";
-import type { Address } from "./address.ts";
 
-/** What the codes of sockets mean here. */
 const socketErrors: { readonly [code: string]: string } = {
-  ECONNREFUSED: "connection refused, so no member listens there",
-  ENOTFOUND: "the name cannot be resolved",
-  EAI_AGAIN: "the name cannot be resolved now, the name server did not answer",
-  EHOSTUNREACH: "there is no way to that host from here",
-  ENETUNREACH: "there is no way to that network from here",
-  ETIMEDOUT: "the host does not answer",
-  ENOENT: "there is no such socket",
-  EACCES: "this process may not use it",
-  EINVAL: "the address cannot be used from here; does its zone name an interface of this machine?",
+  ECONNREFUSED: "connection refused",
+  ENOTFOUND: "failed to resolve the host name",
+  EAI_AGAIN: "failed to resolve the host name: temporary DNS failure",
+  EHOSTUNREACH: "no route to host",
+  ENETUNREACH: "network is unreachable",
+  ETIMEDOUT: "connection timed out",
+  ENOENT: "socket file not found",
+  EACCES: "permission denied",
+  EINVAL: "invalid address; check that its IPv6 zone names a local interface",
 };
 
-/** Codes for a certificate whose issuer is not known; OpenSSL has one for each way to notice. */
+/** OpenSSL codes for a certificate whose issuer is not trusted. */
 const untrusted = /SELF_SIGNED|UNABLE_TO_(VERIFY|GET)|CERT_UNTRUSTED|INVALID_CA/;
-/** What servers answer that miss a client certificate, or do not like the one they got. */
-const clientCertificateRefused =
+/** TLS alerts for a missing or rejected client certificate. */
+const clientCertificateRejected =
   /ALERT_(CERTIFICATE_REQUIRED|BAD_CERTIFICATE|UNKNOWN_CA|HANDSHAKE_FAILURE|ACCESS_DENIED|CERTIFICATE_\w+)/;
 const notTls = /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG|ECONNRESET|UNEXPECTED_MESSAGE|UNKNOWN_PROTOCOL/;
+const closedEarly = "CLOSED_EARLY";
+/** The HTTP/2 error code INADEQUATE_SECURITY (RFC 9113, section 7). */
+const inadequateSecurity = 0xc;
 
-/** One line without an end mark: what went wrong, the code to search for, and what to change where that is known. */
-export function explainConnectFailure(error: Error, address: Address, tls: TlsOptions | undefined): string {
+/** Reconstructs the error from the status text of a grpc-js channel that failed to connect. */
+export function parseConnectError(details: string): NodeJS.ErrnoException {
+  const text = /Last error: (?:Error: )?(.*?)(?: \(\d{4}-[^)]*\))?\.? Resolution note/s.exec(details)?.[1] ?? details;
+  // Node tried several addresses of the host, and grpc-js dropped the individual errors.
+  if (text.startsWith("AggregateError")) return new Error("connection refused or host unreachable on all addresses");
+  if (/^(Failed to connect|Connection closed|Socket closed)/.test(text)) {
+    return Object.assign(new Error("connection closed by the server"), { code: closedEarly });
+  }
+  const code = /\bE[A-Z_]{3,}\b/.exec(text)?.[0] ?? (/protocol error/i.test(text) ? "ERR_HTTP2_ERROR" : "");
+  return Object.assign(new Error(text), { code });
+}
+
+/** Returns one line with the cause, the error code and, where known, the remedy. */
+export function explainConnectFailure(error: Error, isTls: boolean, tls: TlsOptions | undefined): string {
   const code = (error as NodeJS.ErrnoException).code ?? "";
   const known = socketErrors[code];
   if (known !== undefined) return `${known} (${code})`;
-  return (address.isTls ? explainTls(error, code, tls) : explainPlain(code)) ?? error.message;
+  return (isTls ? explainTls(error, code, tls) : explainPlain(code)) ?? error.message;
 }
 
 function explainTls(error: Error, code: string, tls: TlsOptions | undefined): string | undefined {
   if (untrusted.test(code)) {
-    const advice = tls?.ca === undefined ? "give that authority as tls.ca" : "it is not the one in tls.ca";
-    return `its certificate is signed by an authority that is not trusted here (${code}): ${advice}`;
+    const advice = tls?.ca === undefined ? "set tls.ca to the CA certificate" : "tls.ca does not contain its CA";
+    return `server certificate is signed by an unknown authority (${code}); ${advice}`;
   }
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
     const { reason = error.message } = error as { readonly reason?: string };
-    return `its certificate is for other names (${reason}): if it is the right member, set tls.serverName to one of them`;
+    return `server certificate does not match the host name (${reason}); if this is the right server, set tls.serverName`;
   }
   if (code === "CERT_HAS_EXPIRED" || code === "CERT_NOT_YET_VALID") {
-    return `its certificate is not valid now (${code}): renew it, or set this machine's clock`;
+    return `server certificate has expired or is not yet valid (${code}); renew it, or check the system clock`;
   }
-  if (clientCertificateRefused.test(code)) {
+  if (clientCertificateRejected.test(code)) {
     return tls?.cert === undefined
-      ? `it asks for a client certificate (${code}): give tls.cert and tls.key`
-      : `it does not accept the client certificate in tls.cert (${code})`;
+      ? `server requires a client certificate (${code}); set tls.cert and tls.key`
+      : `server rejected the client certificate in tls.cert (${code})`;
   }
-  if (notTls.test(code)) return `it does not answer in TLS (${code}): if it serves without TLS, write http:// instead`;
+  if (notTls.test(code)) return `TLS handshake failed (${code}); if the server does not use TLS, use http://`;
   return undefined;
 }
 
 function explainPlain(code: string): string | undefined {
-  const advice = "if it serves TLS, write https:// instead";
-  if (code.startsWith("ERR_HTTP2")) return `it does not answer in HTTP/2: ${advice}`;
-  // A proxy does that whose member is away, and a member that ends.
+  const advice = "if the server uses TLS, use https://";
+  if (code.startsWith("ERR_HTTP2")) return `server did not respond with HTTP/2; ${advice}`;
+  // Typical of a member that is shutting down, or of a load balancer whose backend is down.
   const isClosed = code === closedEarly || code === "ECONNRESET" || code === "EPIPE";
   return isClosed
-    ? `it closed the connection without an answer, so the member may be down, or starting and waiting for a quorum; ${advice}`
+    ? `connection closed without a response; the member may be down, or starting and waiting for a quorum; ${advice}`
     : undefined;
 }
 
-const closedEarly = "CLOSED_EARLY";
-
-/** For a connection that the other side ended without an error. */
-export const closedEarlyError = (): Error =>
-  Object.assign(new Error("closed by the other side"), { code: closedEarly });
-
-/** What a member says that closes the connection. Ours lets a client through TLS to tell it what is wrong with its certificate. */
-export function explainGoaway(code: number, reason: Uint8Array | undefined): string {
-  const text = Buffer.from(reason ?? "").toString();
-  if (code !== constants.NGHTTP2_INADEQUATE_SECURITY) {
-    return `the member is closing the connection${text === "" ? "" : `: ${text}`}`;
-  }
-  return `the member does not let this client in${text === "" ? "" : `, ${text}`}: see tls.cert and tls.key`;
+/** Explains a GOAWAY frame. Quorate completes the TLS handshake and uses GOAWAY to say why it rejects a certificate. */
+export function explainGoaway(code: number, debugData: Uint8Array | undefined): string {
+  const text = Buffer.from(debugData ?? "").toString();
+  const reason = text === "" ? "" : `: ${text}`;
+  return code === inadequateSecurity
+    ? `server rejected the client${reason}; check tls.cert and tls.key`
+    : `server sent GOAWAY${reason}`;
 }

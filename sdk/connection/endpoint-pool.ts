@@ -6,7 +6,8 @@ import { createDeferred, type Deferred, monotonicMs, onAbort } from "../internal
 import { sleep } from "../internal/sleep.ts";
 import type { LoadBalancingPolicy } from "../options.ts";
 import { type Address, parseAddress } from "./address.ts";
-import type { Connection, ConnectionOptions } from "./connection.ts";
+import type { Connection } from "./connection.ts";
+import type { ConnectionOptions } from "./connection-options.ts";
 import { Endpoint, type Handshake } from "./endpoint.ts";
 import { CallFailure, grpcStatus } from "./grpc-status.ts";
 
@@ -187,7 +188,7 @@ export class EndpointPool {
 
   /** A call to `endpoint` was answered. */
   succeed(endpoint: Endpoint): void {
-    if (endpoint.failures > 0) endpoint.succeed();
+    endpoint.succeed();
   }
 
   /** A call to `endpoint` failed through no fault of the request: others are preferred for a while. */

@@ -6,8 +6,9 @@ import { monotonicMs, onAbort } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
 import { sleep } from "../internal/sleep.ts";
 import type { Address } from "./address.ts";
-import { Connection, type ConnectionOptions } from "./connection.ts";
-import { CallFailure, grpcStatus, SilenceFailure } from "./grpc-status.ts";
+import { Connection } from "./connection.ts";
+import type { ConnectionOptions } from "./connection-options.ts";
+import { CallFailure, grpcStatus, LivenessFailure } from "./grpc-status.ts";
 
 /** What a member says of itself when a connection to it opens; unknown where it keeps that to authorized users. */
 export interface MemberIdentity {
@@ -36,8 +37,6 @@ const refusedMs = 5000;
  * its load, so each silence in a row doubles the patience, up to this factor.
  */
 const patienceMax = 4;
-/** A connection that lived longer than this ends the row. */
-const steadyMs = 30_000;
 
 export class Endpoint {
   readonly address: Address;
@@ -52,7 +51,6 @@ export class Endpoint {
   #refusal: StoreMismatchError | undefined;
   #identity: MemberIdentity | undefined;
   #patience = 1;
-  #openedMs = 0;
   readonly #closing = new AbortController();
 
   constructor(
@@ -78,6 +76,11 @@ export class Endpoint {
 
   get failures(): number {
     return this.#failures;
+  }
+
+  /** The liveness timeout that currently applies to this member. */
+  get deadAfterMs(): number {
+    return this.#options.deadAfterMs * this.#patience;
   }
 
   get lastFailure(): Error | undefined {
@@ -119,7 +122,7 @@ export class Endpoint {
       this.#publish(error instanceof StoreMismatchError ? "rejected" : "failed", error as Error);
       throw error;
     }
-    this.#openedMs = monotonicMs();
+    this.#failures = 0;
     this.#identity = opened.identity ?? this.#identity;
     if (this.#refusal !== undefined) this.#lastFailure = undefined;
     this.#refusal = undefined;
@@ -162,7 +165,8 @@ export class Endpoint {
     const onClose = (cause: CallFailure): void => {
       if (connection !== undefined && this.#connection === connection) this.#lost(cause);
     };
-    const options = { ...this.#options, deadAfterMs: this.#options.deadAfterMs * this.#patience };
+    // A getter, so that a reset of the factor also applies to the open connection.
+    const options = Object.defineProperty({ ...this.#options }, "deadAfterMs", { get: () => this.deadAfterMs });
     let connection: Connection | undefined;
     connection = await Connection.open(this.address, options, onClose, signal);
     const opened = connection;
@@ -183,9 +187,7 @@ export class Endpoint {
   #lost(cause: CallFailure): void {
     this.#connection = undefined;
     if (this.#closing.signal.aborted) return;
-    const isSteady = monotonicMs() - this.#openedMs > steadyMs;
-    if (isSteady) this.#patience = 1;
-    if (cause instanceof SilenceFailure) this.#patience = Math.min(patienceMax, this.#patience * 2);
+    if (cause instanceof LivenessFailure) this.#patience = Math.min(patienceMax, this.#patience * 2);
     this.fail(cause);
     this.#publish("closed", cause);
     this.#onClosed(this);
@@ -193,6 +195,7 @@ export class Endpoint {
 
   /** A call to it ended well. */
   succeed(): void {
+    this.#patience = 1;
     this.#failures = 0;
     this.#retryAtMs = 0;
     this.#lastFailure = undefined;
@@ -220,7 +223,7 @@ export class Endpoint {
   retire(): void {
     this.#closing.abort();
     const text = `${this.address.url} is not an endpoint any more`;
-    this.#connection?.retire(new CallFailure(grpcStatus.unavailable, text, "sent"));
+    this.#connection?.drain(new CallFailure(grpcStatus.unavailable, text, "sent"));
     this.#connection = undefined;
   }
 

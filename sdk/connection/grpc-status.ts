@@ -1,4 +1,4 @@
-// gRPC's status codes, and a call's failure as the connection sees it. Internal: callers see the classes of errors.ts.
+// gRPC status codes and transport-level failures. The SDK converts these to the error classes of errors.ts.
 
 export const grpcStatus = {
   ok: 0,
@@ -21,17 +21,19 @@ export const grpcStatus = {
 } as const;
 
 /**
- * How far a failed call came.
- * - `unsent`: provably not processed: it never left, or the server refused the stream before looking at it;
- * - `sent`: it left, and no status of the server's came back;
- * - `answered`: the server ended it with this status.
+ * How far a failed call got.
+ * - `unsent`: the server did not process it. It was never sent, or the server rejected it with `REFUSED_STREAM`.
+ * - `sent`: it may have reached the server, and no status was received.
+ * - `answered`: the server returned this status.
  */
 export type Progress = "unsent" | "sent" | "answered";
 
-/** Why a call ended without success. */
+/** A failed gRPC call, as reported by `raw.forward` and `raw.forwardStream`. */
 export class CallFailure extends Error {
   override readonly name = "CallFailure";
+  /** The gRPC status code. It comes from the server only if `progress` is `answered`. */
   readonly status: number;
+  /** Whether the server may have processed the call. */
   readonly progress: Progress;
 
   constructor(status: number, message: string, progress: Progress, cause?: unknown) {
@@ -41,34 +43,59 @@ export class CallFailure extends Error {
   }
 }
 
-/** The connection was given up because nothing was heard on it. */
-export class SilenceFailure extends CallFailure {
+/** The connection was closed because it failed the liveness check. */
+export class LivenessFailure extends CallFailure {
   constructor(message: string) {
     super(grpcStatus.unavailable, message, "sent");
   }
 }
 
-/** A stream that should have stayed open ended without an error. */
-export const streamEnded = (): CallFailure =>
-  new CallFailure(grpcStatus.unavailable, "the member ended the stream", "answered");
-
-/** gRPC over HTTP: what a response without grpc-status means (gRPC's "HTTP to gRPC status code mapping"). */
-export function statusOfHttp(httpStatus: number): number {
-  switch (httpStatus) {
-    case 400:
-      return grpcStatus.internal;
-    case 401:
-      return grpcStatus.unauthenticated;
-    case 403:
-      return grpcStatus.permissionDenied;
-    case 404:
-      return grpcStatus.unimplemented;
-    case 429:
-    case 502:
-    case 503:
-    case 504:
-      return grpcStatus.unavailable;
-    default:
-      return grpcStatus.unknown;
+/** The call failed in this process, in middleware or on invalid metadata. Retrying on another member would not help. */
+export class LocalFailure extends CallFailure {
+  constructor(cause: unknown, progress: Progress) {
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    super(grpcStatus.internal, `gRPC call failed in the client: ${reason}`, progress, cause);
   }
+}
+
+/** The failure for a long-lived stream that the server closed with status OK. */
+export const streamEnded = (): CallFailure =>
+  new CallFailure(grpcStatus.unavailable, "stream closed by the server", "answered");
+
+// grpc-js reports its own errors as gRPC statuses, with codes that a server also uses: an oversized response is
+// RESOURCE_EXHAUSTED, although the request was applied. Only the text and the trailers show where a status came from.
+// The texts below are those of the pinned grpc-js version.
+const unsentText = /^(No connection established|Channel closed before call started|Stream refused by server$)/;
+const sizeLimitText = /^(Received message (larger than|that decompresses)|Attempted to send message with a size)/;
+const malformedText =
+  /^(No message received|Too many responses received|No status information|Response message parsing)/;
+const httpStatusText = /^Received HTTP status code/;
+const brokenText =
+  /^(Received RST_STREAM|Call cancelled|Connection dropped|Bandwidth exhausted|Protocol not secure|Write (error|failed)|Failed to start HTTP|(read|write) E)/;
+
+/** A non-OK status as reported by grpc-js. */
+export interface ReceivedStatus {
+  readonly code: number;
+  readonly details: string;
+  /** The trailers have a gRPC `content-type`, which only a trailers-only response from a server has. */
+  readonly isTrailersOnly: boolean;
+  readonly isStream: boolean;
+}
+
+/**
+ * Determines how far a call got. A unary call is `answered` only on positive evidence, so an unrecognized error makes
+ * the outcome of a write `unknown`. Streams carry no writes, and their status usually follows messages, so for them an
+ * unrecognized status is taken to be the server's.
+ */
+export function classifyStatus({ code, details, isTrailersOnly, isStream }: ReceivedStatus, url: string): CallFailure {
+  const local = (status: number, progress: Progress): CallFailure =>
+    new CallFailure(status, `call to ${url} failed: ${details}`, progress);
+  // grpc-js passes the server's trailers along with these two.
+  if (malformedText.test(details)) return local(grpcStatus.internal, "sent");
+  if (httpStatusText.test(details)) return local(code, "sent");
+  if (isTrailersOnly || details.startsWith("etcdserver: ")) return new CallFailure(code, details, "answered");
+  if (unsentText.test(details)) return local(grpcStatus.unavailable, "unsent");
+  if (sizeLimitText.test(details)) return local(grpcStatus.resourceExhausted, "sent");
+  if (isStream && !brokenText.test(details)) return new CallFailure(code, details, "answered");
+  return local(grpcStatus.unavailable, "sent");
 }

@@ -1,49 +1,42 @@
-// The socket below a connection: plain or TLS, to a host or to a path.
-import { connect as connectTcp, type Socket } from "node:net";
+// Sets up a connected TCP or Unix socket for HTTP/2: the HTTP CONNECT tunnel, if there is a proxy, and then TLS.
+import { once } from "node:events";
+import { type IncomingMessage, request } from "node:http";
+import { isIP, type Socket } from "node:net";
 import { checkServerIdentity, connect as connectTls } from "node:tls";
-import { onAbort } from "../internal/abort.ts";
-import { sleep } from "../internal/sleep.ts";
-import type { TlsOptions, TlsSource } from "../options.ts";
-import type { Address } from "./address.ts";
-import { CallFailure, grpcStatus } from "./grpc-status.ts";
-import { readTls, secureContextOptions } from "./tls-source.ts";
+import type { TlsOptions } from "../options.ts";
+import type { Address, HttpProxy } from "./address.ts";
+import { secureContextOptions } from "./tls-source.ts";
 
-/** The certificates to connect with. Whoever provides them has as long as the connection itself. */
-export async function currentTls(
-  address: Address,
-  { tls, connectTimeoutMs }: { readonly tls: TlsSource | undefined; readonly connectTimeoutMs: number },
-  signal: AbortSignal | undefined,
-): Promise<TlsOptions | undefined> {
-  const over = new AbortController();
-  const stopListening = onAbort(signal, () => over.abort());
-  try {
-    const tooLate = sleep(connectTimeoutMs, over.signal, { ref: false }).then(() =>
-      Promise.reject(new Error("tls: no answer in time")),
-    );
-    return await Promise.race([readTls(tls), tooLate]);
-  } catch (cause) {
-    const text = `${address.url}: ${(cause as Error).message}`;
-    throw new CallFailure(grpcStatus.unavailable, text, "unsent", cause);
-  } finally {
-    stopListening();
-    over.abort();
+/** Asks the HTTP proxy at the other end of `socket` for a tunnel to `address`. */
+export async function openTunnel(socket: Socket, address: Address, proxy: HttpProxy): Promise<void> {
+  const authorization = proxy.authorization === undefined ? {} : { "proxy-authorization": proxy.authorization };
+  const connecting = request({
+    method: "CONNECT",
+    path: address.authority,
+    headers: { host: address.authority, ...authorization },
+    createConnection: () => socket,
+  });
+  const [response, , head] = (await once(connecting.end(), "connect")) as [IncomingMessage, Socket, Buffer];
+  if (response.statusCode !== 200) {
+    throw new Error(`CONNECT rejected with HTTP status ${response.statusCode} ${response.statusMessage}`);
   }
+  // The server's SETTINGS frame may arrive together with the proxy's response.
+  if (head.length > 0) socket.unshift(head);
 }
 
-/** A socket that is being connected. */
-export function openSocket(address: Address, tls: TlsOptions | undefined): Socket {
-  if (!address.isTls) return connectTcp({ ...address.target, noDelay: true });
-  const serverName = tls?.serverName ?? ("host" in address.target ? hostName(address.target.host) : undefined);
+/** Starts a TLS handshake on `socket`. */
+export function startTls(socket: Socket, address: Address, tls: TlsOptions | undefined): Socket {
+  // Certificates list IPv6 addresses without a zone.
+  const host = "host" in address.target ? address.target.host.replace(/%.*$/, "") : undefined;
+  // SNI does not allow IP addresses.
+  const servername = tls?.serverName ?? (host === undefined || isIP(host) ? undefined : host);
   return connectTls({
-    ...address.target,
+    socket,
     ALPNProtocols: ["h2"],
-    ...(serverName === undefined ? {} : { servername: serverName }),
+    ...(servername === undefined ? {} : { servername }),
     ...secureContextOptions(tls ?? {}),
-    // A certificate knows addresses without their zone.
-    checkServerIdentity: (host, certificate) => checkServerIdentity(host.replace(/%.*$/, ""), certificate),
+    // Node would take the name from the socket, which may be connected to a proxy.
+    checkServerIdentity: (_, certificate) => checkServerIdentity(servername ?? host ?? "localhost", certificate),
     rejectUnauthorized: tls?.rejectUnauthorized ?? true,
-  }).setNoDelay(true);
+  });
 }
-
-/** SNI takes names, not addresses. */
-const hostName = (host: string): string | undefined => (/^[\d.]+$|:/.test(host) ? undefined : host);

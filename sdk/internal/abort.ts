@@ -41,3 +41,11 @@ export function onAbort(signal: AbortSignal | undefined, callback: () => void): 
   signal.addEventListener("abort", callback, { once: true });
   return () => signal.removeEventListener("abort", callback);
 }
+
+/** Settles like `promise`, or rejects with the reason of `signal` if that aborts first. */
+export function raceSignal<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const stopListening = onAbort(signal, () => reject(signal.reason));
+    void promise.then(resolve, reject).finally(stopListening);
+  });
+}

@@ -9,9 +9,9 @@ import { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/e
 import { leaseMethods } from "../call/methods.ts";
 import { isTokenRefused, isTransient } from "../call/server-errors.ts";
 import type { Caller } from "../call/unary-invoker.ts";
-import type { StreamCall } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
+import type { StreamCall } from "../connection/stream-call.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { ClientError, StoreMismatchError } from "../errors.ts";
 import { monotonicMs, onAbort } from "../internal/abort.ts";
@@ -329,6 +329,7 @@ export class KeepAlive {
     const sentMs = fading === undefined ? kept?.sentMs : fading.sentMs.get(response.ID);
     if (kept === undefined || sentMs === undefined) return;
     this.#failures = 0;
+    if (fading === undefined) this.#caller.pool.succeed(endpoint);
     const { lease } = kept;
     if (fading === undefined) kept.sentMs = undefined;
     else fading.sentMs.delete(response.ID);

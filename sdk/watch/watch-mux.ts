@@ -11,9 +11,9 @@ import type { Event } from "../../proto/gen/mvccpb/kv.ts";
 import { watchMethod } from "../call/methods.ts";
 import { isTokenRefused, isTransient, toClientError } from "../call/server-errors.ts";
 import type { Caller } from "../call/unary-invoker.ts";
-import type { StreamCall } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
+import type { StreamCall } from "../connection/stream-call.ts";
 import { ClientError, StoreMismatchError } from "../errors.ts";
 import { monotonicMs } from "../internal/abort.ts";
 import { backoffMs } from "../internal/backoff.ts";
@@ -273,6 +273,7 @@ export class WatchMux {
 
   #onCreated(attached: Attached, response: WatchResponse, stream: OpenStream): void {
     attached.isCreated = true;
+    this.#caller.pool.succeed(stream.ready.endpoint);
     this.#failures = 0;
     const revision = response.header?.revision ?? 0n;
     attached.watcher.onCreated(revision);

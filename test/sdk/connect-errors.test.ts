@@ -54,14 +54,14 @@ test("nobody there: the reason is in the error's own text", async () => {
     failing("unix:///no/such.sock"),
   ]);
   assert.match(refused, /^no member could be reached within 2000 ms: http:\/\/127.0.0.1:\d+: connection refused/);
-  assert.match(unknown, /no-such-host.invalid:2379: the name cannot be resolved/);
-  assert.match(socket, /there is no such socket/);
+  assert.match(unknown, /no-such-host.invalid:2379: failed to resolve the host name/);
+  assert.match(socket, /socket file not found/);
 });
 
 eachTarget((world) => {
   test("https to a port without TLS", async () => {
     const text = await failing(world.server.endpoint.replace("http:", "https:"));
-    assert.match(text, /does not answer in TLS.*write http:\/\//);
+    assert.match(text, /TLS handshake failed.*use http:\/\//);
   });
 });
 
@@ -92,9 +92,9 @@ for (const target of targets()) {
         failing(endpoint, { tls: { ca: testCertificate, serverName: "elsewhere" } }),
         failing(endpoint, { tls: { ca: testCertificate } }),
       ]);
-      assert.match(plain, /(does not answer in HTTP\/2|without an answer).*write https:\/\//);
-      assert.match(authority, /certificate is signed by an authority that is not trusted here.*tls\.ca/);
-      assert.match(name, /certificate is for other names.*tls\.serverName/);
+      assert.match(plain, /(did not respond with HTTP\/2|without a response).*use https:\/\//);
+      assert.match(authority, /certificate is signed by an unknown authority.*tls\.ca/);
+      assert.match(name, /certificate does not match the host name.*tls\.serverName/);
       assert.match(certificate, /certificate.*tls\.cert and tls\.key/);
     });
 

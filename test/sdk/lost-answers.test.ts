@@ -222,7 +222,7 @@ test("a write above the last stream of a GOAWAY is sent again, one below is not"
       seen.push(call);
       if (seen.length === 2) {
         // The first is promised to be processed, the second not to have been looked at.
-        server.goaway(2, seen[0]!.stream.id!);
+        server.goaway(0, seen[0]!.stream.id!);
         setImmediate(() => server.cut());
       } else if (seen.length > 2) call.answer(putAnswer(server));
     });

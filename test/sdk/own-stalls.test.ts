@@ -33,7 +33,7 @@ async function relayed(t: TestContext) {
   await new Promise<void>((resolve) => relay.listen(0, "127.0.0.1", resolve));
   const connection = await Connection.open(
     parseAddress(`http://127.0.0.1:${(relay.address() as AddressInfo).port}`),
-    { tls: undefined, connectTimeoutMs: timeoutMs, probeAfterMs, deadAfterMs, messageBytesMax: 1024 },
+    { tls: undefined, connectTimeoutMs: timeoutMs, probeAfterMs, deadAfterMs, maxReceiveBytes: 1024 },
     () => undefined,
   );
   t.after(async () => {
@@ -69,19 +69,19 @@ async function droppedDuringStall(t: TestContext): Promise<Connection> {
 test("what lay unread during a stall does not end the silence", async (t) => {
   const connection = await droppedDuringStall(t);
   for (let look = 0; look < 20; look++) {
-    assert.equal(connection.isSilent, true);
+    assert.equal(connection.needsProbe, true);
     await sleep(5);
   }
 });
 
 test("what lay unread during a stall is no sign of life for a write", async (t) => {
   const connection = await droppedDuringStall(t);
-  await assert.rejects(connection.prove(timeoutMs, undefined), { progress: "unsent" });
+  await assert.rejects(connection.verifyAlive(timeoutMs, undefined), { progress: "unsent" });
 });
 
 test("a sign of life that lies unread during a stall keeps the connection", async (t) => {
   const { connection, unread } = await relayed(t);
-  const proof = connection.prove(timeoutMs, undefined);
+  const proof = connection.verifyAlive(timeoutMs, undefined);
   await unread();
   stall(deadAfterMs);
   await proof;

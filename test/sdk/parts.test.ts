@@ -5,8 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { type CallKind, isTransient, isUnprocessed, outcomeOf, toClientError } from "../../sdk/call/server-errors.ts";
 import { parseAddress } from "../../sdk/connection/address.ts";
-import { userAgent } from "../../sdk/connection/connection.ts";
-import { FrameReader, frameMessage } from "../../sdk/connection/framing.ts";
+import { userAgent } from "../../sdk/connection/connection-options.ts";
 import { CallFailure, grpcStatus, type Progress } from "../../sdk/connection/grpc-status.ts";
 import { toMs } from "../../sdk/duration.ts";
 import { InvalidArgumentError } from "../../sdk/errors.ts";
@@ -112,23 +111,6 @@ test("ranges on the wire", () => {
   assert.deepEqual(wire({ prefix: Uint8Array.of(0x61, 0xff) }, none), ["a\u00ff", "b"]);
   assert.deepEqual([...prefixEnd(Uint8Array.of(0xff, 0xff))], [0]);
   assert.deepEqual([...keyAfter(Uint8Array.of(1, 2))], [1, 2, 0]);
-});
-
-test("frames are found however the bytes are cut, and a broken or huge one is refused", () => {
-  const messages = ["", "a", "hello", "x".repeat(3000)].map((text) => Buffer.from(text));
-  const all = Buffer.concat(messages.map(frameMessage));
-  for (const size of [1, 2, 3, 4, 5, 6, 7, 100, 4096]) {
-    const reader = new FrameReader(3000);
-    const found: string[] = [];
-    for (let start = 0; start < all.length; start += size) {
-      reader.push(all.subarray(start, start + size), (message) => found.push(Buffer.from(message).toString()));
-    }
-    assert.deepEqual(found, messages.map(String), `cut into ${size}`);
-    assert(!reader.isPartial);
-  }
-  const fail = (bytes: readonly number[]) => () => new FrameReader(10).push(Buffer.from(bytes), () => undefined);
-  assert.throws(fail([1, 0, 0, 0, 0]), /uncompressed/);
-  assert.throws(fail([0, 0, 0, 0, 11]), /over the limit/);
 });
 
 test("backoff grows, is bounded and is never the same for two", () => {

@@ -55,7 +55,7 @@ export class ScriptedCall {
   /** Ends the call with a status. */
   end(status = 0, message = ""): void {
     if (this.stream.destroyed) return;
-    this.#trailers = { "grpc-status": String(status), "grpc-message": encodeURIComponent(message) };
+    this.#trailers = { "grpc-status": String(status), "grpc-message": encodeURI(message) };
     if (this.stream.headersSent) this.stream.end();
     else
       this.stream.respond(

@@ -6,5 +6,5 @@ export type Side = "" | "dest-";
 /** A message of the SDK with flags in the place of its TLS options. */
 export const withTlsFlags = (message: string, side: Side): string =>
   message
-    .replace("set tls.serverName to one of them", "use one of them in its address")
+    .replace("set tls.serverName", "use one of its names in the endpoint")
     .replace(/(?<=^| )tls\.(ca|cert|key)\b/g, (_, option) => `--${side}${option === "ca" ? "cacert" : option}`);

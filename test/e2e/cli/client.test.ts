@@ -277,8 +277,8 @@ test("TLS: an endpoint without a scheme follows the flags, and certificates are 
     runQuorate(["--endpoints", url, "--dial-timeout=5s", "get", "a"]),
     runQuorate(["--endpoints", url, "--dial-timeout=5s", "--cacert", certFile, "make-mirror", url]),
   ]);
-  assert.match(mirror.stderr, /give that authority as --dest-cacert/);
+  assert.match(mirror.stderr, /set --dest-cacert to the CA certificate/);
   assert.equal(unknown.status, 2);
-  assert.match(unknown.stderr, /certificate .* give that authority as --cacert/);
+  assert.match(unknown.stderr, /certificate .* set --cacert to the CA certificate/);
   assert.doesNotMatch(unknown.stderr, /To start a member/);
 });

@@ -10,7 +10,6 @@ import { endpointVariable } from "./programs.ts";
 import { type Project, projects } from "./projects.ts";
 
 const runMsMax = 120_000;
-const clientBytesMax = 2_000_000;
 
 interface Ran {
   readonly isGood: boolean;
@@ -66,7 +65,7 @@ async function weighClient(folder: string, archive: string): Promise<void> {
     .map((entry) => join(entry.parentPath ?? entry.path, entry.name));
   const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
   const native = files.filter((file) => /\.(?:node|gyp|wasm|so|dll|dylib)$/.test(file));
-  const isGood = bytes <= clientBytesMax && native.length === 0;
+  const isGood = native.length === 0;
   const found = `${(bytes / 1e6).toFixed(2)} MB in ${files.length} files, native: ${native.join(" ") || "none"}`;
   report(`quorate-client installed: ${found}`, { isGood, output: "" });
 }

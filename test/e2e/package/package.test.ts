@@ -118,6 +118,6 @@ test("TypeScript finds the declarations, whatever the module is and however it r
 
 test("the client's package is small and brings no programs along", () => {
   const manifest = JSON.parse(readFileSync(join(clientPackage, "package.json"), "utf8"));
-  assert.deepEqual(Object.keys(manifest.dependencies), ["croner"]);
+  assert.deepEqual(Object.keys(manifest.dependencies), ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"]);
   assert.equal(manifest.scripts, undefined);
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { userAgent } from "../../../sdk/connection/connection.ts";
+import { userAgent } from "../../../sdk/connection/connection-options.ts";
 import { currentFormat } from "../../../server/datadir/identity.ts";
 import { requiredFeatureVersions, supportedFeatureVersions } from "../../../server/state/feature-version.ts";
 import { productVersion } from "../../../server/version.ts";

@@ -1,0 +1,211 @@
+// Opens a grpc-js channel that is bound to exactly one socket.
+//
+// A plain channel reconnects on its own, which would bypass the store identity check on new connections. It also hides
+// its socket, which the SDK needs in order to unref it, to detect half-open connections and to explain TLS errors. A
+// custom resolver and custom credentials provide that control. Both APIs are experimental, so grpc-js is pinned.
+import { EventEmitter, once } from "node:events";
+import type { ClientHttp2Session } from "node:http2";
+import type { Socket } from "node:net";
+import {
+  CallCredentials,
+  Channel,
+  ChannelCredentials,
+  type ChannelOptions,
+  connectivityState,
+  experimental,
+  Metadata,
+} from "@grpc/grpc-js";
+import { onAbort } from "../internal/abort.ts";
+import { maxTimerMs } from "../internal/sleep.ts";
+import type { TlsOptions } from "../options.ts";
+import type { Address } from "./address.ts";
+import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";
+import { type ConnectionOptions, userAgent } from "./connection-options.ts";
+import { openTunnel, startTls } from "./socket.ts";
+
+const scheme = "quorate-endpoint";
+const addressOption = "quorate.address";
+
+/** Resolves to the address in the channel options. grpc-js passes it to `net.connect`, including its abort signal. */
+class FixedResolver implements experimental.Resolver {
+  readonly #report: () => void;
+  #isResolved = false;
+
+  constructor(_target: experimental.GrpcUri, listener: experimental.ResolverListener, options: ChannelOptions) {
+    this.#report = () =>
+      listener(experimental.statusOrFromValue([{ addresses: [options[addressOption]] }]), {}, null, "");
+  }
+
+  static getDefaultAuthority(target: experimental.GrpcUri): string {
+    return target.path;
+  }
+
+  updateResolution(): void {
+    if (!this.#isResolved) process.nextTick(this.#report);
+    this.#isResolved = true;
+  }
+
+  destroy(): void {}
+}
+experimental.registerResolver(scheme, FixedResolver);
+
+/** Passes each socket that grpc-js connects to `prepare`, and has grpc-js use the socket that it returns. */
+class SocketCredentials extends ChannelCredentials {
+  readonly #isTls: boolean;
+  readonly #prepare: (socket: Socket) => Promise<Socket>;
+
+  constructor(isTls: boolean, prepare: (socket: Socket) => Promise<Socket>) {
+    super();
+    this.#isTls = isTls;
+    this.#prepare = prepare;
+  }
+
+  _isSecure(): boolean {
+    return this.#isTls;
+  }
+
+  _equals(other: ChannelCredentials): boolean {
+    return other === this;
+  }
+
+  _createSecureConnector(): experimental.SecureConnector {
+    return {
+      connect: async (socket) => ({ socket: await this.#prepare(socket), secure: this.#isTls }),
+      waitForReady: async () => undefined,
+      getCallCredentials: () => CallCredentials.createEmpty(),
+      destroy: () => undefined,
+    };
+  }
+}
+
+/** A channel that is READY, and its socket. */
+export interface Dialed {
+  readonly channel: Channel;
+  readonly socket: Socket;
+}
+
+/**
+ * Connects and waits for the server's HTTP/2 SETTINGS frame.
+ *
+ * @param signal Cancels the attempt. It has no effect once the promise has resolved.
+ * @param onDisconnect Called once, with the reason, when the connected channel stops accepting calls.
+ * @throws Error with an explanation for the user, or the reason of `signal`.
+ */
+export function dial(
+  address: Address,
+  options: ConnectionOptions,
+  tls: TlsOptions | undefined,
+  signal: AbortSignal,
+  onDisconnect: (reason: string) => void,
+): Promise<Dialed> {
+  const proxy = "host" in address.target ? options.proxy : undefined;
+  const connecting = new AbortController();
+  let socket: Socket | undefined;
+  let socketError: Error | undefined;
+  let goaway: string | undefined;
+  let isAtProxy = proxy !== undefined;
+
+  const adopt = (adopted: Socket): Socket => {
+    adopted.on("error", (error) => {
+      socketError ??= error;
+    });
+    // grpc-js refs the socket while any call is open, so a watch or a lease would keep the process alive. See ProcessRef.
+    adopted.unref().ref = () => adopted;
+    socket = adopted;
+    return adopted;
+  };
+  const prepare = async (connected: Socket): Promise<Socket> => {
+    if (socket !== undefined) throw new Error("the channel must not reconnect");
+    adopt(connected);
+    try {
+      if (proxy !== undefined) await openTunnel(connected, address, proxy);
+      isAtProxy = false;
+      const ready = address.isTls ? adopt(startTls(connected, address, tls)) : connected;
+      if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
+      onGoaway(ready, (reason) => {
+        goaway = reason;
+      });
+      return ready;
+    } catch (error) {
+      socketError ??= error as Error;
+      throw error;
+    }
+  };
+
+  const channel = new Channel(`${scheme}:${address.authority}`, new SocketCredentials(address.isTls, prepare), {
+    "grpc.primary_user_agent": userAgent,
+    "grpc.max_receive_message_length": options.maxReceiveBytes,
+    "grpc-node.flow_control_window": 4 * 1024 * 1024,
+    "grpc.enable_channelz": 0,
+    ...options.channelOptions,
+    // The options below are in `reservedChannelOptions`.
+    "grpc.enable_retries": 0,
+    "grpc.enable_http_proxy": 0,
+    "grpc.use_local_subchannel_pool": 1,
+    "grpc.client_idle_timeout_ms": maxTimerMs,
+    // Disables the connect timeout that nice-grpc adds. The caller has its own.
+    "grpc.min_reconnect_backoff_ms": 0,
+    [addressOption]: { ...(proxy ?? address).target, signal: connecting.signal },
+  });
+
+  return new Promise((resolve, reject) => {
+    let stopListening = (): void => undefined;
+    const fail = (error: unknown): void => {
+      stopListening();
+      reject(error);
+      channel.close();
+      socket?.destroy();
+      connecting.abort();
+    };
+    const onFailed = (details: string): void => {
+      const cause = socketError ?? parseConnectError(details);
+      const reason = explainConnectFailure(cause, address.isTls && !isAtProxy, tls);
+      fail(new Error(isAtProxy ? `proxy ${proxy?.url}: ${reason}` : reason, { cause }));
+    };
+    const onReady = (ready: Socket): void => {
+      stopListening();
+      const report = (): void => onDisconnect(goaway ?? socketError?.message ?? "closed by the server");
+      // grpc-js stays READY if GOAWAY arrived together with SETTINGS.
+      if (goaway !== undefined) report();
+      else channel.watchConnectivityState(connectivityState.READY, Infinity, report);
+      resolve({ channel, socket: ready });
+    };
+    const onState = (): void => {
+      const state = channel.getConnectivityState(false);
+      if (state === connectivityState.READY) onReady(socket!);
+      else if (state === connectivityState.TRANSIENT_FAILURE) readLastError(channel, onFailed);
+      else if (state !== connectivityState.SHUTDOWN) channel.watchConnectivityState(state, Infinity, onState);
+    };
+    channel.getConnectivityState(true);
+    onState();
+    stopListening = onAbort(signal, () => fail(signal.reason));
+  });
+}
+
+/** grpc-js reveals why it failed to connect only in the status of a call. The call is never sent. */
+function readLastError(channel: Channel, onDetails: (details: string) => void): void {
+  channel.createCall("/", Infinity, null, null, null).start(new Metadata(), {
+    onReceiveMetadata: () => undefined,
+    onReceiveMessage: () => undefined,
+    onReceiveStatus: ({ details }) => onDetails(details),
+  });
+}
+
+/**
+ * Reports the reason of a GOAWAY frame. grpc-js discards it, but Quorate uses it to explain why it rejected a client
+ * certificate. Node stores the session on the socket under an internal key; if that changes, only the reason is lost.
+ */
+function onGoaway(socket: Socket, listener: (reason: string) => void): void {
+  const onFrame = (code: number, _lastStreamId: number, debugData?: Buffer): void =>
+    listener(explainGoaway(code, debugData));
+  // The session does not exist yet. Its constructor adds listeners to the socket.
+  socket.on("newListener", function findSession() {
+    const session = Reflect.ownKeys(socket)
+      .map((key): unknown => Reflect.get(socket, key))
+      .find((value): value is ClientHttp2Session => value instanceof EventEmitter && "goaway" in value);
+    if (session === undefined) return;
+    socket.off("newListener", findSession);
+    // grpc-js removes all listeners when SETTINGS arrives, so this one has to be added after that.
+    queueMicrotask(() => session.once("remoteSettings", () => session.prependListener("goaway", onFrame)));
+  });
+}

@@ -1,0 +1,141 @@
+// Makes calls on a channel through nice-grpc and the user's middleware. Messages are passed in and out as bytes, and
+// every error becomes a CallFailure. This module and dialer.ts load the gRPC packages, so they are imported on demand.
+import {
+  type CallOptions,
+  type Channel,
+  type ClientFactory,
+  type ClientMiddleware,
+  createClientFactory,
+  ClientError as GrpcError,
+  Metadata as GrpcMetadata,
+} from "nice-grpc";
+import type { ConnectionOptions, MessageTypes } from "./connection-options.ts";
+import { type CallFailure, classifyStatus, LocalFailure } from "./grpc-status.ts";
+
+export { dial } from "./dialer.ts";
+
+/** What happened to one call below the middleware, which may call `next` any number of times and replace errors. */
+interface CallRecord {
+  readonly url: string;
+  attempts: number;
+  failure: CallFailure | undefined;
+}
+
+const recordOption = "quorateCallRecord";
+type RecordOption = { readonly [recordOption]?: CallRecord };
+
+/** The innermost middleware. It fills in the {@link CallRecord}. */
+const recorder: ClientMiddleware<RecordOption> = async function* (call, options) {
+  const record = options[recordOption];
+  if (record === undefined) throw new Error("middleware must pass its options to call.next()");
+  let trailers: GrpcMetadata | undefined;
+  const onTrailer = (received: GrpcMetadata): void => {
+    trailers = received;
+    options.onTrailer?.(received);
+  };
+  record.attempts += 1;
+  try {
+    return yield* call.next(call.request, { ...options, onTrailer });
+  } catch (error) {
+    if (error instanceof GrpcError) {
+      const isTrailersOnly = trailers?.get("content-type")?.startsWith("application/grpc") ?? false;
+      const { code, details } = error;
+      record.failure = classifyStatus({ code, details, isTrailersOnly, isStream: call.responseStream }, record.url);
+    }
+    throw error;
+  }
+};
+
+function failureOf({ attempts, failure }: CallRecord, error: unknown, isStream: boolean): CallFailure {
+  // If middleware retried a unary call, the last status does not show whether an earlier attempt was applied.
+  if (failure !== undefined && (attempts === 1 || isStream || failure.progress === "sent")) return failure;
+  return new LocalFailure(error, attempts === 0 ? "unsent" : "sent");
+}
+
+const asBytes = {
+  encode: (message: unknown) => ({ finish: () => message as Uint8Array }),
+  decode: (bytes: Uint8Array): unknown => bytes,
+};
+const rawTypes: MessageTypes = { request: asBytes, response: asBytes };
+
+interface Stub {
+  readonly types: MessageTypes;
+  readonly invoke: (request: unknown, options: CallOptions & RecordOption) => unknown;
+}
+
+type Headers = { readonly [name: string]: string };
+
+/** The gRPC proxy forwards any path that its clients send, so the stub cache needs a bound. */
+const maxStubs = 128;
+
+export class GrpcClient {
+  readonly #channel: Channel;
+  readonly #url: string;
+  readonly #factory: ClientFactory<RecordOption>;
+  readonly #messageTypes: ConnectionOptions["messageTypes"];
+  readonly #unaryStubs = new Map<string, Stub>();
+  readonly #streamStubs = new Map<string, Stub>();
+
+  constructor(channel: Channel, url: string, { middleware = [], messageTypes }: ConnectionOptions) {
+    this.#channel = channel;
+    this.#url = url;
+    // nice-grpc runs the middleware that was added last first.
+    this.#factory = middleware.reduceRight((factory, next) => factory.use(next), createClientFactory().use(recorder));
+    // Without middleware nothing reads the messages here, so they stay encoded.
+    this.#messageTypes = middleware.length === 0 ? undefined : messageTypes;
+  }
+
+  /** @throws {CallFailure} */
+  async unary(path: string, message: Uint8Array, headers: Headers, signal: AbortSignal): Promise<Uint8Array> {
+    const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined };
+    try {
+      const { types, invoke } = this.#stub(path, false);
+      const options = { metadata: GrpcMetadata(headers), signal, [recordOption]: record };
+      return types.response.encode(await invoke(types.request.decode(message), options)).finish();
+    } catch (error) {
+      throw failureOf(record, error, false);
+    }
+  }
+
+  /** Opens a bidirectional stream. Iterating the responses throws a {@link CallFailure}. */
+  async *stream(
+    path: string,
+    messages: AsyncIterable<Uint8Array>,
+    headers: Headers,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array, void, undefined> {
+    const record: CallRecord = { url: this.#url, attempts: 0, failure: undefined };
+    try {
+      const { types, invoke } = this.#stub(path, true);
+      const options = { metadata: GrpcMetadata(headers), signal, [recordOption]: record };
+      const responses = invoke(types === rawTypes ? messages : decodeEach(messages, types), options);
+      for await (const response of responses as AsyncIterable<unknown>) yield types.response.encode(response).finish();
+    } catch (error) {
+      throw failureOf(record, error, true);
+    }
+  }
+
+  #stub(path: string, isStream: boolean): Stub {
+    const stubs = isStream ? this.#streamStubs : this.#unaryStubs;
+    const cached = stubs.get(path);
+    if (cached !== undefined) return cached;
+    const types = this.#messageTypes?.get(path) ?? rawTypes;
+    const method = {
+      path,
+      requestStream: isStream,
+      responseStream: isStream,
+      requestSerialize: (message: unknown) => types.request.encode(message).finish(),
+      requestDeserialize: (bytes: Uint8Array) => types.request.decode(bytes),
+      responseSerialize: (message: unknown) => types.response.encode(message).finish(),
+      responseDeserialize: (bytes: Uint8Array) => types.response.decode(bytes),
+      options: {},
+    };
+    const stub = { types, invoke: this.#factory.create({ method }, this.#channel).method as Stub["invoke"] };
+    if (stubs.size < maxStubs) stubs.set(path, stub);
+    return stub;
+  }
+}
+
+async function* decodeEach(messages: AsyncIterable<Uint8Array>, types: MessageTypes): AsyncGenerator<unknown> {
+  for await (const message of messages) yield types.request.decode(message);
+}

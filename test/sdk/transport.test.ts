@@ -1,0 +1,211 @@
+// The SDK on nice-grpc and grpc-js: middleware, channel options, proxies, OpenTelemetry, and how errors that grpc-js
+// generates itself are classified.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { constants } from "node:http2";
+import { type AddressInfo, connect as connectTcp, type Socket } from "node:net";
+import { type TestContext, test } from "node:test";
+import { promisify } from "node:util";
+import { type ClientMiddleware, Metadata } from "nice-grpc";
+import { PutResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
+import { type ClientOptions, connect } from "../../sdk/index.ts";
+import { repositoryRoot } from "../support/paths.ts";
+import { waitFor } from "../support/wait.ts";
+import { eachTarget, patient } from "./harness.ts";
+import { type Script, ScriptedServer } from "./scripted-server.ts";
+import { testCertificate, testKey } from "./tls-fixture.ts";
+
+const putPath = "/etcdserverpb.KV/Put";
+const tls = { key: testKey, cert: testCertificate };
+
+async function scripted(t: TestContext, options: Partial<ClientOptions> = {}) {
+  const server = await ScriptedServer.start(options.tls === undefined ? {} : { tls });
+  t.after(() => server[Symbol.asyncDispose]());
+  const response = PutResponse.encode(PutResponse.fromPartial({ header: server.header })).finish();
+  server.on(putPath, (call) => call.answer(response));
+  const client = await connect({ endpoints: server.endpoint, ...patient, ...options });
+  t.after(() => client.close());
+  return { server, client, response, puts: () => server.calls.filter((path) => path === putPath).length };
+}
+
+/** Applies `middleware` to Put calls only. */
+const onPut =
+  (middleware: ClientMiddleware): ClientMiddleware =>
+  (call, options) =>
+    call.method.path === putPath ? middleware(call, options) : call.next(call.request, options);
+
+eachTarget((world) => {
+  test("unary and streaming calls pass through middleware in order, with decoded messages", async () => {
+    const log: string[] = [];
+    const messages: unknown[] = [];
+    const logging = (name: string): ClientMiddleware =>
+      async function* (call, options) {
+        const method = call.method.path.split("/").at(-1);
+        log.push(`${name} ${method}`);
+        if (!call.responseStream) {
+          messages.push(call.request);
+          return yield* call.next(call.request, options);
+        }
+        try {
+          for await (const response of call.next(call.request, options)) {
+            messages.push(response);
+            yield response;
+          }
+        } finally {
+          log.push(`${name} ${method} ended`);
+        }
+        return undefined;
+      };
+    const client = await world.connect({ middleware: [logging("outer"), logging("inner")] });
+    const key = `${world.prefix()}k`;
+    const watch = client.watch(key);
+    await watch.ready;
+    const { id } = await client.lease.grant({ ttl: "60s" });
+    await client.lease.keepAliveOnce(id);
+    await client.kv.put(key, "1", { leaseId: id });
+    assert.equal((await watch.next()).value?.events[0]?.key, key);
+    await watch.close();
+    await waitFor("middleware has seen the watch stream end", () => log.includes("outer Watch ended"));
+
+    for (const method of ["Status", "Put", "Watch", "LeaseKeepAlive"]) {
+      assert.deepEqual(
+        log.filter((line) => line.endsWith(` ${method}`)),
+        [`outer ${method}`, `inner ${method}`],
+      );
+    }
+    assert(messages.some((message) => (message as { lease?: bigint }).lease === id));
+    assert(messages.some((message) => (message as { created?: boolean }).created === true));
+  });
+
+  test("OpenTelemetry's gRPC instrumentation produces a span for a call", async () => {
+    const program = `
+      const { GrpcInstrumentation } = await import("@opentelemetry/instrumentation-grpc");
+      const otel = await import("@opentelemetry/sdk-trace-base");
+      const { connect } = await import("./dist/sdk/index.js");
+      const exporter = new otel.InMemorySpanExporter();
+      const provider = new otel.BasicTracerProvider({ spanProcessors: [new otel.SimpleSpanProcessor(exporter)] });
+      new GrpcInstrumentation({ ignoreGrpcMethods: ["Check"] }).setTracerProvider(provider);
+      const client = await connect({ endpoints: process.argv[1], ...${JSON.stringify(patient)} });
+      await client.kv.put("traced", "1");
+      await client.close();
+      await provider.forceFlush();
+      console.log(exporter.getFinishedSpans().map((span) => span.name).join("\\n"));`;
+    const args = ["--input-type=module", "-e", program, world.server.endpoint];
+    const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: repositoryRoot });
+    assert.match(stdout, /^grpc\.etcdserverpb\.KV\/Put$/m);
+  });
+});
+
+test("metadata from middleware, channel options and the timeout reach the server", async (t) => {
+  const tenant: ClientMiddleware = (call, options) =>
+    call.next(call.request, { ...options, metadata: Metadata(options.metadata).set("x-tenant", "a") });
+  const channelOptions = { "grpc.secondary_user_agent": "billing" };
+  const { server, client, response } = await scripted(t, { middleware: [tenant], channelOptions, token: "t" });
+  let headers: { readonly [name: string]: unknown } = {};
+  server.on(putPath, (call) => {
+    headers = call.metadata;
+    call.answer(response);
+  });
+  await client.kv.put("a", "1");
+  assert.deepEqual([headers["x-tenant"], headers["token"]], ["a", "t"]);
+  assert.match(String(headers["user-agent"]), /^quorate-sdk\/.* billing$/);
+  assert.match(String(headers["grpc-timeout"]), /^\d+m$/);
+  assert.throws(() => client.clone({ channelOptions: { "grpc.enable_retries": 1 } }), /unsupported channel option/);
+});
+
+test("the outcome of a write stays correct when middleware fails or retries", async (t) => {
+  const cases: readonly (readonly [ClientMiddleware, outcome: string, puts: number])[] = [
+    [() => assert.fail("before next"), "notApplied", 0],
+    [(call) => call.next(call.request, {}), "notApplied", 0],
+    [
+      async function* (call, options) {
+        yield* call.next(call.request, options);
+        throw new Error("after next");
+      },
+      "unknown",
+      1,
+    ],
+    [
+      async function* (call, options) {
+        yield* call.next(call.request, options);
+        return yield* call.next(call.request, options);
+      },
+      "unknown",
+      2,
+    ],
+  ];
+  for (const [middleware, outcome, count] of cases) {
+    const { server, client, response, puts } = await scripted(t, { middleware: [onPut(middleware)] });
+    server.on(putPath, (call) => (puts() === 1 ? call.answer(response) : call.end(7, "etcdserver: permission denied")));
+    await assert.rejects(client.kv.put("a", "1"), { outcome, message: /gRPC call failed in the client/ });
+    assert.equal(puts(), count);
+  }
+});
+
+test("a status that grpc-js generates leaves the outcome of a write unknown, whatever its code", async (t) => {
+  const scripts: { readonly [name: string]: Script } = {
+    "oversized response": (call) => call.answer(new Uint8Array(2000)),
+    "OK without a message": (call) => call.end(),
+    ENHANCE_YOUR_CALM: (call) => call.reset(constants.NGHTTP2_ENHANCE_YOUR_CALM),
+    INADEQUATE_SECURITY: (call) => call.reset(constants.NGHTTP2_INADEQUATE_SECURITY),
+    "HTTP 403": (call) =>
+      call.stream.respond({ ":status": 403, "content-type": "application/grpc" }, { endStream: true }),
+    "GOAWAY with an error": (call) => call.stream.session?.goaway(constants.NGHTTP2_INTERNAL_ERROR),
+    "a proxy that repeats grpc-js's text": (call) => call.end(14, "Stream refused by server"),
+  };
+  for (const [name, script] of Object.entries(scripts)) {
+    const { server, client, puts } = await scripted(t, { maxReceiveBytes: 1000 });
+    server.on(putPath, script);
+    await assert.rejects(client.kv.put("a", "1"), { code: "INDETERMINATE", outcome: "unknown" }, name);
+    assert.equal(puts(), 1, name);
+  }
+});
+
+/** Starts an HTTP CONNECT proxy that requires the credentials `user:p@ss`. */
+async function startConnectProxy(t: TestContext) {
+  const tunnels: string[] = [];
+  const sockets: Socket[] = [];
+  const proxy = createServer().on("connect", ({ url = "", headers }, socket: Socket) => {
+    sockets.push(socket.on("error", () => undefined));
+    if (headers["proxy-authorization"] !== `Basic ${btoa("user:p@ss")}`) {
+      socket.end("HTTP/1.1 407 Proxy Authentication Required\r\n\r\n");
+      return;
+    }
+    tunnels.push(url);
+    const upstream = connectTcp(Number(url.split(":")[1]), "127.0.0.1").on("error", () => undefined);
+    sockets.push(upstream);
+    socket.write("HTTP/1.1 200 OK\r\n\r\n");
+    socket.pipe(upstream).pipe(socket);
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  t.after(() => {
+    for (const socket of sockets) socket.destroy();
+    proxy.close();
+  });
+  const address = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  return { tunnels, address, url: `http://user:p%40ss@${address}` };
+}
+
+test("the proxy option tunnels plain and TLS connections", async (t) => {
+  const { tunnels, address, url } = await startConnectProxy(t);
+  for (const options of [{}, { tls: { ca: testCertificate } }]) {
+    const { server, client } = await scripted(t, { ...options, proxy: url });
+    await client.kv.put("a", "1");
+    assert.equal(tunnels.at(-1), new URL(server.endpoint).host);
+  }
+  await using rejected = await connect({ endpoints: "a:1", proxy: `http://user:wrong@${address}`, lazy: true });
+  void rejected.waitForReady().catch(() => undefined);
+  const lastFailure = () => rejected.inspect().endpoints[0]?.lastFailure;
+  await waitFor("the attempt has failed", () => lastFailure() !== undefined);
+  assert.match(lastFailure()!, /^http:\/\/a:1: proxy http:\/\/127\.0\.0\.1:\d+: CONNECT rejected with HTTP status 407/);
+});
+
+test("proxy environment variables are ignored", async (t) => {
+  const { tunnels, url } = await startConnectProxy(t);
+  process.env["grpc_proxy"] = url;
+  t.after(() => delete process.env["grpc_proxy"]);
+  await (await scripted(t)).client.kv.put("a", "1");
+  assert.deepEqual(tunnels, []);
+});
