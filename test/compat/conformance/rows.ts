@@ -14,13 +14,13 @@ const learner: Elsewhere = { file: "test/server/services/learner.test.ts", test:
 const pages: Elsewhere = { file: "test/server/services/http-endpoints.test.ts", test: "pages answer as etcd's do" };
 
 export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
-  L7: lessor("who lost leadership revokes nothing, renews nothing"),
+  L7: lessor("a former leader neither revokes"),
   L11: lessor("a new leader gives every lease its full time"),
-  L12: lessor("what long leases have left is written down"),
+  L12: lessor("checkpoints keep leader changes"),
   X4: learner,
   X8: { file: "test/server/replica/read-index.test.ts", test: "without a leader a read waits for one, up to its time" },
-  X9: { file: "test/server/replica/admission.test.ts", test: "beyond five thousand commands" },
-  X10: cluster("a leader that is cut off answers no read"),
+  X9: { file: "test/server/replica/admission.test.ts", test: "proposals are rejected when more than 5000" },
+  X10: cluster("a partitioned leader serves no reads"),
   X11: { file: "test/server/transport/lifecycle.test.ts", test: "keepalive: pings no closer than five seconds" },
   C8: { file: "test/compat/conformance/conformance.test.ts", test: "ids of members and clusters are etcd's" },
   C2: cluster("strict reconfiguration"),

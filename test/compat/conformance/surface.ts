@@ -63,7 +63,7 @@ L8 the time left, with and without keys
 L9 the list of leases
 L10 leases that end by themselves
 L11 leases under a new leader
-L12 what long leases have left is written down
+L12 checkpoints keep leader changes
 L13 keys that leave a lease
 S1 services and methods that are not there
 S9 health by gRPC

@@ -52,7 +52,7 @@ test("a log in a folder of its own survives a crash, and is known from any other
   await isRefused(at("a"), at("b-log"), /does not belong to the data directory/);
   await isRefused(at("new"), at("b-log"), /does not belong to the data directory/);
   await isRefused(at("a"), at("not-mounted"), /not-mounted is missing.*--wal-dir/);
-  await isRefused(at("a"), undefined, /is gone.*--wal-dir/);
+  await isRefused(at("a"), undefined, /is missing.*--wal-dir/);
   mkdirSync(at("etcd-log"));
   writeFileSync(join(at("etcd-log"), "0000000000000000-0000000000000000.wal"), "");
   await isRefused(at("c"), at("etcd-log"), /WAL of an etcd member/);
