@@ -98,7 +98,7 @@ export const observedRows: readonly Row[] = [
     "snapshots are saved, looked at and restored, and damage is found",
     tutorial,
     inFile("server/bbolt/file-reader", "external-test")("hashes of etcd's snapshots match"),
-    inFile("server/backup/damage")("a snapshot is refused whichever of its bytes has a changed bit"),
+    inFile("server/backup/corruption")("a snapshot with a bit flip in any byte is rejected"),
     inFile("server/backup/migration")("a member starts from a genuine etcd's snapshot, and etcd from a member's"),
   ),
   row(

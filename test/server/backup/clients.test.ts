@@ -1,4 +1,4 @@
-// Clients of snapshots that are many, slow, or gone: none of them keeps the store, the disk or the next client waiting.
+// Many, slow or disconnected snapshot clients must not hold read transactions, disk space or other clients' slots.
 import assert from "node:assert/strict";
 import { mkdirSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 
 const patience = new AbortController().signal;
 
-/** Snapshots of a store of some MiB, and how many views of it are open. */
+/** Creates a snapshot service over a store of a few MiB, and counts its open views. */
 function setUp(t: TestContext, changes: Partial<SnapshotsOptions> = {}) {
   const folder = join(tempDir(t), "snapshots");
   mkdirSync(folder);
@@ -49,7 +49,7 @@ async function sizeOf(pieces: AsyncIterable<Uint8Array>): Promise<number> {
   return bytes;
 }
 
-test("one that is ready holds no view of the store, and its file has no name", async (t) => {
+test("a spooled snapshot holds no view of the store, and its file is unlinked", async (t) => {
   const { snapshots, folder, views } = setUp(t);
   const snapshot = await snapshots.take(patience);
   assert.equal(views.open, 0);
@@ -58,7 +58,7 @@ test("one that is ready holds no view of the store, and its file has no name", a
   await snapshot.close();
 });
 
-test("there are some at a time, and a client that goes makes room for the next", async (t) => {
+test("concurrent snapshots are limited, and a cancelled one frees its slot", async (t) => {
   const { snapshots, views } = setUp(t, { maxConcurrent: 2 });
   const client = new AbortController();
   const first = await snapshots.take(client.signal);
@@ -68,7 +68,7 @@ test("there are some at a time, and a client that goes makes room for the next",
   client.abort();
   await assert.rejects(sending, { name: "AbortError" });
   await first.close();
-  // This one goes while its snapshot is made.
+  // This client cancels while its snapshot is being created.
   const hasty = new AbortController();
   const making = snapshots.take(hasty.signal);
   hasty.abort();
@@ -81,7 +81,7 @@ test("there are some at a time, and a client that goes makes room for the next",
   }
 });
 
-test("a client that takes nothing loses its snapshot, and the next one gets its place", async (t) => {
+test("a snapshot is aborted when its client stops reading, which frees its slot", async (t) => {
   const timers: (() => void)[] = [];
   const clock: Clock = {
     ...systemClock,
@@ -100,7 +100,7 @@ test("a client that takes nothing loses its snapshot, and the next one gets its 
   await (await snapshots.take(patience)).close();
 });
 
-test("a member that stops waits for no client", async (t) => {
+test("shutdown does not wait for snapshot clients", async (t) => {
   const { snapshots } = setUp(t);
   const snapshot = await snapshots.take(patience);
   await snapshots.close();

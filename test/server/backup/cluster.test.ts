@@ -1,4 +1,4 @@
-// Three members from one snapshot, each with a folder of its own: they must be one cluster that has everything and goes on.
+// Restores three members from one snapshot into separate data directories.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

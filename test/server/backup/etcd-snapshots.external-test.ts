@@ -1,4 +1,4 @@
-// Restores files that genuine etcd servers wrote, and compares the state with what those servers said just before.
+// Restores files written by etcd, and compares the state with what etcd reported before saving them.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { copyFileSync, readdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
@@ -15,7 +15,7 @@ import { externalPath } from "../../support/external-data.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf } from "../bbolt/memory-file.ts";
-import { openState, packState, restoreInto } from "./restored.ts";
+import { openState, exportState, restoreInto } from "./restored.ts";
 
 type ListedBytes = string | { readonly base64: string } | { readonly bytes: number; readonly sha256: string };
 
@@ -109,7 +109,7 @@ function assertState(machine: StateMachine, listing: Listing): void {
         range_end: listedEnd(rangeEndOf(range)),
       })),
     })),
-    // Newer servers say that this role may do everything, which stands in no file.
+    // Newer etcd versions report implicit permissions for the root role, which are not stored in the file.
     listing.roles.map((role) => (role.name === "root" ? { ...role, permissions: [] } : role)),
   );
   assert.equal(auth.isEnabled, listing.auth_enabled ?? false);
@@ -119,7 +119,7 @@ const listedEnd = (end: string): ListedBytes => (end === "\0" ? { base64: "AA=="
 
 const hashOf = (path: string) => keyValueHashOf(new BboltReader(fileOf(readFileSync(path))));
 
-test("a genuine etcd's snapshots, and copies of its database, give the state that it had", async (t) => {
+test("etcd's snapshots and database copies restore to the state that etcd had", async (t) => {
   const folder = tempDir(t);
   for (const name of readdirSync(samples).filter((file) => file.endsWith(".snap"))) {
     const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
@@ -128,20 +128,20 @@ test("a genuine etcd's snapshots, and copies of its database, give the state tha
     assert.equal(alarmCount, listing.alarms.length);
     const machine = openState(t, dataDir);
     assertState(machine, listing);
-    // What compaction had left behind goes, and nothing else.
+    // Finishing physical compaction must not change the visible state.
     while (!machine.mvcc.sweep(100));
     assertState(machine, listing);
 
-    // Our own snapshot of it says the same.
+    // Exporting the restored store must give an equivalent snapshot.
     await restoreInto(`${dataDir}-unused`, join(samples, name));
     const own = join(folder, `${name}.own`);
-    writeFileSync(own, await packState(`${dataDir}-unused`));
+    writeFileSync(own, await exportState(`${dataDir}-unused`));
     assert.deepEqual(hashOf(own), hashOf(join(samples, name)));
     await restoreInto(`${dataDir}-again`, own);
     assertState(openState(t, `${dataDir}-again`), listing);
 
     if (listing.alarms.length > 0) continue;
-    // A member's own file has no hash, and room behind its last page.
+    // A database copied from a data directory has no digest, and has free space after its last page.
     const copy = join(folder, `${name}.db`);
     copyFileSync(join(samples, name), copy);
     truncateSync(copy, readFileSync(copy).length - 32);
@@ -152,7 +152,7 @@ test("a genuine etcd's snapshots, and copies of its database, give the state tha
   }
 });
 
-test("accounts of a genuine etcd stay in force: strangers stay outside, passwords and permissions count", async (t) => {
+test("users, passwords and permissions from an etcd snapshot are enforced after a restore", async (t) => {
   const dataDir = tempDir(t);
   await restoreInto(dataDir, join(samples, "etcd-3.5.30-mixed.snap"));
   await using member = await startLocalMember(dataDir);
@@ -167,7 +167,7 @@ test("accounts of a genuine etcd stay in force: strangers stay outside, password
     for await (const { blob } of client.maintenance.snapshot()) bytes += blob.length;
     return bytes;
   };
-  // It has everybody's keys.
+  // A snapshot contains all keys, so it requires the root role.
   await assert.rejects(saving(alice), /permission denied/);
   await using root = await connect({ endpoints: [url], credentials: { username: "root", password: "root-pw" } });
   assert((await saving(root)) > 0);

@@ -1,4 +1,4 @@
-// From a genuine etcd to a member of ours, and back, while both are written to: each starts from the other's snapshot.
+// Migrates from etcd to Quorate and back under write load, using snapshots.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { assertSame, findBothSides, save, startFrom } from "./move.ts";
 
 const history = ["one", "two", "three", "four", "five", "six"];
 
-/** A key with a past, one that is gone, one on a lease. Returns the revisions of the first. */
+/** Writes a key with history, a deleted key and a leased key. Returns the revisions of the first. */
 async function fill(client: Client): Promise<readonly bigint[]> {
   const revisions: bigint[] = [];
   for (const value of history) revisions.push((await client.kv.put("story", value)).header.revision);
@@ -57,7 +57,7 @@ test("a member starts from a genuine etcd's snapshot, and etcd from a member's",
     await assert.rejects(moved.kv.get("story", { revision: revisions[0] as bigint }), /compacted/);
     const lease = await moved.lease.timeToLive(4242n, { keys: true });
     assert.equal(lease?.grantedTtlMs, 3_600_000);
-    // It goes on as any other.
+    // The restored server must accept further writes.
     await moved.lease.revoke(4242n);
     assert.equal(await moved.kv.get("leased"), undefined);
     const { header } = await moved.kv.put("after", "x");

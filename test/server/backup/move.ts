@@ -1,4 +1,4 @@
-// Moves data between members of ours and genuine etcd servers, by the commands that a person would type.
+// Helpers that migrate data between Quorate and etcd with their command-line tools.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { Client } from "../../../sdk/index.ts";
@@ -6,7 +6,7 @@ import { quorateProgram } from "../../support/paths.ts";
 import { describeExit, launch } from "../../support/process.ts";
 import { findEtcd, type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
 
-/** Both programs and etcd's two tools; undefined, and said so, where there is no etcd. */
+/** The server and snapshot tools of both Quorate and etcd. */
 export interface BothSides {
   readonly quorate: Side;
   readonly etcd: Side;
@@ -14,7 +14,7 @@ export interface BothSides {
 
 interface Side {
   readonly target: Target;
-  /** Program and first arguments of the command that saves, and of the one that restores. */
+  /** The leading arguments of the save and restore commands. */
   readonly save: readonly string[];
   readonly restore: readonly string[];
 }
@@ -30,7 +30,7 @@ export function findBothSides(): BothSides | undefined {
   };
 }
 
-/** Runs a program to its end, which must be a good one. Returns what it wrote to standard output. */
+/** Runs a program, asserts that it succeeds, and returns its stdout. */
 export async function run(
   command: readonly string[],
   onStart: (pid: number) => void = () => undefined,
@@ -47,7 +47,7 @@ export function save(side: Side, server: ServerUnderTest, path: string): Promise
   return run([...side.save, "--endpoints", server.endpoint, "snapshot", "save", path]);
 }
 
-/** Starts a server of this side from a snapshot. Dispose of it at the end. */
+/** Starts a server from a snapshot. The caller must dispose of it. */
 export async function startFrom(
   side: Side,
   path: string,
@@ -59,7 +59,7 @@ export async function startFrom(
   return side.target.start({ dataDir, startTimeoutMs: 120_000 });
 }
 
-/** Both hold the same keys and the same history since the last compaction. */
+/** Asserts that both servers have the same keys and the same uncompacted history. */
 export async function assertSame(one: Client, other: Client, revision: bigint): Promise<void> {
   const [left, right] = await Promise.all([one, other].map((client) => client.maintenance.hashKv({ revision })));
   assert.equal(left?.hash, right?.hash, `hashes of all keys at revision ${revision}`);

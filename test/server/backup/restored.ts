@@ -1,4 +1,4 @@
-// Restores a snapshot and opens what came out, without a member around it.
+// Helpers that restore a snapshot and inspect the result without starting a member.
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
@@ -13,7 +13,7 @@ import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 
 const peerUrls = ["http://127.0.0.1:2380"];
 
-/** What `snapshot restore FILE --data-dir` does; the rest as given. */
+/** Equivalent to `snapshot restore FILE --data-dir`, with optional overrides. */
 export function restoreInto(dataDir: string, path: string, changes: Partial<RestoreOptions> = {}) {
   return restoreMember({
     path,
@@ -35,7 +35,7 @@ export function restoreInto(dataDir: string, path: string, changes: Partial<Rest
   });
 }
 
-/** The state in a data directory that no member has open. Closed when the test ends. */
+/** Opens the state of an unused data directory. It is closed when the test ends. */
 export function openState(t: TestContext, dataDir: string): StateMachine {
   const backend = openStore(dataDir);
   t.after(() => backend.close());
@@ -47,17 +47,17 @@ function openStore(dataDir: string): BufferedBackend {
   return new BufferedBackend(new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics }));
 }
 
-/** The snapshot that a member would give of what is in a data directory, which no member has open. */
-export async function packState(dataDir: string): Promise<Buffer> {
+/** Exports a snapshot from an unused data directory. */
+export async function exportState(dataDir: string): Promise<Buffer> {
   const backend = openStore(dataDir);
   const pages: Buffer[] = [];
   const file = new BboltWriter((written) => pages.push(Buffer.from(written)));
-  const packer = new SnapshotExporter(file);
+  const exporter = new SnapshotExporter(file);
   const dump = await backend.dump(() => undefined, undefined, exportedTables);
-  for await (const piece of dump.chunks()) packer.add(Buffer.from(piece));
+  for await (const piece of dump.chunks()) exporter.add(Buffer.from(piece));
   await dump.close();
   await backend.close();
-  packer.finish();
+  exporter.finish();
   return withDigest(Buffer.concat([file.finish().head, ...pages]));
 }
 

@@ -1,4 +1,4 @@
-// Snapshots that members give to clients, while they are written to.
+// The Snapshot RPC under write load.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { readdirSync, writeFileSync } from "node:fs";
@@ -12,7 +12,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf } from "../bbolt/memory-file.ts";
 import { openState, restoreInto } from "./restored.ts";
 
-test("a snapshot under writes holds whole transactions up to one revision, and what was acknowledged before", async (t) => {
+test("a snapshot under writes holds whole transactions up to one revision, including all acknowledged ones", async (t) => {
   const folder = tempDir(t);
   await using member = await startLocalMember(join(folder, "a"));
   await using client = await connect(member.clientUrls[0] as string);
@@ -68,6 +68,6 @@ test("a snapshot under writes holds whole transactions up to one revision, and w
     [3600],
   );
   assert.equal(mvcc.current("leased")?.lease, [...leases.list()][0]?.id);
-  // The member keeps no file of it.
+  // No spool file is left behind.
   assert.deepEqual(readdirSync(join(folder, "a", "member", "snapshots")), []);
 });

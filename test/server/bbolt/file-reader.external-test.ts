@@ -1,4 +1,4 @@
-// Reads files that genuine etcd servers wrote, and compares them with what those servers said of them.
+// Reads files written by etcd, and compares their hashes with those that etcd reported.
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// What is written can be read again, whatever the rows and pages are like; and every page is as bbolt wants it.
+// Round-trips random rows through the bbolt writer and reader, and checks bbolt's page invariants.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BboltReader } from "../../../server/bbolt/file-reader.ts";
@@ -13,7 +13,7 @@ interface Row {
 
 const pageSizes = [1024, 4096, 16_384, 65_536];
 
-/** Rows in order, of a kind that is drawn, too: many short ones, keys longer than pages, values over several pages. */
+/** Generates sorted rows with a random profile: many short rows, keys longer than a page, or multi-page values. */
 function drawRows(random: Random): Row[] {
   const keyBytesMax = [8, 17, 600, 5000][random.below(4)] as number;
   const valueBytesMax = [0, 30, 3000, 20_000][random.below(4)] as number;
@@ -32,13 +32,13 @@ function randomNoise(length: number): Buffer {
   return Buffer.from(Array.from({ length }, () => random.below(256)));
 }
 
-/** At most half of what there is of noise. */
+/** Returns random bytes. `length` must be at most half of the noise buffer. */
 function bytes(random: Random, length: number): Buffer {
   const from = random.below(noise.length / 2);
   return noise.subarray(from, from + length);
 }
 
-/** Every page of the file is used once, and every branch page has two children or more. */
+/** Asserts that every page is used exactly once and every branch page has at least two children. */
 function checkPages(file: Buffer, pageBytes: number): void {
   for (let id = 2; id * pageBytes < file.length; ) {
     const page = file.subarray(id * pageBytes);
@@ -51,7 +51,7 @@ function checkPages(file: Buffer, pageBytes: number): void {
   }
 }
 
-test("rows of any size come back from pages of any size", () => {
+test("rows of any size round-trip with any page size", () => {
   for (let seed = 1; seed <= 30; seed++) {
     const random = createRandom(seed);
     const pageBytes = pageSizes[random.below(pageSizes.length)] as number;
@@ -81,7 +81,7 @@ test("rows of any size come back from pages of any size", () => {
 test("no level ends with a branch page of one child", () => {
   const key = Buffer.alloc(17);
   const value = Buffer.alloc(300);
-  // With pages of 1 KiB three rows fill a leaf, and thirty leaves a branch page.
+  // With 1 KiB pages, a leaf holds three rows and a branch page holds thirty leaves.
   for (const count of [1, 2, 3, 4, 89, 90, 91, 92, 93, 94, 180, 181, 184, 2699, 2700, 2701, 2702, 2703, 2704]) {
     const written = writtenFile(1024, (file) => {
       const bucket = file.bucket("key");

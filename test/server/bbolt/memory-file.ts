@@ -1,4 +1,4 @@
-// A file that is a block of memory, and one that is written to memory.
+// In-memory files for the bbolt reader and writer.
 
 import type { ReadableFile } from "../../../server/bbolt/file-reader.ts";
 import { BboltWriter } from "../../../server/bbolt/file-writer.ts";
@@ -10,7 +10,7 @@ export function fileOf(bytes: Buffer): ReadableFile {
   };
 }
 
-/** What `fill` puts into a new file. */
+/** Returns the bytes of a bbolt file populated by `fill`. */
 export function writtenFile(pageBytes: number, fill: (file: BboltWriter) => void): Buffer {
   const pages: Buffer[] = [];
   const writer = new BboltWriter((written) => pages.push(Buffer.from(written)), pageBytes);

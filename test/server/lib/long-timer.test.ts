@@ -1,10 +1,10 @@
-// A timer of two months, in no time. In a file of its own: timers are taken from Node when the module is loaded.
+// Tests a two-month timer with fake timers. It needs its own file, because the module captures `setTimeout` on load.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
 const dayMs = 24 * 60 * 60 * 1000;
 
-test("a long timer fires once, when its whole time is over, and not after it was cancelled", async (t) => {
+test("a long timer fires once after its full delay, and not if it is cancelled", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const { SystemTimer } = await import("../../../server/lib/system-timer.ts");
   let fired = 0;

@@ -1,4 +1,4 @@
-// Threads of a member that runs inside a program which was typed on the command line.
+// Worker threads must start in a process whose script was passed on the command line.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,7 +16,7 @@ const program = `
   console.log("stored");
 `;
 
-test("a store in a typed program is written", async () => {
+test("the store's writer thread starts in an inline script", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-typed-"));
   try {
     const env = { ...process.env, FOLDER: folder, SERVER: new URL("../../../server/", import.meta.url).href };

@@ -1,4 +1,4 @@
-// Delays that Node's own timers do not take.
+// Delays beyond the 31-bit limit of Node's timers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemClock } from "../../../server/lib/system-clock.ts";
@@ -6,7 +6,7 @@ import { sleep } from "../../support/wait.ts";
 
 const dayMs = 24 * 60 * 60 * 1000;
 
-test("a timer of a month does not fire at once", async () => {
+test("a one-month timer does not fire immediately", async () => {
   let fired = 0;
   const timers = [30 * dayMs, 2 ** 31, 2 ** 40, Number.POSITIVE_INFINITY].map((delayMs) =>
     systemClock.setTimer(delayMs, () => fired++),

@@ -9,7 +9,7 @@ import { seedFromEnvironment } from "../../support/seed.ts";
 
 const edges = [0, 1, 0x7f, 0x80, 0x3fff, 0x4000, 2 ** 21, 2 ** 28, 2 ** 31 - 1, 2 ** 31, 2 ** 32, 2 ** 35, 2 ** 53 - 1];
 
-test("a varint is as long as it says, and comes back", () => {
+test("varints have the computed length and round-trip", () => {
   for (const value of edges) {
     const writer = new WireWriter(0);
     writer.uintField(2, value);
@@ -19,7 +19,7 @@ test("a varint is as long as it says, and comes back", () => {
   }
 });
 
-test("signed numbers forwards are what they are backwards", () => {
+test("the forward and backward writers encode signed integers identically", () => {
   for (const value of [...edges.map(BigInt), -1n, -(2n ** 63n), 2n ** 63n - 1n, 2n ** 53n, 2n ** 56n]) {
     const writer = new WireWriter(0);
     writer.int64Field(1, value);
@@ -30,7 +30,7 @@ test("signed numbers forwards are what they are backwards", () => {
   }
 });
 
-test("growing loses nothing, wherever the buffer ends", () => {
+test("the writer keeps its contents when it grows at any offset", () => {
   const random = createRandom(seedFromEnvironment(1));
   for (let room = 0; room < 300; room++) {
     const writer = new WireWriter(room);

@@ -1,5 +1,4 @@
-// The bucket in which etcd keeps its keys, as its source describes it, on arrays: rows in order of their changes, what a
-// compaction takes away, and the hash over what is left. Shares no code with the server but its types.
+// A reference model of etcd's `key` bucket, with compaction and HashKV. It shares only types with the server.
 import { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { NaiveEvent } from "./naive-store.ts";
 
@@ -15,7 +14,7 @@ export interface BucketHash {
   readonly compactRevision: number;
 }
 
-/** What each byte does to a CRC-32C, worked out a bit at a time. */
+/** The CRC-32C lookup table, computed bit by bit. */
 const ofByte = Array.from({ length: 256 }, (_, byte) => {
   let c = byte;
   for (let bit = 0; bit < 8; bit++) c = c & 1 ? (c >>> 1) ^ 0x82f63b78 : c >>> 1;
@@ -33,7 +32,7 @@ export class EtcdBucket {
   #compactRevision = -1;
   readonly compactions: BucketHash[] = [];
 
-  /** Takes the changes that were made since it was last told, all of whole revisions. */
+  /** Adds new events, which must form complete revisions. */
   add(events: readonly NaiveEvent[]): void {
     for (const event of events) {
       const last = this.#rows.at(-1);
@@ -62,7 +61,7 @@ export class EtcdBucket {
     };
   }
 
-  /** Of each key the last change up to a revision, if it is wanted. */
+  /** Returns the latest row of each key up to `revision`, filtered by `isWanted`. */
   #newest(revision: number, isWanted: (row: BucketRow) => boolean): ReadonlySet<BucketRow> {
     const byKey = new Map<string, BucketRow>();
     for (const row of this.#rows) if (row.main <= revision) byKey.set(row.event.key, row);

@@ -1,9 +1,9 @@
-// Takes work that is cut into steps to its end, for tests that look at what comes out.
+// Helpers that run incremental operations to completion.
 import type { Event, EventBatch } from "../../../server/state/mvcc/events.ts";
 import type { MvccStore } from "../../../server/state/mvcc/mvcc-store.ts";
 import { type Steps, WorkBudget } from "../../../server/state/work-budget.ts";
 
-export function finish<Result>(work: (pace: WorkBudget) => Steps<Result>): Result {
+export function finish<Result>(work: (budget: WorkBudget) => Steps<Result>): Result {
   const steps = work(new WorkBudget());
   for (;;) {
     const { done, value } = steps.next();
@@ -11,7 +11,7 @@ export function finish<Result>(work: (pace: WorkBudget) => Steps<Result>): Resul
   }
 }
 
-/** The same for a read. */
+/** Runs an incremental read to completion. */
 export function readAll<Result>(read: { step(rowsMax: number): Result | undefined }): Result {
   for (;;) {
     const result = read.step(1000);
@@ -19,7 +19,7 @@ export function readAll<Result>(read: { step(rowsMax: number): Result | undefine
   }
 }
 
-/** The changes of a revision, also of one that has so many that they are read in pieces. */
+/** Returns the events of a revision, reading them from history if they are not in the batch. */
 export function eventsOf(mvcc: MvccStore, { revision, events }: EventBatch): readonly Event[] {
   if (events !== undefined) return events;
   const all: Event[] = [];

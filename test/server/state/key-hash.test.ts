@@ -1,4 +1,4 @@
-// The hash of all keys is etcd's, whatever was compacted and however much of that was swept.
+// HashKV must match etcd's, regardless of logical and physical compaction.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32c, joinCrc32c } from "../../../server/lib/crc32c.ts";
@@ -14,7 +14,7 @@ import { EtcdBucket, plainCrc32c } from "./etcd-bucket.ts";
 import { NaiveStore } from "./naive-store.ts";
 import { RandomCommands } from "./random-commands.ts";
 
-test("CRC-32C is what its standard says, at any length and in pieces", () => {
+test("CRC-32C matches the standard for any length and when computed in chunks", () => {
   assert.equal(crc32c(Buffer.from("123456789")), 0xe3069283);
   const bytes = Buffer.from(Array.from({ length: 100 }, (_, index) => (index * 37) & 0xff));
   for (let start = 0; start < 9; start++) {
@@ -34,14 +34,14 @@ function machineOn(store = new MemoryStore()): { readonly machine: StateMachine;
   return { machine, apply: (command) => void machine.apply(++index, 1, command) };
 }
 
-/** Hashes in steps of a few rows, with something else in between. */
+/** Hashes a few rows per step, calling `between` after each step. */
 function hashIn(machine: StateMachine, point: HashPoint, between: () => void = () => undefined, rows = 3): number {
-  const pace = new WorkBudget();
-  const steps = hashKeys(machine.mvcc, point, pace);
+  const budget = new WorkBudget();
+  const steps = hashKeys(machine.mvcc, point, budget);
   const release = machine.mvcc.pin(point.compactRevision);
   try {
     for (;;) {
-      pace.begin(rows);
+      budget.begin(rows);
       const { done, value } = steps.next();
       if (done === true) return value;
       between();
@@ -51,7 +51,7 @@ function hashIn(machine: StateMachine, point: HashPoint, between: () => void = (
   }
 }
 
-test("a known history has the hashes that etcd gave for it", () => {
+test("a known history has the hashes that etcd reported for it", () => {
   const { machine, apply } = machineOn();
   const at = (revision: number, compactRevision: number, isOfCompaction = false): number =>
     hashIn(machine, { revision, compactRevision, isOfCompaction });
@@ -77,14 +77,14 @@ test("a known history has the hashes that etcd gave for it", () => {
   assert.deepEqual([at(5, 4), at(6, 4)], [4107350533, 1777580251]);
 });
 
-test("random histories have the hashes of etcd's bucket, while they go on and are swept", () => {
+test("hashes of random histories match the etcd model during writes and physical compaction", () => {
   const seed = seedFromEnvironment();
   const random = createRandom(seed).fork("key-hash");
   for (let history = 0; history < 15; history++) {
     const { machine, apply } = machineOn();
     const naive = new NaiveStore();
     const bucket = new EtcdBucket();
-    // Few keys, so that often none is left.
+    // Use few keys, so that the store is often empty.
     const keys = ["a", "b", "b/1", "\xff".repeat(901)].slice(0, 1 + random.below(4));
     const commands = new RandomCommands(random.fork(`commands ${history}`), keys);
     let told = 0;

@@ -1,4 +1,4 @@
-// Keys of any length, in byte order, in tables whose own keys are short: against a plain sorted array.
+// Compares the storage of long keys with a sorted array.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -17,7 +17,7 @@ function randomKey(random: Random, lengthMax: number): string {
   return key;
 }
 
-test("escaping keeps the order of keys and what follows them, and comes back", (t) => {
+test("key escaping preserves order and round-trips", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
@@ -34,7 +34,7 @@ test("escaping keeps the order of keys and what follows them, and comes back", (
   }
 });
 
-/** Keys up to 10,000 bytes long that share long beginnings and part in places where pieces end. */
+/** Generates keys of up to 10,000 bytes that share long prefixes and diverge at segment boundaries. */
 function awkwardKeys(random: Random, count: number): string[] {
   const stems = ["a", "\0", "\xff", "ab", "a\0"].map((piece) => piece.repeat(10_000).slice(0, 10_000));
   const keys = new Set<string>();
@@ -53,7 +53,7 @@ function awkwardKeys(random: Random, count: number): string[] {
   return [...keys];
 }
 
-test("ranges over keys of up to 10,000 bytes find what a sorted array has, now and before", (t) => {
+test("ranges over keys of up to 10,000 bytes match a sorted array at current and past revisions", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
@@ -99,11 +99,11 @@ test("ranges over keys of up to 10,000 bytes find what a sorted array has, now a
   }
   for (const key of live) bench.delete(key);
   bench.compact();
-  // The deletes of the compacted revision itself stay, for watchers that start there.
+  // Deletes at the compact revision are kept, because a watch may start there.
   assert.deepEqual(bench.rowCounts, { events: 1 });
 });
 
-test("a key as long as a request may be is a key like any other", () => {
+test("a key of the maximum request size is supported", () => {
   const bench = new StoreBench();
   const key = "k".repeat(1_500_000);
   bench.put(key, "one");
@@ -126,7 +126,7 @@ test("a key as long as a request may be is a key like any other", () => {
   assert.deepEqual(bench.rowCounts, { events: 1 });
 });
 
-test("a long key that came and went in one transaction leaves no prefix", () => {
+test("a long key created and deleted in one transaction leaves no prefix rows", () => {
   const bench = new StoreBench();
   const key = "long".repeat(500);
   const range = { kind: "key", key } as const;
@@ -141,7 +141,7 @@ test("a long key that came and went in one transaction leaves no prefix", () => 
   assert.deepEqual(bench.rowCounts, { current: 1, events: 1 });
 });
 
-test("keys on leases come back in byte order, long ones among short ones", (t) => {
+test("a lease's long and short keys are listed in byte order", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
@@ -153,7 +153,7 @@ test("keys on leases come back in byte order, long ones among short ones", (t) =
   const moved = keys.filter(() => random.below(3) === 0);
   for (const key of moved) bench.put(key, "x", { lease: -1n });
   assert.deepEqual(
-    finish((pace) => bench.machine.leases.keysOf(-1n, pace)),
+    finish((budget) => bench.machine.leases.keysOf(-1n, budget)),
     [...moved].sort(),
   );
   const events = bench.apply({ kind: "lease-revoke", id: 7n, expiry: undefined }).events?.events ?? [];
@@ -165,7 +165,7 @@ test("keys on leases come back in byte order, long ones among short ones", (t) =
   assert.equal(bench.rows("leaseKeys"), moved.length);
 });
 
-test("numbers of prefixes go on where they stood after a restart", async () => {
+test("prefix IDs continue from the highest one after a restart", async () => {
   const bench = new StoreBench();
   const keys = ["a", "b", "c"].map((letter) => letter.repeat(2000));
   for (const key of keys) bench.put(key, key);

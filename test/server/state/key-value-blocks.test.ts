@@ -1,4 +1,4 @@
-// Large answers lie in a few blocks, and each of their steps does a bounded amount of work.
+// Large responses use a few buffers and are built in bounded steps.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -7,7 +7,7 @@ import { KeyValueBlocks } from "../../../server/state/mvcc/key-value-blocks.ts";
 import { StoreBench } from "../../bench/micro/store.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
-test("key-values of any size come out of the blocks as they went in, framed as fields", () => {
+test("KeyValues of any size round-trip through blocks as protobuf fields", () => {
   const random = createRandom(seedFromEnvironment()).fork("blocks");
   const blocks = new KeyValueBlocks(2);
   const expected: Buffer[] = [];
@@ -36,7 +36,7 @@ test("key-values of any size come out of the blocks as they went in, framed as f
   assert(pieces.length < 100, `${pieces.length} pieces`);
 });
 
-test("a large range is a few pieces of memory, and no step does more than was asked for", () => {
+test("a large range uses few buffers, and no step exceeds its budget", () => {
   const bench = new StoreBench();
   const keys = 5000;
   for (let i = 0; i < keys; i++) bench.put(`k${String(i).padStart(5, "0")}`, "v".repeat(500));
@@ -55,7 +55,7 @@ test("a large range is a few pieces of memory, and no step does more than was as
     minCreateRevision: 0,
     maxCreateRevision: 0,
   } as const;
-  // The second read is the one that is kept in memory; it takes no longer steps than the first.
+  // The second read fills the range cache, and must stay within the same budget.
   for (const round of ["first", "second"]) {
     const read = bench.machine.readRange(operation);
     let lookUps = 0;
@@ -120,7 +120,7 @@ test("the keys of a lease are listed as of one revision, whatever is applied mea
   assert.equal(read.step(100_000), undefined, "half a txn is nobody's business");
   while (machine.step() === undefined);
   assert.equal(read.step(500), undefined);
-  // Ahead of the walk and behind it: keys leave the lease, and others come.
+  // Detach and attach keys both before and after the scan's position.
   for (const i of [0, 2999]) bench.put(keyOf(i), "v");
   for (const key of ["a", "z"]) bench.put(key, "v", { lease: 7n });
   bench.apply({ kind: "compact", revision: machine.revision, isPhysical: false });

@@ -1,10 +1,10 @@
-// Whose word ends a lease: the leader's in whose term it is logged. One that was replaced may have seen the lease run out
-// while it was renewed through the next one.
+// A lease expiry is valid only in the term of the leader that observed it, because the lease may have been renewed
+// through a newer leader.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StoreBench } from "../../bench/micro/store.ts";
 
-test("a lease does not end by the word of a leader that had been replaced", () => {
+test("a lease expiry from a deposed leader is ignored", () => {
   const bench = new StoreBench();
   const { machine } = bench;
   bench.apply({ kind: "lease-grant", id: 7n, ttlSeconds: 100 });

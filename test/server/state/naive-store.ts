@@ -1,5 +1,5 @@
-// The key-value store, leases and watch history as etcd describes them, on plain arrays that are searched from end to
-// end. Shares no code with the server but its types; what it cannot know is how to be fast.
+// A reference model of etcd's key-value store, leases and event history, using linear searches over arrays. It shares
+// only types with the server.
 import type {
   Command,
   Compare,
@@ -20,7 +20,7 @@ export interface NaiveVersion {
   readonly lease: bigint;
 }
 
-/** A change of a key: to a version, or to nothing. */
+/** A put, or a delete if there is no version. */
 export interface NaiveEvent {
   readonly revision: number;
   readonly key: string;
@@ -36,7 +36,7 @@ export class NaiveError extends Error {
   }
 }
 
-/** What a command or a read came to. Key-values are versions. */
+/** The result of a command or read. */
 export type NaiveResult =
   | { readonly kind: "rejected"; readonly code: string }
   | { readonly kind: "put"; readonly revision: number; readonly previous: NaiveVersion | undefined }
@@ -75,18 +75,18 @@ export function isInRange(range: KeyRange, key: string): boolean {
 }
 
 export class NaiveStore {
-  /** All changes ever made, oldest first. */
+  /** All events, oldest first. */
   readonly events: NaiveEvent[] = [];
   readonly leases = new Map<bigint, { readonly ttlSeconds: number; remainingSeconds: number }>();
   revision = 1;
   compactRevision = -1;
-  /** Set while a txn runs, once it has changed something. */
+  /** The revision of the running txn, once it has written. */
   #writing: number | undefined;
-  // What is there now, by key; everything else is found in the events.
+  // The live version of each key. Older versions are found in `events`.
   readonly #current = new Map<string, NaiveVersion>();
   readonly #eventsByKey = new Map<string, NaiveEvent[]>();
 
-  /** The keys of a range as they were at a revision. */
+  /** Returns the versions in a range at a revision. */
   at(revision: number, range: KeyRange): NaiveVersion[] {
     if (revision >= this.#readRevision) {
       return [...this.#current.values()].filter(({ key }) => isInRange(range, key)).sort(byKey);
@@ -111,7 +111,7 @@ export class NaiveStore {
       .sort();
   }
 
-  /** The version of a key before a revision, if it can still be read. */
+  /** Returns the version of a key before a revision, unless it is compacted. */
   before(revision: number, key: string): NaiveVersion | undefined {
     return this.at(revision - 1, { kind: "key", key })[0];
   }
@@ -211,7 +211,7 @@ export class NaiveStore {
     return { kind: "delete-range", revision: this.#readRevision, deleted: found.length, previous };
   }
 
-  /** A read outside of any command. */
+  /** Executes a standalone range request. */
   read(operation: RangeOperation): NaiveRange {
     if (operation.revision > this.#readRevision) throw new NaiveError("future-revision");
     if (operation.revision > 0 && operation.revision < this.compactRevision) throw new NaiveError("compacted");
@@ -230,10 +230,10 @@ export class NaiveStore {
         (maxCreateRevision === 0 || version.createRevision <= maxCreateRevision),
     );
     const isFiltered = [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision].some((r) => r !== 0);
-    // Without an order the limit is taken in key order, and only what it leaves is sorted.
+    // Without a sort order, etcd applies the limit in key order before sorting.
     const cutsFirst = operation.sortOrder === "none" && !isFiltered;
     const hasMore = !isCountOnly && limit > 0 && kept.length > limit;
-    // One key more than the limit is read, sorted with the others, and then cut off.
+    // etcd reads one key more than the limit, sorts, and then truncates.
     if (cutsFirst && limit > 0) kept = kept.slice(0, limit + 1);
     kept = sorted(kept, operation);
     if (limit > 0) kept = kept.slice(0, limit);
@@ -242,7 +242,7 @@ export class NaiveStore {
     return { kind: "range", revision: this.#readRevision, keyValues: kept, count: all.length, hasMore };
   }
 
-  /** A txn's branch, and those of the txns inside it, as the state stands before any of them writes. */
+  /** Chooses the branches of a txn and its nested txns, using the state before any write. */
   #choose(txn: TxnOperation): Chosen {
     const succeeded = txn.compares.every((compare) => this.#holds(compare));
     const operations = (succeeded ? txn.success : txn.failure).map((operation) =>
@@ -251,7 +251,7 @@ export class NaiveStore {
     return { kind: "chosen", succeeded, operations };
   }
 
-  /** Puts first, whatever stands between them, and of each its key before its lease. */
+  /** Validates all puts before any range, and each put's key before its lease. */
   #check(chosen: Chosen): void {
     const flat = flattened(chosen);
     for (const operation of flat) {
@@ -316,11 +316,11 @@ function sorted(versions: readonly NaiveVersion[], { sortOrder, sortTarget }: Ra
     return sortTarget === "value" ? version.value : version.key;
   };
   const sign = sortOrder === "descend" ? -1 : 1;
-  // Sorting is stable, here and there: what is alike stays in key order.
+  // The sort is stable, like the server's: ties keep key order.
   return [...versions].sort((a, b) => (keyOf(a) < keyOf(b) ? -sign : keyOf(a) > keyOf(b) ? sign : 0));
 }
 
-/** The operations that will run, in order, without the txns around them. */
+/** Flattens the chosen branches into their operations, in execution order. */
 function flattened({ operations }: Chosen): Exclude<Operation, TxnOperation>[] {
   return operations.flatMap((operation) => (operation.kind === "chosen" ? flattened(operation) : [operation]));
 }

@@ -1,4 +1,5 @@
-// Commands by chance, over few keys, so that they meet: short and long ones, with awkward bytes, prefixes of each other.
+// Generates random commands over a small key set, so that they collide. It includes long keys, special bytes and keys
+// that are prefixes of each other.
 import type { Random } from "../../../server/lib/random.ts";
 import type { Command, Compare, CompareOperand, Operation, RangeOperation } from "../../../server/state/command.ts";
 import { compareResults, sortOrders, sortTargets } from "../../../server/state/command.ts";
@@ -26,7 +27,7 @@ export const shortKeys: readonly string[] = [
   "\xff\xff",
 ];
 
-/** Around the lengths at which keys are divided into pieces, with shared beginnings. */
+/** Keys with shared prefixes and lengths near segment boundaries. */
 export const longKeys: readonly string[] = [
   long("a", 900),
   long("a", 901),
@@ -68,7 +69,7 @@ export class RandomCommands {
     return this.#pick(this.#keys);
   }
 
-  /** A key, or something close to one. */
+  /** Returns a range bound at or near a key. */
   #bound(): string {
     const key = this.key();
     const kind = this.#below(5);
@@ -96,7 +97,7 @@ export class RandomCommands {
     return Buffer.alloc(this.#pick([0, 3, 20, 20, 20, 200]), `value ${number} `);
   }
 
-  /** @param revision The current one; operations look at those around and before it. */
+  /** @param revision The current revision. The operation reads at or near it, or at an older one. */
   rangeOperation(revision: number, compactRevision: number): RangeOperation {
     const isOld = this.#chance(40);
     const oldest = Math.max(1, compactRevision - 2);

@@ -1,4 +1,4 @@
-// Ranges that are kept in memory agree with the tables, whatever is written and read in between.
+// The range cache must agree with the tables under any interleaving of reads and writes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -37,7 +37,7 @@ const ranges = [
   ["x", "y"],
 ] as const;
 
-/** Descending order is never kept, so it is read from the tables. */
+/** Reads in descending order, which bypasses the cache. */
 function fromTables(bench: StoreBench, operation: RangeOperation): RangeResult {
   const whole = readAll(bench.machine.readRange({ ...operation, limit: 0, sortOrder: "descend", isCountOnly: false }));
   const keyValues = [...whole.keyValues].reverse();
@@ -61,7 +61,7 @@ function change(bench: StoreBench, random: Random): void {
     const [from, to] = ranges[random.below(3)] as readonly [string, string];
     bench.apply({ kind: "delete-range", range: { kind: "interval", from, to }, wantsPrevious: false });
   } else {
-    // A range between the writes of one transaction sees the first of them.
+    // A range between two writes of a transaction must see the first one.
     const { result } = bench.apply({
       kind: "txn",
       compares: [],
@@ -72,7 +72,7 @@ function change(bench: StoreBench, random: Random): void {
   }
 }
 
-test("kept ranges are what the tables hold", (t) => {
+test("cached ranges match the tables", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
@@ -87,7 +87,7 @@ test("kept ranges are what the tables hold", (t) => {
     const result = readAll(bench.machine.readRange(operation));
     assert.equal(textOf(result), textOf(fromTables(bench, operation)), `step ${step}`);
     if (result.isShared) shared++;
-    // What was handed out stays as it was, whatever is written later.
+    // Later writes must not modify a result that was already returned.
     held.push({ result, text: textOf(result) });
     if (held.length > 50) {
       const { result: old, text } = held.shift() as (typeof held)[number];
@@ -97,7 +97,7 @@ test("kept ranges are what the tables hold", (t) => {
   assert(shared > 500, `${shared} answers came from memory`);
 });
 
-test("a read that writes overtook is not kept", () => {
+test("a read is not cached if a write happened during it", () => {
   const bench = new StoreBench();
   for (let i = 0; i < 40; i++) bench.put(keyOf(i));
   for (let round = 0; round < 3; round++) {
@@ -112,7 +112,7 @@ test("a read that writes overtook is not kept", () => {
   assert.equal(textOf(readAll(bench.machine.readRange(plain))), textOf(fromTables(bench, plain)));
 });
 
-test("tables that a snapshot replaced are read anew", () => {
+test("installing a snapshot clears the cache", () => {
   const bench = new StoreBench();
   for (let i = 0; i < 40; i++) bench.put(keyOf(i));
   for (let round = 0; round < 3; round++) readAll(bench.machine.readRange(plain));
@@ -122,7 +122,7 @@ test("tables that a snapshot replaced are read anew", () => {
   assert.equal(bench.machine.mvcc.rangeCache.bytes, 0);
 });
 
-test("what is kept has limits: bytes, ranges, and writes that no read follows", () => {
+test("the cache limits bytes, ranges and writes without a read", () => {
   const cache = new RangeCache();
   const keep = (from: string, count: number, bytes: number): void => {
     const keys = Array.from({ length: count }, (_, index) => `${from}${index}`).sort();
@@ -155,7 +155,7 @@ test("what is kept has limits: bytes, ranges, and writes that no read follows", 
   assert.deepEqual([cache.bytes, cache.size], [0, 0]);
 });
 
-test("what is kept holds on to no more memory than it says", () => {
+test("the cache retains no more memory than it reports", () => {
   const bench = new StoreBench();
   for (let i = 0; i < 40; i++) bench.put(keyOf(i));
   for (let round = 0; round < 3; round++) readAll(bench.machine.readRange(plain));
@@ -165,7 +165,7 @@ test("what is kept holds on to no more memory than it says", () => {
   for (const keyValue of keyValues) assert(keyValue.buffer.byteLength <= 256, `${keyValue.buffer.byteLength} bytes`);
 });
 
-test("a range is worth keeping when it is read again", () => {
+test("a range is admitted on its second read", () => {
   const cache = new RangeCache();
   assert.equal(cache.isWanted("a", "b"), false);
   for (let i = 0; i < 1000; i++) assert.equal(cache.isWanted(`other ${i}`, undefined), false);
@@ -175,7 +175,7 @@ test("a range is worth keeping when it is read again", () => {
   assert.equal(cache.isWanted("c", "d"), false, "remembered for ever");
 });
 
-test("the names of ranges count as well", () => {
+test("remembered range bounds count toward the cache's size", () => {
   const cache = new RangeCache();
   const long = "k".repeat(900_000);
   for (let i = 0; i < 200; i++) cache.isWanted(`${long}${i}`, `${long}${i}x`);

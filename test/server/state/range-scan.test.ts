@@ -1,4 +1,4 @@
-// Walks that are cut into steps while the store moves on: they count nothing twice, and no step takes for ever.
+// Incremental scans during concurrent writes: counts stay correct and steps stay bounded.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -28,7 +28,7 @@ const countAll: RangeOperation = {
   maxCreateRevision: 0,
 };
 
-test("a count that is overtaken by writes counts what was there when it began", () => {
+test("a count reflects its start revision despite concurrent writes", () => {
   for (const limit of [0, 3]) {
     const bench = new StoreBench();
     for (let i = 0; i < 1000; i++) bench.put(keyOf(i));
@@ -40,7 +40,7 @@ test("a count that is overtaken by writes counts what was there when it began", 
         assert.equal(result.keyValues.length, limit);
         break;
       }
-      // Behind the walk, at it, and before it: replaced, deleted, made anew.
+      // Update, delete and recreate keys before, at and after the scan's position.
       if (step === 0) for (let i = 0; i < 60; i++) bench.put(keyOf(i), "again");
       bench.put(keyOf((step * 37) % 1000), "again");
       bench.delete(keyOf((step * 53) % 1000));
@@ -49,7 +49,7 @@ test("a count that is overtaken by writes counts what was there when it began", 
   }
 });
 
-/** Counts the rows that are taken out of a store. */
+/** Counts the rows that are read from a store. */
 class CountingReader implements TableReader {
   rows = 0;
   readonly #reader: TableReader;
@@ -78,10 +78,10 @@ class CountingReader implements TableReader {
   }
 }
 
-test("a count that is overtaken by a few writes does not read what it counts", async () => {
+test("a count with a few concurrent writes does not read the rows it counts", async () => {
   const bench = new StoreBench();
   for (let i = 0; i < 5_000; i++) bench.put(keyOf(i));
-  // What is not flushed yet is counted in one go.
+  // Flush first, because buffered rows are counted in a single step.
   await bench.flush();
   const { mvcc } = bench.machine;
   const reader = new CountingReader(bench.backend);
@@ -107,7 +107,7 @@ test("a count that is overtaken by a few writes does not read what it counts", a
   assert(reader.rows < 500, `${reader.rows} rows were read`);
 });
 
-test("a count is right whatever happens meanwhile: long keys, compactions, flushes, keys that come, go and come again", async () => {
+test("a count is correct with long keys, compactions, flushes and recreated keys", async () => {
   for (let seed = seedFromEnvironment(); seed < seedFromEnvironment() + 60; seed++) {
     const random = createRandom(seed);
     const bench = new StoreBench();
@@ -148,7 +148,7 @@ test("a count is right whatever happens meanwhile: long keys, compactions, flush
   }
 });
 
-test("a step over keys with long histories ends when its budget is used up", () => {
+test("a step over keys with long histories stays within its budget", () => {
   const bench = new StoreBench();
   const keys = Array.from({ length: 200 }, (_, i) => keyOf(i));
   for (const key of keys) bench.put(key);
@@ -178,7 +178,7 @@ test("a step over keys with long histories ends when its budget is used up", () 
   );
 });
 
-test("compaction leaves a read what it needs until it is over", () => {
+test("compaction keeps the rows of a pinned read until it ends", () => {
   const bench = new StoreBench();
   for (let i = 0; i < 500; i++) bench.put(keyOf(i));
   const rows = bench.rows("events");

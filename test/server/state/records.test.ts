@@ -1,4 +1,4 @@
-// Damage to a stored row is noticed: every bit of every value, rows under another key, rows that are gone.
+// Corruption of stored rows must be detected: bit flips, misplaced rows and missing rows.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CorruptRecordError } from "../../../server/state/errors.ts";
@@ -12,7 +12,7 @@ import { eventsOf, finish } from "./finish.ts";
 const longKey = "long".repeat(300);
 const everything = { kind: "interval", from: "\0", to: undefined } as const;
 
-/** A store with a row of every kind: versions now and before, long keys, leases, members, position. */
+/** Builds a store with current and old versions, long keys, leases, members and a position. */
 async function build(): Promise<MemoryImage> {
   const bench = new StoreBench();
   const member = { id: 5n, name: "", peerUrls: ["http://a:1"], clientUrls: [], isLearner: false, directoryId: 0n };
@@ -41,7 +41,7 @@ function copyOf(image: MemoryImage): MemoryImage {
   return copy;
 }
 
-/** Opens a store and reads all there is in it: at every revision, one by one and in ranges, and as history. */
+/** Opens a store and reads everything at every revision: by key, by range and as events. */
 function readEverything(image: MemoryImage): string {
   const machine = new StateMachine(new BufferedBackend(new MemoryStore({ image })));
   const { mvcc } = machine;
@@ -61,7 +61,7 @@ function readEverything(image: MemoryImage): string {
     }
   }
   for (const lease of machine.leases.list()) {
-    const keys = finish((pace) => machine.leases.keysOf(lease.id, pace));
+    const keys = finish((budget) => machine.leases.keysOf(lease.id, budget));
     lines.push(`lease ${lease.id} ${lease.ttlSeconds} ${lease.remainingTtlSeconds} ${keys}`);
   }
   for (const { id, peerUrls } of machine.members.list()) lines.push(`member ${id} ${peerUrls}`);
@@ -90,7 +90,7 @@ test("every flipped bit of every value is reported", async () => {
   for (const table of tableNames) {
     for (const [key, value] of [...image[table].entries()]) {
       if (value.length > 0) covered.add(table);
-      // Of long rows a part will do.
+      // Sample the bytes of long rows.
       const step = value.length > 200 ? 13 : 1;
       for (let bit = 0; bit < value.length * 8; bit += step) {
         const flipped = Buffer.from(value);
@@ -118,7 +118,7 @@ test("every flipped bit of every value is reported", async () => {
   ]);
 });
 
-test("values that were cut, emptied or exchanged are reported", async () => {
+test("truncated, empty and swapped values are reported", async () => {
   const image = await build();
   for (const table of tableNames) {
     const rows = [...image[table].entries()].filter(([, value]) => value.length > 0);
@@ -134,7 +134,7 @@ test("values that were cut, emptied or exchanged are reported", async () => {
   }
 });
 
-test("rows of history and events that are gone, or under another key, are reported", async () => {
+test("missing or misplaced history and event rows are reported", async () => {
   const image = await build();
   for (const table of ["events", "history", "longHistory"] as const) {
     for (const [key, value] of [...image[table].entries()]) {
@@ -153,7 +153,7 @@ test("rows of history and events that are gone, or under another key, are report
   }
 });
 
-test("a row of a current version under another key never shows another key's value", async () => {
+test("a misplaced row in the current table never returns another key's value", async () => {
   const image = await build();
   const expected = new Set(outcomeOf(copyOf(image)).split("\n"));
   for (const table of ["current", "longCurrent"] as const) {
@@ -173,7 +173,7 @@ test("a row of a current version under another key never shows another key's val
   }
 });
 
-test("a key on a lease that is not its own stops a revoke instead of deleting the key", async () => {
+test("a revoke fails instead of deleting a key that is wrongly indexed under its lease", async () => {
   const image = await build();
   const [row] = [...image.leaseKeys.entries()];
   assert(row !== undefined);

@@ -1,4 +1,4 @@
-// Looking through the store finds every damaged row, and none in a store that is sound and being written to.
+// The scrub must detect every corrupt row, and report nothing for a healthy store under writes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -12,26 +12,26 @@ import { createMemoryImage, type MemoryImage, MemoryStore } from "../../../serve
 import { type TableName, tableNames } from "../../../server/storage/tables.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { finish } from "./finish.ts";
-import { StoreTrial } from "./store-trial.ts";
+import { StoreChecker } from "./store-checker.ts";
 
-test("random histories are sound at every moment, in steps between any two commands", async () => {
-  const trial = new StoreTrial(createRandom(seedFromEnvironment()).fork("scrub"));
-  let pace = new WorkBudget();
-  let steps = scrub(trial.machine.mvcc, pace);
-  let { machine } = trial;
+test("an incremental scrub reports no corruption during random histories", async () => {
+  const checker = new StoreChecker(createRandom(seedFromEnvironment()).fork("scrub"));
+  let budget = new WorkBudget();
+  let steps = scrub(checker.machine.mvcc, budget);
+  let { machine } = checker;
   let rounds = 0;
   for (let step = 0; step < 3000; step++) {
-    await trial.step();
-    if (machine !== trial.machine) {
-      // It crashed, and began again with another store.
-      ({ machine } = trial);
-      pace = new WorkBudget();
-      steps = scrub(machine.mvcc, pace);
+    await checker.step();
+    if (machine !== checker.machine) {
+      // A simulated crash replaced the state machine.
+      ({ machine } = checker);
+      budget = new WorkBudget();
+      steps = scrub(machine.mvcc, budget);
     }
-    pace.begin(20);
+    budget.begin(20);
     if (steps.next().done !== true) continue;
     rounds++;
-    steps = scrub(machine.mvcc, pace);
+    steps = scrub(machine.mvcc, budget);
   }
   assert(rounds > 3, `${rounds} rounds`);
 });
@@ -66,9 +66,9 @@ async function filledImage(): Promise<MemoryImage> {
   return image;
 }
 
-const lookThrough = (machine: StateMachine): void => finish((pace) => scrub(machine.mvcc, pace));
+const lookThrough = (machine: StateMachine): void => finish((budget) => scrub(machine.mvcc, budget));
 
-test("a flipped bit in any row's value or key is found", async () => {
+test("a bit flip in any row's key or value is detected", async () => {
   const image = await filledImage();
   const random = createRandom(seedFromEnvironment()).fork("flips");
   const machine = new StateMachine(new BufferedBackend(new MemoryStore({ image })));
@@ -99,10 +99,10 @@ test("a flipped bit in any row's value or key is found", async () => {
     assert(seen.has(table), table);
 });
 
-test("rows that come back as they were some time ago are found, and so are rows that are gone", async () => {
+test("stale and missing rows are detected", async () => {
   const image = await filledImage();
   const machine = new StateMachine(new BufferedBackend(new MemoryStore({ image })));
-  // An old page of `current`: the key's version of before, with a checksum that is right.
+  // Simulate a stale page of `current`: an older version of the key with a valid checksum.
   const [key, value] = [...image.current.entries()].find(([name]) => name === "a") as [string, Uint8Array];
   const { mvcc } = machine;
   const before = mvcc.versionAt("a", mvcc.currentRevision - 4);

@@ -1,4 +1,4 @@
-// Ranges in another order than their keys': equal to a plain sort, whatever is left out on the way, and in small steps.
+// Sorted ranges must match a plain sort despite pruning, and run in bounded steps.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -36,12 +36,12 @@ const compare = {
   value: (a: KeyValue, b: KeyValue) => Buffer.compare(a.value, b.value),
 } as const;
 
-test("any target, order and limit gives what sorting everything would", () => {
+test("every sort target, order and limit matches a full sort", () => {
   const random = createRandom(seedFromEnvironment()).fork("sorted range");
   const bench = new StoreBench();
   const keys = 7000;
   for (let i = 0; i < keys * 1.3; i++) {
-    // Values that are equal, that begin alike, that are empty, and that are short.
+    // Mix equal, prefix-sharing, empty and short values.
     const value = random.below(3) === 0 ? "same" : `${"prefix".slice(random.below(7))}${random.below(50)}`;
     bench.put(`k${String(random.below(keys))}`, random.below(40) === 0 ? "" : value);
   }
@@ -69,7 +69,7 @@ test("any target, order and limit gives what sorting everything would", () => {
   }
 });
 
-test("no step of a sort does more than was asked for, and what it keeps is no object for each key", () => {
+test("a sort stays within its step budget and keeps no object per key", () => {
   const bench = new StoreBench();
   const keys = 6000;
   for (let i = 0; i < keys; i++) bench.put(`k${String(i).padStart(5, "0")}`, `${(i * 7919) % keys}`);
@@ -95,25 +95,25 @@ test("no step of a sort does more than was asked for, and what it keeps is no ob
   assert(comparisonsMax < 10_000, `${comparisonsMax} comparisons in a step`);
 });
 
-test("sorting gives its turn back however much there is, and takes what is in order as it is", () => {
+test("a sort yields for any input size, and does not merge runs that are already ordered", () => {
   for (const [name, comparisonsPerRow, keyOf] of [
     ["shuffled", 20, (row: number) => (row * 7919) % 100_003],
     ["in order", 3, () => 0],
   ] as const) {
     let comparisons = 0;
     let stepMax = 0;
-    const pace = new WorkBudget();
+    const budget = new WorkBudget();
     const steps = orderInSteps(
       100_000,
       (a, b) => {
         comparisons++;
         return keyOf(a) - keyOf(b) || a - b;
       },
-      pace,
+      budget,
     );
     let total = 0;
     for (;;) {
-      pace.begin(1000);
+      budget.begin(1000);
       const { done, value } = steps.next();
       total += comparisons;
       stepMax = Math.max(stepMax, comparisons);
@@ -125,5 +125,5 @@ test("sorting gives its turn back however much there is, and takes what is in or
     assert(stepMax <= 50_000, `${name}: ${stepMax} comparisons in a step`);
     assert(total <= comparisonsPerRow * 100_000, `${name}: ${total} comparisons`);
   }
-  assert.deepEqual([...finish((pace) => orderInSteps(3, (a, b) => b - a, pace))], [2, 1, 0]);
+  assert.deepEqual([...finish((budget) => orderInSteps(3, (a, b) => b - a, budget))], [2, 1, 0]);
 });

@@ -1,5 +1,4 @@
-// BufferedBackend against plain maps, over each engine: random operations, flushes that run meanwhile, ends without a
-// flush.
+// Compares BufferedBackend with plain maps on each engine, under random operations, concurrent flushes and crashes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -11,24 +10,24 @@ import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { sleep } from "../../support/wait.ts";
 import { NaiveTables, textOf } from "./naive-tables.ts";
-import { type StoreKind, type StorePlace, storeKinds } from "./stores.ts";
+import { type StoreKind, type StoreLocation, storeKinds } from "./stores.ts";
 
 const tables: readonly TableName[] = ["current", "events", "history"];
 const keysMax = 300;
 
-/** A backend and what it should hold, driven by chance. */
-class Trial {
+/** Applies random operations to a backend and its model. */
+class Checker {
   readonly #random: Random;
-  readonly #place: StorePlace;
+  readonly #place: StoreLocation;
   #backend: Backend;
-  /** What reads must see, and what must be there after an end without a flush. */
+  /** Models of what reads must see, and of what must survive a crash. */
   #model = new NaiveTables();
   #durable = new NaiveTables();
   #flushing: Promise<void> | undefined;
   readonly #kept: { readonly value: Uint8Array; readonly copy: string }[] = [];
   #value = 0;
 
-  constructor(random: Random, place: StorePlace) {
+  constructor(random: Random, place: StoreLocation) {
     this.#random = random;
     this.#place = place;
     this.#backend = new BufferedBackend(place.open());
@@ -40,7 +39,7 @@ class Trial {
 
   #key(): string {
     const number = this.#random.below(keysMax);
-    // Keys of all kinds of bytes, some of them prefixes of others.
+    // Cover all byte values, and make some keys prefixes of others.
     return String.fromCharCode(number % 256) + (number % 3 === 0 ? "" : `\0\xff${number}`);
   }
 
@@ -85,7 +84,7 @@ class Trial {
     this.#backend.remove(table, key);
   }
 
-  /** Leaves stretches without a row, into which others are written later. */
+  /** Deletes a range of rows, into which later operations insert again. */
   #removeRange(): void {
     const table = this.#table();
     for (const { key } of this.#model.scan(table, ...this.#bounds())) {
@@ -129,7 +128,7 @@ class Trial {
     let at: string | undefined = from;
     while (at !== undefined) {
       const counted = this.#backend.count(table, at, to, rowsMax);
-      // A part of the range was counted, and all of it that lies before `next`.
+      // A partial count must cover exactly the rows before `next`.
       assert.equal(counted.rows, this.#model.count(table, at, counted.next ?? to).rows);
       rows += counted.rows;
       at = counted.next;
@@ -148,14 +147,14 @@ class Trial {
         () => {
           if (sealed !== undefined) this.#durable = sealed;
         },
-        // The end of the backend may come first.
+        // The backend may be closed before the flush finishes.
         (error: unknown) => assert(error instanceof StorageError),
       );
   }
 
   async #reopen(): Promise<void> {
     await this.#backend.close();
-    // What was under way may have been finished or given up; either way it counts as a whole.
+    // An in-flight flush either completed or was abandoned, but never partially.
     await this.#flushing;
     this.#flushing = undefined;
     this.#backend = new BufferedBackend(this.#place.open());
@@ -163,7 +162,7 @@ class Trial {
     this.#model = this.#durable.copy();
   }
 
-  /** Values that were given out must not change, whatever happens later. */
+  /** Remembers a returned value, to check that it is never modified. */
   #keep(value: Uint8Array | undefined): void {
     if (value === undefined || this.#random.below(10) !== 0) return;
     this.#kept.push({ value, copy: Buffer.from(value).toString("latin1") });
@@ -185,7 +184,7 @@ function assertSameValue(actual: Uint8Array | undefined, expected: Uint8Array | 
   if (actual !== undefined && expected !== undefined) assert(Buffer.compare(actual, expected) === 0, "another value");
 }
 
-async function withPlace(kind: StoreKind, body: (place: StorePlace) => Promise<void>): Promise<void> {
+async function withPlace(kind: StoreKind, body: (place: StoreLocation) => Promise<void>): Promise<void> {
   const place = kind.create();
   try {
     await body(place);
@@ -199,9 +198,9 @@ for (const kind of storeKinds) {
     const seed = seedFromEnvironment();
     t.diagnostic(`QUORATE_SEED=${seed}`);
     await withPlace(kind, async (place) => {
-      const trial = new Trial(createRandom(seed).fork(kind.name), place);
-      for (let step = 0; step < iterations(4_000, 12_000); step++) await trial.step();
-      await trial.finish();
+      const checker = new Checker(createRandom(seed).fork(kind.name), place);
+      for (let step = 0; step < iterations(4_000, 12_000); step++) await checker.step();
+      await checker.finish();
     });
   });
 
@@ -218,13 +217,13 @@ for (const kind of storeKinds) {
         const flushing = backend.flush(() => undefined).then(() => (isOver = true));
         while (!isOver) {
           assert.equal(countAll(), rows);
-          // Looks again in every gap there is: between microtasks and between turns.
+          // Count between microtasks and between event loop iterations.
           for (let i = 0; i < 20; i++) {
             await undefined;
             assert.equal(countAll(), rows);
           }
           await sleep(1);
-          // The writer thread goes on while this one stands still: it may be done before anybody here knows.
+          // Block this thread, so that the writer thread may commit before its response is handled.
           if (round % 4 === 0) standStill(20);
           assert.equal(countAll(), rows);
         }
@@ -235,7 +234,7 @@ for (const kind of storeKinds) {
     });
   });
 
-  test(`${kind.name}: a walk shows the rows as they are, layer over layer`, async () => {
+  test(`${kind.name}: a scan merges all layers`, async () => {
     await withPlace(kind, async (place) => {
       const backend = new BufferedBackend(place.open());
       for (const key of ["a", "b", "c", "d"]) backend.insert("current", key, Buffer.from("stored"));
@@ -255,7 +254,7 @@ for (const kind of storeKinds) {
     });
   });
 
-  test(`${kind.name}: a dump is one moment, and loading it replaces everything`, async () => {
+  test(`${kind.name}: a dump is a point-in-time view, and loading it replaces all rows`, async () => {
     await withPlace(kind, async (place) => {
       const backend = new BufferedBackend(place.open());
       for (let i = 0; i < 3000; i++) backend.insert("events", `row ${i}`, Buffer.alloc(i % 700, i));
@@ -283,7 +282,7 @@ for (const kind of storeKinds) {
     });
   });
 
-  test(`${kind.name}: a load that breaks off leaves everything as it was`, async () => {
+  test(`${kind.name}: a failed load leaves the store unchanged`, async () => {
     await withPlace(kind, async (place) => {
       const backend = new BufferedBackend(place.open());
       for (let i = 0; i < 100; i++) backend.insert("events", `row ${i}`, Buffer.from(`value ${i}`));
@@ -311,7 +310,7 @@ for (const kind of storeKinds) {
     });
   });
 
-  test(`${kind.name}: after its end a store takes no flush for done`, async () => {
+  test(`${kind.name}: a flush fails after close`, async () => {
     await withPlace(kind, async (place) => {
       const backend = new BufferedBackend(place.open());
       backend.insert("events", "row", Buffer.from("x"));
@@ -331,15 +330,15 @@ function standStill(forMs: number): void {
   Atomics.wait(nobody, 0, 0, forMs);
 }
 
-test("lmdb: walks that are left early keep no old pages", async () => {
+test("lmdb: abandoned scans do not pin old pages", async () => {
   await withPlace(storeKinds.find(({ name }) => name === "lmdb") as StoreKind, leaveWalksEarly);
 });
 
-async function leaveWalksEarly(place: StorePlace): Promise<void> {
+async function leaveWalksEarly(place: StoreLocation): Promise<void> {
   const backend = new BufferedBackend(place.open());
   const rewrite = async (): Promise<void> => {
     for (let i = 0; i < 500; i++) backend.set("current", `key ${i}`, Buffer.alloc(1000, i));
-    // Such a walk has a layer above the store, and is not finished.
+    // Each scan merges a layer with the store and is abandoned early.
     for (let i = 0; i < 5; i++) for (const row of backend.scan("current", `key ${i}`, undefined)) if (row) break;
     assert.equal(backend.first("current", "key 5", undefined)?.key, "key 5");
     await backend.flush(() => undefined);
@@ -352,7 +351,7 @@ async function leaveWalksEarly(place: StorePlace): Promise<void> {
 }
 
 for (const kind of storeKinds.filter(({ hasFaults }) => hasFaults)) {
-  test(`${kind.name}: rows that found no room stay readable and go down with the next flush`, async () => {
+  test(`${kind.name}: rows stay readable after a no-space error and are written by the next flush`, async () => {
     await withPlace(kind, async (place) => {
       const backend = new BufferedBackend(place.open());
       backend.insert("current", "a", Buffer.from("1"));
@@ -374,7 +373,7 @@ for (const kind of storeKinds.filter(({ hasFaults }) => hasFaults)) {
       assert.equal(backend.count("current", "", undefined, 100).rows, 2);
       const heldBytes = backend.memoryBytes;
       await assert.rejects(backend.flush(seal), { code: "no-space" });
-      // The failed batch is tried first: nothing new is sealed on top of it.
+      // The failed batch is retried before a new layer is sealed.
       assert.equal(seals, 1);
       assert.equal(backend.memoryBytes, heldBytes);
       place.fault = undefined;
@@ -389,7 +388,7 @@ for (const kind of storeKinds.filter(({ hasFaults }) => hasFaults)) {
     });
   });
 
-  test(`${kind.name}: an io error is told, and rows stay readable`, async () => {
+  test(`${kind.name}: an I/O error is reported, and rows stay readable`, async () => {
     await withPlace(kind, async (place) => {
       const backend = new BufferedBackend(place.open());
       backend.insert("current", "a", Buffer.from("1"));
@@ -407,7 +406,7 @@ for (const kind of storeKinds.filter(({ hasFaults }) => hasFaults)) {
     });
   });
 
-  test(`${kind.name}: flushes that are asked for at once run one after the other`, async () => {
+  test(`${kind.name}: concurrent flushes are serialized`, async () => {
     await withPlace(kind, async (place) => {
       const backend = new BufferedBackend(place.open());
       const seals: number[] = [];
@@ -422,7 +421,7 @@ for (const kind of storeKinds.filter(({ hasFaults }) => hasFaults)) {
   });
 }
 
-/** Counts the rows that are gone through in it. */
+/** Counts the rows that are scanned. */
 class CountingStore extends MemoryStore {
   looked = 0;
 
@@ -440,7 +439,7 @@ class CountingStore extends MemoryStore {
   }
 }
 
-test("rows that were removed are stepped over once, not by every look at their range", async () => {
+test("repeated scans of a deleted range skip its tombstones only once", async () => {
   const store = new CountingStore();
   const backend = new BufferedBackend(store);
   const keys = Array.from({ length: 3000 }, (_, i) => `key ${String(i).padStart(4, "0")}`);
@@ -448,7 +447,7 @@ test("rows that were removed are stepped over once, not by every look at their r
   await backend.flush(() => undefined);
   for (const [at, key] of keys.entries()) {
     backend.remove("current", key);
-    // Whoever looks from the beginning again and again, and whoever comes only at the end.
+    // Cover both a reader that rescans after every delete and one that scans only at the end.
     if (at < 2000) assert.equal(backend.first("current", "b", undefined)?.key, keys[at + 1] ?? "z");
   }
   assert(store.looked < 10 * 3000, `${store.looked} rows looked at`);
@@ -463,13 +462,13 @@ test("rows that were removed are stepped over once, not by every look at their r
   await backend.close();
 });
 
-test("no single removal goes through a wide range of removed rows", async () => {
+test("a single delete never scans a large range of tombstones", async () => {
   const store = new CountingStore();
   const backend = new BufferedBackend(store);
   const keys = Array.from({ length: 20_000 }, (_, i) => `key ${String(i).padStart(5, "0")}`);
   for (const key of keys) backend.insert("events", key, Buffer.from("x"));
   await backend.flush(() => undefined);
-  // As a compaction goes: each version that was overwritten, and then what overwrote it.
+  // Delete in the order of physical compaction: each superseded version, then the event that superseded it.
   const half = keys.length / 2;
   const removals = keys.slice(0, half).flatMap((key, at) => [key, keys[half + at] as string]);
   for (const key of [...removals.slice(0, -400), ...removals.slice(-400).sort()]) {

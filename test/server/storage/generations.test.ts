@@ -18,8 +18,8 @@ import { startLocalMember } from "../../support/local-member.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
-function openStore(t: TestContext, folder: string): LmdbStore {
-  const store = new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics });
+function openStore(t: TestContext, dir: string): LmdbStore {
+  const store = new LmdbStore({ dir, clock: systemClock, metrics: noMetrics });
   t.after(() => store.close());
   return store;
 }

@@ -1,4 +1,4 @@
-// The LMDB engine by itself: batches that are larger than what is handed over at a time, and what goes on beside them.
+// Tests LmdbStore directly, with multi-chunk batches and concurrent reads.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,11 +13,11 @@ import { BatchEncoder, changeHeadBytes, encodeChanges } from "../../../server/st
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 
 function openStore(t: TestContext, clock: Clock = systemClock): LmdbStore {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-store-"));
-  const store = new LmdbStore({ dir: folder, clock, metrics: noMetrics });
+  const dir = mkdtempSync(join(tmpdir(), "quorate-store-"));
+  const store = new LmdbStore({ dir, clock, metrics: noMetrics });
   t.after(async () => {
     await store.close();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   });
   return store;
 }
@@ -28,12 +28,12 @@ function write(store: LmdbStore, changes: Iterable<TableChange>, onVisible: () =
   return store.write(encodeChanges(changes), onVisible);
 }
 
-/** Rows that share one value, so that they take no memory of their own. */
+/** Generates rows that share one value buffer, so that they use almost no memory. */
 function* rowsOf(count: number, value: Uint8Array): Iterable<TableChange> {
   for (let i = 0; i < count; i++) yield { table: "events", key: `row ${String(i).padStart(6, "0")}`, value };
 }
 
-/** The same changes one after the other in the same memory: they have keys and values of the same length. */
+/** Encodes equally sized changes one at a time into a single reused buffer. */
 function* inOnePlace(changes: Iterable<TableChange>): Iterable<Uint8Array> {
   let place: Uint8Array | undefined;
   for (const change of changes) {
@@ -43,7 +43,7 @@ function* inOnePlace(changes: Iterable<TableChange>): Iterable<Uint8Array> {
   }
 }
 
-test("a large batch is written whole, and takes the memory of a few pieces", async (t) => {
+test("a large batch is written completely with the memory of a few chunks", async (t) => {
   const memoryNow = (): number => process.memoryUsage().arrayBuffers;
   let peak = 0;
   const store = openStore(t, {
@@ -72,7 +72,7 @@ test("rows of any size fit a batch", async (t) => {
     assert(value !== undefined && Buffer.compare(store.get("history", key)!, value) === 0);
 });
 
-test("reads see nothing of a batch before its end, and all of it from then on", async (t) => {
+test("a batch becomes visible atomically", async (t) => {
   const store = openStore(t);
   await write(store, [{ table: "events", key: "row 000001", value: Buffer.from("old") }], () => undefined);
   const countNow = (): number => store.count("events", "", undefined, 1e9).rows;
@@ -90,7 +90,7 @@ test("reads see nothing of a batch before its end, and all of it from then on", 
   assert.equal(countNow(), 4000);
 });
 
-test("a dump that is read while a batch is written holds nothing of it", async (t) => {
+test("a dump does not include a batch that is written while it is read", async (t) => {
   const store = openStore(t);
   await write(store, rowsOf(2000, Buffer.alloc(2000, 1)), () => undefined);
   const dump = await store.openDump();
@@ -114,7 +114,7 @@ test("a dump that is read while a batch is written holds nothing of it", async (
   assert(Buffer.concat(pieces).equals(Buffer.from(buffer, 0, length)));
 });
 
-test("a batch that breaks off leaves everything as it was, and the next one is written", async (t) => {
+test("a failed batch leaves the store unchanged, and the next one succeeds", async (t) => {
   const store = openStore(t);
   await write(store, rowsOf(10, Buffer.from("first")), () => undefined);
   const broken = (function* (): Iterable<TableChange> {
@@ -126,7 +126,7 @@ test("a batch that breaks off leaves everything as it was, and the next one is w
     /no more rows/,
   );
   assert.equal(store.count("events", "", undefined, 1e9).rows, 10);
-  // A key that LMDB refuses makes the batch fail on the other side.
+  // LMDB rejects this oversized key, which fails the batch on the writer thread.
   const refused: TableChange = { table: "events", key: "k".repeat(3000), value: Buffer.from("x") };
   await assert.rejects(
     write(store, [...rowsOf(100, Buffer.alloc(10)), refused], () => assert.fail("nothing was written")),

@@ -1,4 +1,4 @@
-// Tables as plain maps that are sorted for every question: slow, and too simple to be wrong.
+// A reference model of the tables: plain maps that are sorted on every query.
 import type { ByteString } from "../../../server/lib/byte-string.ts";
 import type { Row, TableReader } from "../../../server/storage/backend.ts";
 import { type TableName, tableNames } from "../../../server/storage/tables.ts";
@@ -34,7 +34,7 @@ export class NaiveTables implements TableReader {
   }
 }
 
-/** Everything a store holds, as text, for comparing two of them. */
+/** Returns the contents of a store as strings, for comparisons. */
 export function textOf(reader: TableReader): string[] {
   return tableNames.flatMap((table) =>
     [...reader.scan(table, "", undefined)].map(

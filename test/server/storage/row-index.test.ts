@@ -1,11 +1,11 @@
-// A layer's index against a map, through its splits.
+// Compares the memtable's hash index with a map, across partition splits.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
 import { RowIndex } from "../../../server/storage/row-index.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
-test("rows are found by their keys, however many came and went", (t) => {
+test("rows are found by key after many inserts and deletes", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);

@@ -1,4 +1,4 @@
-// The engines that a backend may stand on, for tests that must hold on each of them.
+// The storage engines, for tests that run against each of them.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,46 +8,46 @@ import type { StorageErrorCode, TableStore } from "../../../server/storage/backe
 import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { createMemoryImage, MemoryStore } from "../../../server/storage/memory-store.ts";
 
-/** A place for one store, which can be opened again and again. */
-export interface StorePlace {
-  /** Opens what was written before. The one before must be closed. */
+/** The location of a store that can be reopened. */
+export interface StoreLocation {
+  /** Opens the store with its existing data. The previous instance must be closed. */
   open(): TableStore;
-  /** The next write fails so; undefined for none. Only where faults can be had. */
+  /** The error code to inject into writes, or undefined. Requires `hasFaults`. */
   fault: StorageErrorCode | undefined;
-  /** Closes the store that is open still, and leaves nothing behind. */
+  /** Closes the store if it is open, and deletes its data. */
   dispose(): Promise<void>;
 }
 
 export interface StoreKind {
   readonly name: "memory" | "lmdb";
-  /** Writes can be made to fail. */
+  /** Whether the engine supports fault injection. */
   readonly hasFaults: boolean;
-  create(): StorePlace;
+  create(): StoreLocation;
 }
 
-function createMemoryPlace(): StorePlace {
+function createMemoryPlace(): StoreLocation {
   const image = createMemoryImage();
-  const place: StorePlace = {
+  const place: StoreLocation = {
     fault: undefined,
-    // A real engine takes longer than a microtask; what happens meanwhile is what is tested.
+    // Commit in a later event loop iteration, like a real engine, so that other work interleaves.
     open: () => new MemoryStore({ image, schedule: (commit) => setImmediate(commit), faults: () => place.fault }),
     dispose: async () => undefined,
   };
   return place;
 }
 
-function createLmdbPlace(): StorePlace {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-store-"));
+function createLmdbPlace(): StoreLocation {
+  const dir = mkdtempSync(join(tmpdir(), "quorate-store-"));
   let opened: LmdbStore | undefined;
   return {
     fault: undefined,
     open: () => {
-      opened = new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics });
+      opened = new LmdbStore({ dir, clock: systemClock, metrics: noMetrics });
       return opened;
     },
     dispose: async () => {
       await opened?.close();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(dir, { recursive: true, force: true });
     },
   };
 }

@@ -1,4 +1,4 @@
-// Every control of a test server, as our SDK and the recipes see it.
+// Tests each TestServer method through the SDK and recipes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Mutex, openSession, Registry } from "../../../recipes/index.ts";
@@ -12,7 +12,7 @@ interface Pair extends AsyncDisposable {
   readonly client: Client;
 }
 
-/** A server and a client of it. */
+/** Starts a server and connects a client to it. */
 async function start(options: Partial<ClientOptions> = {}): Promise<Pair> {
   const server = await startTestServer();
   const client = await connect({ endpoints: server.endpoint, ...patient, ...options });
@@ -26,7 +26,7 @@ async function start(options: Partial<ClientOptions> = {}): Promise<Pair> {
   };
 }
 
-/** Whether a promise has settled by the time that others were answered in full. */
+/** Whether `promise` has settled by the time `others` completes. */
 async function isSettled(promise: Promise<unknown>, others: () => Promise<unknown>): Promise<boolean> {
   let settled = false;
   const note = (): void => {
@@ -37,7 +37,7 @@ async function isSettled(promise: Promise<unknown>, others: () => Promise<unknow
   return settled;
 }
 
-test("leases run out when time is advanced, and not before", async () => {
+test("advance expires a lease at its TTL, and not before", async () => {
   await using pair = await start();
   const { server, client } = pair;
   const { id } = await client.lease.grant({ ttl: "10m" });
@@ -53,7 +53,7 @@ test("leases run out when time is advanced, and not before", async () => {
   assert.deepEqual([value?.events[0]?.type, value?.events[0]?.key], ["delete", "a"]);
 });
 
-test("hundreds of leases are gone when the time is over, and those with more time are not", async () => {
+test("advance expires hundreds of leases, and keeps those with a longer TTL", async () => {
   await using pair = await start();
   const { server, client } = pair;
   const grants = Array.from({ length: 300 }, async (_, index) => {
@@ -66,7 +66,7 @@ test("hundreds of leases are gone when the time is over, and those with more tim
   assert.equal(items.length, 150);
 });
 
-test("a lease expires by command: its keys go, and its session ends", async () => {
+test("expire deletes a lease's keys and ends its session", async () => {
   await using pair = await start({ electionTimeout: 100 });
   const { server, client } = pair;
   const session = await openSession(client, { ttl: "3s" });
@@ -80,7 +80,7 @@ test("a lease expires by command: its keys go, and its session ends", async () =
   assert.match((await rejection(server.expire(other))).message, /^failed to expire lease [0-9a-f]+: lease not found/);
 });
 
-test("a lock is lost when its session expires, and the next in line gets it", async () => {
+test("a lock is lost when its session expires, and the next waiter acquires it", async () => {
   await using pair = await start();
   const { server, client } = pair;
   const session = await openSession(client, { ttl: "1h" });
@@ -91,7 +91,7 @@ test("a lock is lost when its session expires, and the next in line gets it", as
   assert((await next).token > lock.token);
 });
 
-test("a paused server is silent and loses no lease, and answers afterwards", async () => {
+test("a paused server does not respond or expire leases, and responds after resume", async () => {
   await using pair = await start();
   const { server, client } = pair;
   await using other = await start();
@@ -101,10 +101,10 @@ test("a paused server is silent and loses no lease, and answers afterwards", asy
   server.pause();
   const read = client.kv.get("a");
   const isAnswered = await isSettled(read, async () => {
-    // As long as the lease would have lived.
+    // Use a lease on another server to wait for the same TTL in real time.
     const { id: theirs } = await other.client.lease.grant({ ttl: "3s" });
     await other.client.kv.put("a", "1", { leaseId: theirs });
-    await waitFor("the other server's lease is over", async () => (await other.client.kv.get("a")) === undefined);
+    await waitFor("the other server's lease has expired", async () => (await other.client.kv.get("a")) === undefined);
   });
   assert.equal(isAnswered, false);
   assert.match((await rejection(server.advance("1s"))).message, /paused: call resume\(\) before advance\(\)/);
@@ -113,7 +113,7 @@ test("a paused server is silent and loses no lease, and answers afterwards", asy
   assert.equal((await read)?.value, "1");
 });
 
-test("a partition breaks connections off and lets none in, until it is healed", async () => {
+test("a partition resets existing and new connections until it is healed", async () => {
   await using pair = await start();
   const { server, client } = pair;
   await client.kv.put("a", "1");
@@ -126,7 +126,7 @@ test("a partition breaks connections off and lets none in, until it is healed", 
   assert.equal((await client.kv.get("a", { timeout: "30s" }))?.value, "1");
 });
 
-test("a silent partition keeps what is sent until it is healed, while leases run out", async () => {
+test("a silent partition delays requests until it is healed, while leases expire", async () => {
   await using pair = await start();
   const { server, client } = pair;
   const { id } = await client.lease.grant({ ttl: "10s" });
@@ -138,7 +138,7 @@ test("a silent partition keeps what is sent until it is healed, while leases run
   assert.equal(await read, undefined);
 });
 
-test("a registration comes back after a partition that outlasted its session", async () => {
+test("a registration is restored after a partition that outlasted its session", async () => {
   await using pair = await start();
   const { server, client } = pair;
   await using visitor = await connect({ endpoints: server.endpoint, ...patient });
@@ -153,13 +153,13 @@ test("a registration comes back after a partition that outlasted its session", a
   server.partition();
   await server.advance("1h");
   server.heal();
-  // Under its old name, by a session of its own.
+  // It is registered under the same name, with a new session.
   const isAnew = ({ key, createRevision }: KeyInfo): boolean =>
     key === before.key && createRevision > before.createRevision;
   await waitFor("it is listed again", async () => (await list()).some(isAnew));
 });
 
-test("a watch goes on over restarts, crashes and compaction, and misses nothing", async () => {
+test("a watch misses no events across restarts, crashes and compaction", async () => {
   await using pair = await start();
   const { server, client } = pair;
   const watch = client.watch({ prefix: "n/" });
@@ -189,7 +189,7 @@ test("a watch goes on over restarts, crashes and compaction, and misses nothing"
   );
 });
 
-test("what was acknowledged is there after a crash, with its lease", async () => {
+test("acknowledged writes and their leases survive a crash", async () => {
   await using pair = await start();
   const { server, client } = pair;
   const { id } = await client.lease.grant({ ttl: "10m" });
@@ -202,7 +202,7 @@ test("what was acknowledged is there after a crash, with its lease", async () =>
         () => {
           acknowledged = next;
         },
-        // Broken off in the middle: it may be there or not.
+        // An interrupted write may or may not have been applied.
         () => undefined,
       );
     }
@@ -216,12 +216,12 @@ test("what was acknowledged is there after a crash, with its lease", async () =>
   await writing;
   assert(Number((await client.kv.get("counter"))?.value) >= acknowledged);
   assert.equal((await client.kv.get("leased"))?.value, "1");
-  // A new leader gives a lease its time anew, and an election on top.
+  // A new leader resets the lease to its full TTL plus an election timeout.
   await server.advance("11m");
   assert.equal(await client.kv.get("leased"), undefined);
 });
 
-test("compaction forgets what was", async () => {
+test("compact discards old revisions", async () => {
   await using pair = await start();
   const { server, client } = pair;
   const { header } = await client.kv.put("a", "1");
@@ -233,20 +233,20 @@ test("compaction forgets what was", async () => {
   assert.equal((await client.kv.get("a", { revision }))?.value, "2");
 });
 
-test("a limit is run into as a test has set it", async () => {
+test("settings override the server's limits", async () => {
   await using server = await startTestServer({ settings: { maxRequestBytes: 1000 } });
   await using client = await connect(server.endpoint);
   assert.match((await rejection(client.kv.put("a", "x".repeat(2000)))).message, /too large/);
 });
 
-test("a client that asks the cluster for its members finds the way back", async () => {
+test("a client that syncs its endpoints from the member list stays connected", async () => {
   await using pair = await start();
   const { server, client } = pair;
   assert.deepEqual(await client.refreshEndpoints(), [server.endpoint]);
   await client.kv.put("a", "1");
 });
 
-test("snapshots, accounts and pages are those of every member", async () => {
+test("snapshots, auth and HTTP endpoints work as on a production member", async () => {
   await using pair = await start();
   const { server, client } = pair;
   await client.kv.put("a", "1");
@@ -254,7 +254,7 @@ test("snapshots, accounts and pages are those of every member", async () => {
   for await (const { blob } of client.maintenance.snapshot()) bytes += blob.length;
   assert(bytes > 4096);
   const lines = (await (await fetch(`${server.endpoint}/metrics`)).text()).split("\n");
-  // There with zero, before anything of that kind has happened.
+  // The counter is exported as zero before its first increment.
   const internal = lines.find((line) => /^grpc_server_handled_total.*"Put".*"Internal"/.test(line));
   assert.match(internal ?? "", / 0$/);
   assert.deepEqual(
@@ -270,7 +270,7 @@ test("snapshots, accounts and pages are those of every member", async () => {
     credentials: { username: "root", password: "secret" },
   });
   assert.equal((await root.kv.get("a"))?.value, "1");
-  // Its token has run out by now; it gets another.
+  // The token expires, and the client authenticates again.
   await server.advance("10m");
   assert.equal((await root.kv.get("a"))?.value, "1");
 });

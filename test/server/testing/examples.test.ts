@@ -1,4 +1,4 @@
-// Every example in the documentation of test servers compiles against the declarations that ship, and does what it says.
+// Compiles the docstring examples of `quorate/testing` against the published declarations, and runs them.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { examplesIn } from "../../support/examples.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 
-/** What examples take for granted, by the names under which users import it. */
+/** The imports that the examples assume, by package entry point. */
 const imports = {
   "quorate/testing": "startTestServer",
   "quorate/sdk": "connect, op, CompactedError, DeadlineError",
@@ -24,11 +24,11 @@ for (const example of [${functions.join(",\n")}]) await example();
 `;
 }
 
-test("the examples for test servers compile, run, and let the process end", () => {
+test("the test server examples compile, run and let the process exit", () => {
   const source = readFileSync(join(repositoryRoot, "server", "testing", "test-server.ts"), "utf8");
   const examples = examplesIn(source);
   assert(examples.length >= 6, `${examples.length} examples found`);
-  // Inside the package, so that its own name leads to what it exports.
+  // The directory is inside the package, so that the package name resolves to its own exports.
   const scratch = mkdtempSync(join(repositoryRoot, "dist", "examples-"));
   try {
     writeFileSync(join(scratch, "examples.ts"), programOf(examples));

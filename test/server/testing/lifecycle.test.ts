@@ -1,4 +1,4 @@
-// Test servers come and go: side by side, one after another, in whatever state, and nothing of them stays.
+// Starts and closes test servers concurrently, sequentially and in every state, and checks for leaks.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { queryObjects } from "node:v8";
@@ -12,13 +12,13 @@ import { GrpcServer } from "../../../server/transport/grpc-server.ts";
 import { rejection } from "../../sdk/harness.ts";
 import { waitFor } from "../../support/wait.ts";
 
-/** What keeps a process alive or listens to it. */
+/** Returns the process's active handles and event listeners. */
 const traces = () => ({
   resources: process.getActiveResourcesInfo().filter((name) => /TCP|Worker|Pipe|Timeout|Message/.test(name)).length,
   listeners: process.eventNames().map((name) => `${String(name)} ${process.listenerCount(name)}`),
 });
 
-/** A timer that never fires, as a fake one does until a test says so. */
+/** A timer that never fires, like a fake timer that is not advanced. */
 const never = (): object => {
   const timer = { ref: () => timer, unref: () => timer };
   return timer;
@@ -33,22 +33,22 @@ async function use(server: TestServer, value: string): Promise<void> {
   assert.equal((await client.kv.list({ prefix: "" })).count, 1);
 }
 
-test("servers one after another leave nothing open and nothing in memory", async () => {
+test("sequential servers leak no handles or memory", async () => {
   const before = traces();
-  // A function of its own: what a loop had in its hands last would stay there.
+  // Use a separate function, because a loop variable would keep the last server reachable.
   const live = async (round: number): Promise<void> => {
     await using server = await startTestServer();
     await use(server, `${round}`);
     if (round % 5 === 0) await server.crash();
   };
   for (let round = 0; round < 20; round++) await live(round);
-  await waitFor("nothing is open any more", () => traces().resources <= before.resources);
+  await waitFor("all handles are closed", () => traces().resources <= before.resources);
   assert.deepEqual(traces().listeners, before.listeners);
   const left = () => [Replica, MemoryDisk, GrpcServer].map((part) => queryObjects(part, { format: "count" }));
   await waitFor("the memory is free", () => left().every((count) => count === 0));
 });
 
-test("servers side by side have nothing in common", async () => {
+test("concurrent servers are isolated", async () => {
   const servers = await Promise.all(Array.from({ length: 10 }, () => startTestServer()));
   try {
     assert.equal(new Set(servers.map(({ endpoint }) => endpoint)).size, servers.length);
@@ -63,7 +63,7 @@ test("servers side by side have nothing in common", async () => {
   }
 });
 
-test("a server ends in whatever state it is, and says so to who comes later", async () => {
+test("close works in every state, and later calls report that the server is closed", async () => {
   const states: ((server: TestServer) => unknown)[] = [
     () => undefined,
     (server) => server.pause(),
@@ -88,7 +88,7 @@ test("a server ends in whatever state it is, and says so to who comes later", as
   }
 });
 
-test("a server that is closed while it starts again leaves nothing", async () => {
+test("closing a server during a restart leaks nothing", async () => {
   const before = traces();
   for (const begin of ["restart", "crash"] as const) {
     const server = await startTestServer();
@@ -96,10 +96,10 @@ test("a server that is closed while it starts again leaves nothing", async () =>
     await server.close();
     assert.match((await again).message, /this test server is closed/);
   }
-  await waitFor("nothing is open any more", () => traces().resources <= before.resources);
+  await waitFor("all handles are closed", () => traces().resources <= before.resources);
 });
 
-test("a server that cannot go on breaks off, and says why to whoever runs the test", async (t) => {
+test("a fatal error resets connections and is reported to the test", async (t) => {
   const server = await startTestServer();
   await using client = await connect(server.endpoint);
   await client.kv.put("key", "value");
@@ -107,7 +107,7 @@ test("a server that cannot go on breaks off, and says why to whoever runs the te
     throw new StorageError("io", "planned");
   });
   const text = /the test server failed: planned/;
-  // Time enough for what was written to reach the store.
+  // Advance far enough to trigger a flush.
   assert.match((await rejection(server.advance("10s"))).message, text);
   mock.restore();
   assert.match((await rejection(client.kv.get("key", { timeout: 200 }))).name, /UnavailableError|DeadlineError/);
@@ -115,7 +115,7 @@ test("a server that cannot go on breaks off, and says why to whoever runs the te
   assert.match((await rejection(server.close())).message, text);
 });
 
-test("a server goes on while a test runner's fakes stand in the place of timers", async () => {
+test("a server keeps running under fake timers", async () => {
   await using server = await startTestServer();
   await using client = await connect(server.endpoint);
   const fakes = { setTimeout: never, setImmediate: never, setInterval: never, queueMicrotask: never };
@@ -135,7 +135,7 @@ test("a server goes on while a test runner's fakes stand in the place of timers"
   }
 });
 
-test("a duration that is none is refused", async () => {
+test("an invalid duration is rejected", async () => {
   await using server = await startTestServer();
   assert.match((await rejection(server.advance("soon" as "1s"))).message, /duration: expected milliseconds or a text/);
 });

@@ -1,4 +1,4 @@
-// Time as a member under test has it: it follows the system's, and a test's hand.
+// Tests the test server's clock, which follows the system clock and can be stopped and advanced.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemberClock } from "../../../server/testing/member-clock.ts";
@@ -16,7 +16,7 @@ function watched(system: VirtualClock): Watched {
   return { clock, fired, note: (name, delayMs) => void clock.setTimer(delayMs, () => fired.push(name)) };
 }
 
-/** Advances, while the system's clock stands and gives turns. */
+/** Advances the member's clock while the system clock is frozen but still runs event loop iterations. */
 async function advance(system: VirtualClock, clock: MemberClock, byMs: number): Promise<void> {
   let isDone = false;
   const done = clock.advance(byMs).then(() => {
@@ -26,7 +26,7 @@ async function advance(system: VirtualClock, clock: MemberClock, byMs: number): 
   await done;
 }
 
-test("time passes as the system's does, and timers fire in their order", async () => {
+test("the clock follows the system clock, and timers fire in order", async () => {
   const system = new VirtualClock(1000);
   const { clock, fired, note } = watched(system);
   note("b", 20);
@@ -39,7 +39,7 @@ test("time passes as the system's does, and timers fire in their order", async (
   assert.deepEqual(fired, ["a", "b"]);
 });
 
-test("time that is advanced fires all timers on the way, those included that are set meanwhile", async () => {
+test("advance fires all due timers, including those set while advancing", async () => {
   const system = new VirtualClock();
   const { clock, note, fired } = watched(system);
   const times: number[] = [];
@@ -56,12 +56,12 @@ test("time that is advanced fires all timers on the way, those included that are
   );
   assert.deepEqual(fired, []);
   assert.equal(system.nowMs(), 0);
-  // What was set before is due by the new time.
+  // Existing timers are now due relative to the advanced time.
   await system.advance(1);
   assert.deepEqual(fired, ["later"]);
 });
 
-test("time stands still between stop and go", async () => {
+test("the clock is frozen between stop and start", async () => {
   const system = new VirtualClock();
   const { clock, fired, note } = watched(system);
   note("a", 10);
@@ -76,7 +76,7 @@ test("time stands still between stop and go", async () => {
   assert.deepEqual(fired, ["a"]);
 });
 
-test("a process that stood still has lost next to no time", async () => {
+test("a process stall barely advances the clock", async () => {
   const system = new VirtualClock();
   const { clock, fired, note } = watched(system);
   note("a", 10);
@@ -84,12 +84,12 @@ test("a process that stood still has lost next to no time", async () => {
   assert.equal(clock.nowMs(), 110);
   await system.advance(0);
   assert.deepEqual(fired, ["a"]);
-  // With nothing to fire there is nothing that could be late.
+  // Without pending timers, the clock is not held back.
   system.stall(5000);
   assert.equal(clock.nowMs(), 5110);
 });
 
-test("a timer whose callback fails does not keep the others from firing", async () => {
+test("a timer callback that throws does not prevent other timers from firing", async () => {
   const system = new VirtualClock();
   const { clock, fired, note } = watched(system);
   clock.setTimer(5, () => {

@@ -1,4 +1,4 @@
-// The disk in memory keeps what was promised and loses what was not.
+// Tests the crash semantics of MemoryDisk.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -7,7 +7,7 @@ import { type DiskOperation, MemoryDisk } from "../../../server/testing/memory-d
 const bytes = (text: string): Buffer => Buffer.from(text);
 const random = createRandom(1);
 
-/** What is left of a file over many crashes, each value once; undefined where there is no such file. */
+/** Returns the distinct contents of a file over many crashes; undefined stands for a missing file. */
 function outcomes(crash: () => MemoryDisk, path: string): Set<string | undefined> {
   const seen = new Set<string | undefined>();
   for (let i = 0; i < 40; i++) {
@@ -30,7 +30,7 @@ async function diskWithFile(): Promise<MemoryDisk> {
   return disk;
 }
 
-/** Runs the same on many disks, since a crash ends one. */
+/** Runs the same operations on many disks, since each can crash only once. */
 async function crashes(before: (disk: MemoryDisk) => Promise<void>, path: string): Promise<Set<string | undefined>> {
   const disks: MemoryDisk[] = [];
   for (let i = 0; i < 40; i++) {
@@ -41,7 +41,7 @@ async function crashes(before: (disk: MemoryDisk) => Promise<void>, path: string
   return outcomes(() => (disks.pop() as MemoryDisk).crash(), path);
 }
 
-test("what was written durably survives, what was only written may or may not", async () => {
+test("durable writes survive a crash, and unsynced writes may be lost", async () => {
   const durable = await crashes(
     (disk) => disk.open("/data/file", "existing").writeDurably(bytes("new"), 0),
     "/data/file",
@@ -57,7 +57,7 @@ test("what was written durably survives, what was only written may or may not", 
   assert.deepEqual(synced, new Set(["new"]));
 });
 
-test("a durable write is not undone by an older one that was never synced", async () => {
+test("a durable write is not overwritten by an older unsynced one", async () => {
   const left = await crashes(async (disk) => {
     const file = disk.open("/data/file", "existing");
     await file.write(bytes("aaaa"), 0);
@@ -66,7 +66,7 @@ test("a durable write is not undone by an older one that was never synced", asyn
   for (const text of left) assert.equal(text?.slice(1, 3), "bb");
 });
 
-test("a write that is under way is torn at sectors", async () => {
+test("an in-flight write is torn at sector boundaries", async () => {
   const left = new Set<string>();
   for (let i = 0; i < 60; i++) {
     const ready = (await diskWithFile()).copy({ random, schedule: () => undefined });
@@ -77,7 +77,7 @@ test("a write that is under way is torn at sectors", async () => {
   assert.deepEqual([...left].sort(), ["n1024", "n512", `old${"-".repeat(509)}n512`, "old"].sort());
 });
 
-test("names are durable once their folder is synced", async () => {
+test("directory entries are durable once the directory is synced", async () => {
   const created = await crashes(async (disk) => {
     await disk.open("/data/new", "create").writeDurably(bytes("x"), 0);
   }, "/data/new");
@@ -97,7 +97,7 @@ test("names are durable once their folder is synced", async () => {
   assert.deepEqual(inNewFolder, new Set(["x", undefined]));
 });
 
-test("the owner decides when operations complete, and in which order", async () => {
+test("the scheduler controls when and in which order operations complete", async () => {
   const waiting: { readonly operation: DiskOperation; readonly complete: () => void }[] = [];
   const disk = (await diskWithFile()).copy({
     random,
@@ -114,7 +114,7 @@ test("the owner decides when operations complete, and in which order", async () 
   );
   waiting[1]?.complete();
   await second;
-  // The bytes are taken when the operation runs.
+  // The buffer is read when the operation completes.
   buffer.fill("z");
   waiting[0]?.complete();
   await first;
@@ -126,7 +126,7 @@ test("the owner decides when operations complete, and in which order", async () 
   assert.equal(outcome, undefined);
 });
 
-test("a failed sync loses what it should have saved, a full disk takes nothing", async () => {
+test("a failed sync loses its writes, and a full disk rejects writes", async () => {
   let fault: "EIO" | undefined;
   const left = await crashes(async (source) => {
     const disk = source.copy({ random, faultOf: ({ kind }) => (kind === "sync" ? fault : undefined) });

@@ -1,4 +1,4 @@
-// What watching takes is counted in bytes: keys of watchers, and events that clients do not read.
+// Memory limits of watches: watchers' keys and queued events.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
@@ -35,7 +35,7 @@ class Scene {
   }
 }
 
-test("watchers on long keys are refused before they fill the memory, and let in again when others have gone", () => {
+test("watchers on long keys are rejected at the memory limit, and accepted again after others are cancelled", () => {
   const scene = new Scene();
   const stream = scene.hub.openStream(() => undefined);
   const longKey = "k".repeat(1_000_000);
@@ -56,7 +56,7 @@ test("watchers on long keys are refused before they fill the memory, and let in 
   assert.equal(stream.take()?.kind, "created");
 });
 
-test("many clients that do not read hold little together, and miss nothing", () => {
+test("many stalled clients use bounded memory and miss no events", () => {
   const clients = 20;
   const rounds = 300;
   const value = "v".repeat(10_000);
@@ -124,7 +124,7 @@ test("large events wait while the shared pool is full, and are delivered once it
   assert.equal(pool.usedBytes, 0);
 });
 
-test("an event that waits for many clients counts once", () => {
+test("an event queued for many clients is counted once", () => {
   const scene = new Scene();
   const streams = Array.from({ length: 100 }, () => scene.watch("shared"));
   scene.put("shared", "v".repeat(100_000));
@@ -135,7 +135,7 @@ test("an event that waits for many clients counts once", () => {
   assert.equal(scene.hub.counts.queuedBytes, 0);
 });
 
-test("of many long keys of one length, each watcher hears of its own", () => {
+test("watchers on long keys of equal length receive only their own events", () => {
   const scene = new Scene();
   const prefix = "k".repeat(200_000);
   const stream = scene.hub.openStream(() => undefined);

@@ -1,5 +1,5 @@
-// `npm run test:runners`: the package as it would be published, in projects with the test runners that people use. Takes some
-// 180 MB from the registry, so it is no part of the tests.
+// `npm run test:runners`: tests the packed package in projects that use popular test runners. It downloads about 180
+// MB, so it is not part of `npm test`.
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,7 +21,7 @@ function run(folder: string, command: readonly string[], environment: Project["e
     encoding: "utf8",
     timeout: runMsMax,
     shell: process.platform === "win32",
-    // Runners behave otherwise when they find that a test runs them.
+    // Test runners behave differently when they detect a parent test process.
     env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...environment },
   });
   return { isGood: result.status === 0, output: `${result.stdout}${result.stderr}${result.error ?? ""}` };
@@ -33,7 +33,7 @@ function mustRun(folder: string, command: readonly string[]): string {
   return output;
 }
 
-/** Runners say so of what holds a process up, and end it all the same. */
+/** Detects a runner's warning about open handles, after which it exits anyway. */
 const isHeldUp = (output: string): boolean => /did not exit|force.?exit|close timed out/i.test(output);
 
 const scratch = mkdtempSync(join(tmpdir(), "quorate-runners-"));

@@ -1,8 +1,8 @@
-// Projects as users have them, one for each way to run tests: each starts a server, lets a lease run out and ends.
+// Sample projects, one per test runner setup. Each starts a server, expires a lease and exits.
 
 export interface Project {
   readonly name: string;
-  /** Packages, with the versions that this was tried with. */
+  /** The packages to install, pinned to tested versions. */
   readonly packages: readonly string[];
   readonly files: { readonly [path: string]: string };
   readonly command: readonly string[];
@@ -17,8 +17,8 @@ const importsLater = `
   const { startTestServer } = await import(${testing});`;
 
 /**
- * @param check Makes an assertion of an expression that must be true.
- * @param fakes The runner's object that puts its own timers in the place of Node's.
+ * @param check Wraps a boolean expression in the runner's assertion.
+ * @param fakes The name of the runner's object that installs fake timers.
  */
 const body = (check: (condition: string) => string, fakes?: string): string => `
   const server = await startTestServer();
@@ -42,7 +42,7 @@ const tests = (...codes: readonly string[]): string =>
   codes.map((code, index) => `test("test ${index + 1}", async () => {${code}});\n`).join("");
 
 const jest = "jest@30.5.2";
-/** Jest loads ES modules through an interface of Node that is still behind a flag. */
+/** Jest loads ES modules through a Node API that requires a flag. */
 const withModules = { NODE_OPTIONS: "--experimental-vm-modules" };
 
 export const projects: readonly Project[] = [
@@ -95,7 +95,7 @@ export const projects: readonly Project[] = [
     files: {
       "package.json": `{ "type": "commonjs" }`,
       "jest.config.js": `module.exports = { preset: "ts-jest" };`,
-      // With another module kind TypeScript makes require() of import().
+      // With other module settings, TypeScript compiles `import()` to `require()`.
       "tsconfig.json": JSON.stringify({
         compilerOptions: { module: "nodenext", isolatedModules: true, strict: true, types: ["jest", "node"] },
       }),

@@ -1,5 +1,5 @@
-// Drives the state machine and the naive store side by side, through the same random commands and reads, with sweeps,
-// flushes, crashes and restarts in between, and demands that they agree at every step. The watch trial goes on top.
+// Runs the same random commands and reads against the state machine and the naive store, interleaved with physical
+// compactions, flushes and crashes, and asserts that they agree at every step. The watch model test builds on it.
 import assert from "node:assert/strict";
 import { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { Random } from "../../../server/lib/random.ts";
@@ -18,12 +18,12 @@ import { finish, readAll } from "./finish.ts";
 import { NaiveError, type NaiveResult, NaiveStore, type NaiveVersion } from "./naive-store.ts";
 import { RandomCommands } from "./random-commands.ts";
 
-/** What a watch trial wants to hear of. */
-export interface TrialObserver {
+/** Hooks for the watch model test. */
+export interface CheckerObserver {
   onEvents(batch: EventBatch): void;
-  /** The state machine was made anew, with what a crash has left and the log has brought back. */
+  /** Called after a crash, once a new state machine has replayed the log. */
   onRestart(machine: StateMachine): void;
-  /** Must let go of what it holds: everything that was compacted is about to be swept. */
+  /** Must release all pinned revisions, because a full physical compaction follows. */
   letGo(): void;
 }
 
@@ -38,19 +38,19 @@ interface OpenDeletion {
   readonly untold: EventBatch[];
 }
 
-/** So small that much is cut into steps. */
+/** Tiny limits, so that most operations run incrementally. */
 const steps = { incrementalDeleteThreshold: 2, stepRows: 3, turnSteps: 1, eventsKeptMax: 3 };
 
-export class StoreTrial {
+export class StoreChecker {
   readonly random: Random;
   readonly model = new NaiveStore();
   readonly commands: RandomCommands;
   machine: StateMachine;
-  observer: TrialObserver | undefined;
+  observer: CheckerObserver | undefined;
   readonly #image = createMemoryImage();
   #backend: Backend;
   #index = 0;
-  /** Commands since the last flush, which a crash undoes and the log repeats. */
+  /** Commands since the last flush, which are replayed after a crash. */
   #unflushed: { readonly command: Command; readonly result: string }[] = [];
   #reads: OpenRead[] = [];
   #deletion: OpenDeletion | undefined;
@@ -66,7 +66,7 @@ export class StoreTrial {
     return new BufferedBackend(new MemoryStore({ image: this.#image, schedule: (commit) => setImmediate(commit) }));
   }
 
-  /** One operation of any kind. */
+  /** Runs one random operation. */
   async step(): Promise<void> {
     const kind = this.random.below(1000);
     if (kind < 700) this.applyOne(this.commands.command(this.model.revision, this.model.compactRevision));
@@ -86,7 +86,7 @@ export class StoreTrial {
       this.#endDeletion();
       begun = this.machine.begin(this.#index + 1, 1, command);
     }
-    // Whoever reads sees nothing of a command that is half applied.
+    // Readers must not see a partially applied command.
     while (begun === "stepping") {
       if (this.random.below(4) === 0) this.#readOnce();
       begun = this.machine.step() ?? begun;
@@ -109,7 +109,7 @@ export class StoreTrial {
     else this.#deletion.untold.push(batch);
   }
 
-  /** A step of the deletion that commands and reads go on beside. */
+  /** Runs one step of the incremental delete in progress. */
   #stepDeletion(): void {
     if (this.#deletion === undefined) return;
     const { command, expected, untold } = this.#deletion;
@@ -137,7 +137,7 @@ export class StoreTrial {
     assert.equal(actual, expected, describe(operation));
   }
 
-  /** A read that is cut into steps, with other things happening in between. */
+  /** Starts an incremental read, whose steps interleave with other operations. */
   #beginRead(): void {
     const operation = this.commands.rangeOperation(this.model.revision, this.model.compactRevision);
     const actual = outcomeOf(() => this.machine.readRange(operation));
@@ -168,13 +168,13 @@ export class StoreTrial {
     assert(isRight, `swept to ${before}, then ${after}`);
   }
 
-  /** Lets open reads end: what they hold is not swept. */
+  /** Finishes the open reads, which unpins their revisions. */
   #endReads(): void {
     this.observer?.letGo();
     while (this.#reads.length > 0) this.#stepReads();
   }
 
-  /** Compacts to the newest revision, often one that deleted something, and looks at what sweeping has left. */
+  /** Compacts to the latest revision, which is often a delete, and checks the remaining rows. */
   compactToNow(): void {
     if (this.random.below(2) === 0) this.applyOne(this.commands.deleteRange());
     this.applyOne({ kind: "compact", revision: this.model.revision, isPhysical: false });
@@ -190,7 +190,7 @@ export class StoreTrial {
       this.machine.recordPosition();
       sealed = this.#unflushed.length;
     }, untilWhole);
-    // The flush runs while commands go on.
+    // Apply commands while the flush is running.
     const count = this.random.below(20);
     for (let i = 0; i < count; i++) {
       this.applyOne(this.commands.command(this.model.revision, this.model.compactRevision));
@@ -200,7 +200,7 @@ export class StoreTrial {
     this.#unflushed = this.#unflushed.slice(sealed);
   }
 
-  /** Ends without a flush, starts again, and repeats what the log has since the last one. */
+  /** Restarts without flushing and replays the log since the last flush. */
   async crash(): Promise<void> {
     await this.#backend.close();
     this.#backend = this.#openBackend();
@@ -216,7 +216,7 @@ export class StoreTrial {
     observer?.onRestart(this.machine);
   }
 
-  /** Compares everything: every key at every revision that can be read, leases, and what sweeping has left. */
+  /** Compares every key at every readable revision, the leases, and the rows left by physical compaction. */
   finish(): void {
     this.#endDeletion();
     this.#endReads();
@@ -242,19 +242,19 @@ export class StoreTrial {
       expected.map(([id, { ttlSeconds, remainingSeconds }]) => [id, ttlSeconds, remainingSeconds]),
     );
     for (const { id } of leases) {
-      const keys = finish((pace) => this.machine.leases.keysOf(id, pace));
+      const keys = finish((budget) => this.machine.leases.keysOf(id, budget));
       assert.deepEqual(keys, this.model.keysOfLease(id));
     }
   }
 
-  /** After sweeping nothing is left that nobody can read. */
+  /** Asserts that physical compaction left no unreachable rows. */
   #compareRowCounts(): void {
     const { model } = this;
     const live = model.at(model.revision, { kind: "interval", from: "", to: undefined });
     const compacted = Math.max(0, model.compactRevision);
     const kept = new Map(model.at(compacted, { kind: "interval", from: "", to: undefined }).map((v) => [v.key, v]));
     const after = model.events.filter(({ revision }) => revision > compacted);
-    // Watchers may start at the compact revision itself, so its deletes stay until the next compaction, all of them.
+    // Deletes at the compact revision are kept until the next compaction, because a watch may start there.
     const tombstones = model.events.filter(({ revision, version }) => revision === compacted && version === undefined);
     const rows = (table: (typeof tableNames)[number]): number => [...this.#backend.scan(table, "", undefined)].length;
     assert.equal(rows("current") + rows("longCurrent"), live.length, "current rows");
@@ -274,7 +274,7 @@ export class StoreTrial {
   }
 }
 
-/** What a function returned, or the code of the expected error that it threw. */
+/** Returns the function's result, or the code of the expected error that it threw. */
 function outcomeOf<T>(body: () => T): T | string {
   try {
     return body();

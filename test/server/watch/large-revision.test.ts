@@ -1,5 +1,4 @@
-// A revision of more changes than are read in one go: every watcher that was up to date gets it whole, however soon it is
-// compacted.
+// A revision too large to read at once must reach every synced watcher completely, even if it is compacted immediately.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Event } from "../../../proto/gen/mvccpb/kv.ts";
@@ -15,7 +14,7 @@ type Stream = typeof import("../../../server/watch/watch-stream.ts");
 
 const keys = 250;
 
-/** A state machine to which few keys are many, with a hub and a stream of watchers. */
+/** Creates a state machine with tiny limits, a hub and one stream. */
 async function setUp(build: URL) {
   const load = <Module>(path: string): Promise<Module> => import(new URL(`server/${path}`, build).href);
   const { StateMachine } = await load<Machine>("state/state-machine.js");
@@ -73,7 +72,7 @@ async function setUp(build: URL) {
     apply({ kind: "compact", revision, isPhysical: false });
     mvcc.sweep(100_000);
   };
-  /** What each watcher was sent since the last time. */
+  /** Returns the events sent to each watcher since the last call. */
   const takeHeard = (): ReadonlyMap<bigint, readonly Event[]> => {
     const heard = new Map<bigint, Event[]>();
     for (let message: WatchMessage | undefined = stream.take(); message !== undefined; message = stream.take()) {
@@ -119,12 +118,12 @@ async function hearWideDeletion(build: URL): Promise<void> {
   assert.equal(others.length, 1);
 }
 
-test("watchers hear a wide deletion whole, also when it is compacted right behind", async () => {
+test("watchers receive a complete incremental delete, even if it is compacted immediately", async () => {
   await hearWideDeletion(mutate([]));
   await assert.rejects(hearWideDeletion(mutate(["watch/displaced-cancelled"])));
 });
 
-test("a wide revision that is compacted while it is read from the past is heard whole", async () => {
+test("a large revision is delivered completely if it is compacted during its replay", async () => {
   const { mvcc, hub, watch, compact, takeHeard, deleteAll } = await setUp(mutate([]));
   const deletion = deleteAll();
   compact(deletion - 1);
@@ -139,7 +138,7 @@ test("a wide revision that is compacted while it is read from the past is heard 
   assert.equal(mvcc.position.sweptRevision, deletion);
 });
 
-test("nothing is held for a watcher that was given up while it read a wide revision", async () => {
+test("cancelling a watcher during the replay of a large revision unpins it", async () => {
   const { mvcc, hub, watch, compact, deleteAll } = await setUp(mutate([]));
   const deletion = deleteAll();
   watch(1n, "k/", "k0", true, deletion);

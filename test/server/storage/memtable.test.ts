@@ -1,4 +1,4 @@
-// The rows of a layer against a plain map: any order of adding, changing and taking out, with and without an index.
+// Compares a memtable with a plain map under random adds, changes and deletes, with and without a hash index.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -15,7 +15,10 @@ interface ModelRow {
   readonly isNew: boolean;
 }
 
-/** Keys of many lengths, some the beginning of others, with bytes that a signed comparison would get wrong. */
+/**
+ * Generates keys of various lengths, including prefixes of each other and bytes that a signed comparison would
+ * misorder.
+ */
 function keyOf(random: Random): string {
   const head = String.fromCharCode(random.below(4) * 85);
   return head + "k".repeat(random.below(3)) + String(random.below(400)).padStart(random.below(5), "\u00ff");
@@ -30,13 +33,13 @@ function textOf(value: Uint8Array | undefined): string | undefined {
 }
 
 for (const isIndexed of [true, false]) {
-  test(`a layer's table ${isIndexed ? "with" : "without"} an index holds what a map holds (seed ${seed})`, () => {
+  test(`a memtable ${isIndexed ? "with" : "without"} an index matches a map (seed ${seed})`, () => {
     const random = createRandom(seed);
     const meter = { bytes: 0 };
     const table = new Memtable(tableNames.indexOf("history"), isIndexed, meter);
     const model = new Map<string, ModelRow>();
     const views: { readonly view: Uint8Array; readonly text: string }[] = [];
-    // Mostly one key after the other, as commands over a range have them, with jumps in between.
+    // Access keys mostly in sequence, as range commands do, with occasional jumps.
     const keys = [...new Set(Array.from({ length: steps }, () => keyOf(random)))].sort((a, b) => (a < b ? -1 : 1));
     let at = 0;
     const inOrder = (): [string, ModelRow][] => [...model].sort(([a], [b]) => (a < b ? -1 : 1));
@@ -46,7 +49,7 @@ for (const isIndexed of [true, false]) {
       const row = table.find(key);
       const known = model.get(key);
       assert.equal(row !== -1, known !== undefined);
-      // Now and then a value that no block holds.
+      // Occasionally use a value larger than an arena block.
       const value = random.below(5) === 0 ? undefined : `${step}`.repeat(random.below(2000) === 0 ? 20_000 : 3);
       const before = meter.bytes;
       if (known === undefined) {
@@ -91,13 +94,13 @@ for (const isIndexed of [true, false]) {
       batch.map(({ key, value }) => ({ key, value: textOf(value) })),
       expected,
     );
-    // What was handed out is as it was, whatever was written since.
+    // Later writes must not modify views that were already returned.
     for (const { view, text } of views) assert.equal(textOf(view), text);
     assert(views.length > 100);
   });
 }
 
-test("rows whose keys only grow are a batch as they lie", () => {
+test("append-only rows are used as a batch without re-encoding", () => {
   const table = new Memtable(tableNames.indexOf("events"), false, { bytes: 0 });
   const keys = Array.from({ length: 5000 }, (_, i) => `row ${String(i).padStart(6, "0")}`);
   for (const key of keys) write(table.add(key, 100, true), key.padEnd(100));
@@ -109,7 +112,7 @@ test("rows whose keys only grow are a batch as they lie", () => {
   );
 });
 
-test("a table that was emptied takes rows again, lower ones too", () => {
+test("an emptied memtable accepts new rows, including smaller keys", () => {
   const table = new Memtable(tableNames.indexOf("history"), false, { bytes: 0 });
   table.add("m", undefined, true);
   table.delete("m");

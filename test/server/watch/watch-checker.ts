@@ -1,6 +1,6 @@
-// Watches upon a store trial: streams that read quickly, slowly or not at all, watchers of all kinds that come and go,
-// and for each of them what it should have heard, computed from the naive history. Whoever was told everything, in
-// order, once, whole revisions at a time, or was cancelled with the revision that compaction took, agrees.
+// Adds watches to the store's model-based test. Random watchers are created and cancelled on fast, slow and stalled
+// streams. Each must receive the events of the naive history exactly once, in order and in complete revisions, or be
+// cancelled with the compact revision.
 import assert from "node:assert/strict";
 import { Event, Event_EventType, KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { Random } from "../../../server/lib/random.ts";
@@ -8,27 +8,26 @@ import type { StateMachine } from "../../../server/state/state-machine.ts";
 import { WatchHub } from "../../../server/watch/watch-hub.ts";
 import type { EventsMessage, WatchLimits, WatchMessage, WatchStream } from "../../../server/watch/watch-stream.ts";
 import { isInRange, type NaiveEvent, type NaiveStore } from "../state/naive-store.ts";
-import { StoreTrial, textOfKeyValue, textOfVersion } from "../state/store-trial.ts";
+import { StoreChecker, textOfKeyValue, textOfVersion } from "../state/store-checker.ts";
 
 interface WatcherRecord {
   readonly id: bigint;
   readonly create: Parameters<WatchHub["create"]>[1];
-  /** Its first revision, resolved. */
+  /** The resolved start revision. */
   readonly from: number;
-  /** Revisions below it were heard of, or did not concern it. */
+  /** All matching events below this revision have been received. */
   heardTo: number;
-  /** The last compaction known to the model when it last asked for something. */
   state: "live" | "compacted" | "cancelled";
 }
 
-/** A client: what it asked for and what it has read. */
+/** A simulated client with its watchers and received responses. */
 class Client {
   readonly stream: WatchStream;
   readonly watchers = new Map<bigint, WatcherRecord>();
-  /** Cancelled and never answered yet. */
+  /** IDs of watchers whose cancellation has not been confirmed yet. */
   readonly cancelling = new Set<bigint>();
   readonly expectedCreations: (WatcherRecord | string)[] = [];
-  /** Messages that it reads in a hundred steps. */
+  /** Responses read per 100 steps. */
   readonly speed: number;
   readableCalls = 0;
 
@@ -38,7 +37,7 @@ class Client {
   }
 }
 
-/** Small enough that everything overflows now and then. */
+/** Limits small enough that each of them is reached occasionally. */
 export const tightLimits: WatchLimits = {
   queueBytesMax: 3000,
   allQueuesBytesMax: 6000,
@@ -52,8 +51,8 @@ export const tightLimits: WatchLimits = {
   catchUpMatchesMax: 20,
 };
 
-export class WatchTrial {
-  readonly store: StoreTrial;
+export class WatchChecker {
+  readonly store: StoreChecker;
   readonly counts = { events: 0, compacted: 0, progress: 0, blocked: 0 };
   readonly #random: Random;
   readonly #limits: WatchLimits;
@@ -62,7 +61,7 @@ export class WatchTrial {
   #clients: Client[] = [];
 
   constructor(random: Random, limits: WatchLimits = tightLimits, keys?: readonly string[]) {
-    this.store = new StoreTrial(random.fork("store"), keys);
+    this.store = new StoreChecker(random.fork("store"), keys);
     this.#random = random.fork("watch");
     this.#limits = limits;
     this.#hub = this.#createHub(this.store.machine);
@@ -72,7 +71,7 @@ export class WatchTrial {
         while (this.#hub.catchUp());
       },
       onRestart: (machine) => {
-        // Streams end with the process; what was heard before the end was checked as it came.
+        // A crash closes all streams. Their responses were already checked on receipt.
         this.#clients = [];
         this.#hub = this.#createHub(machine);
       },
@@ -97,7 +96,7 @@ export class WatchTrial {
     const kind = this.#random.below(100);
     const { compactRevision } = this.#model;
     if (kind < 60) await this.store.step();
-    // Right after a compaction is when its borders are met.
+    // Exercise the boundary cases immediately after a compaction.
     if (compactRevision !== this.#model.compactRevision && this.#random.below(3) === 0)
       this.#create(this.#model.compactRevision);
     if (kind < 60) return this.#takeSome();
@@ -176,7 +175,7 @@ export class WatchTrial {
     if (client === undefined) return;
     const ids = [...client.watchers.keys(), 99n];
     const id = ids[this.#random.below(ids.length)] as bigint;
-    // The id may be another watcher's by the time the client hears of the first cancellation.
+    // Do not cancel twice: the ID may be reused before the client sees the first confirmation.
     if (client.cancelling.has(id)) return;
     this.#hub.cancel(client.stream, id);
     if (client.watchers.has(id)) client.cancelling.add(id);
@@ -190,7 +189,7 @@ export class WatchTrial {
   }
 
   #catchUp(): void {
-    // As the driver does: only when there is said to be something to do.
+    // Like the real driver, catch up only after the hub has signalled work.
     if (this.#hasWork) this.#hasWork = this.#hub.catchUp();
     this.counts.blocked += this.#hub.counts.slowWatchers > 0 ? 1 : 0;
   }
@@ -247,7 +246,7 @@ export class WatchTrial {
     this.counts.compacted++;
     assert(message.compactRevision <= this.#model.compactRevision);
     assert.equal(message.revision, 0);
-    // It had everything up to where it was, and what it needs next is truly gone.
+    // The watcher must have received all earlier events, and its next one must really be compacted.
     const next = this.#expectedFrom(watcher, watcher.heardTo)[0];
     assert(
       watcher.from < message.compactRevision || (next !== undefined && next.revision < message.compactRevision),
@@ -296,7 +295,7 @@ export class WatchTrial {
     }
   }
 
-  /** What a watcher should hear from a revision on, as history stands now. */
+  /** Returns the events that a watcher should receive from revision `from` on. */
   #expectedFrom(watcher: WatcherRecord, from: number): NaiveEvent[] {
     const { events } = this.#model;
     let start = events.length;
@@ -307,7 +306,7 @@ export class WatchTrial {
       .filter((event) => (event.version === undefined ? wantsDeletes : wantsPuts) && isInRange(range, event.key));
   }
 
-  /** Compaction may remove, at the very revision it went to, what that revision itself wrote over. */
+  /** Whether compaction may have removed this event, because it was overwritten within the compact revision itself. */
   #mayBeSwept({ revision, key, version }: NaiveEvent): boolean {
     if (version === undefined || revision > this.#model.compactRevision) return false;
     const last = this.#model.events.findLast((event) => event.revision === revision && event.key === key);
@@ -322,7 +321,7 @@ export class WatchTrial {
     assert.equal(missing, undefined, `${what}: watcher ${watcher.id} was not told of ${missing?.revision}`);
   }
 
-  /** Lets everybody read everything, and checks that nothing is missing. */
+  /** Drains all streams and checks that no events are missing. */
   finish(): void {
     for (let rounds = 0; ; rounds++) {
       assert(rounds < 100_000, "watchers never catch up");

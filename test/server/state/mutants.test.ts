@@ -1,4 +1,4 @@
-// The comparison with the naive store finds what can go wrong where commands and reads are cut into steps.
+// Mutation tests: the model-based test must detect bugs in incremental commands and reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -12,14 +12,14 @@ const names = [
 ];
 
 for (const [name, build] of mutateEach(names)) {
-  test(`${name} is found`, async (t) => {
-    const { StoreTrial }: typeof import("./store-trial.ts") = await import(
-      new URL("test/server/state/store-trial.js", build).href
+  test(`mutant ${name} is killed`, async (t) => {
+    const { StoreChecker }: typeof import("./store-checker.ts") = await import(
+      new URL("test/server/state/store-checker.js", build).href
     );
-    const trial = new StoreTrial(createRandom(1).fork("state"));
+    const checker = new StoreChecker(createRandom(1).fork("state"));
     let steps = 0;
     await assert.rejects(async () => {
-      for (; steps < 50_000; steps++) await trial.step();
+      for (; steps < 50_000; steps++) await checker.step();
     });
     t.diagnostic(`after ${steps} steps`);
   });

@@ -1,5 +1,4 @@
-// A restore gives all of a snapshot or nothing: a file with a single changed bit is refused, and whatever ends the work
-// early leaves no data directory behind.
+// A restore is atomic: a corrupt file is rejected, and an interrupted restore leaves no data directory.
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,14 +27,14 @@ function snapshotOf(count: number, pageBytes = 1024): Buffer {
   );
 }
 
-test("a snapshot is refused whichever of its bytes has a changed bit", async () => {
-  // Other work may go on whenever it likes: here there is none.
+test("a snapshot with a bit flip in any byte is rejected", async () => {
+  // Nothing else runs here, so skip yielding to the event loop.
   const clock: Clock = { ...systemClock, nextTurn: (callback) => callback() };
   const options = { isCompared: true, clock, signal: new AbortController().signal };
   const snapshot = snapshotOf(3);
   await digestOf(fileOf(snapshot), options);
   for (let at = 0; at < snapshot.length; at++) {
-    // `npm run snapshots` takes every bit of every byte.
+    // One bit per byte; `npm run snapshots` tests all of them.
     const mask = 1 << ((at * 5) % 8);
     snapshot[at] = (snapshot[at] as number) ^ mask;
     await assert.rejects(digestOf(fileOf(snapshot), options), CorruptFileError, `byte ${at}`);
@@ -43,12 +42,12 @@ test("a snapshot is refused whichever of its bytes has a changed bit", async () 
   }
 });
 
-test("a damaged snapshot is refused with the place, and nothing is made of it", async (t) => {
+test("a corrupt snapshot is rejected with the location, and no data directory is created", async (t) => {
   const folder = tempDir(t);
   const path = join(folder, "snapshot");
   const dataDir = join(folder, "data");
   const snapshot = snapshotOf(200);
-  // The type of the page that all others are found from.
+  // Corrupt the flags of the root page.
   const top = snapshot.length - 32 - 1024;
   snapshot[top + 8] = 0;
   writeFileSync(path, snapshot);
@@ -58,7 +57,7 @@ test("a damaged snapshot is refused with the place, and nothing is made of it", 
   assert(!existsSync(dataDir));
 });
 
-test("a restore that is interrupted leaves nothing, and one that was killed is made anew", async (t) => {
+test("an interrupted restore leaves nothing behind, and a killed one can be repeated", async (t) => {
   const folder = tempDir(t);
   const path = join(folder, "snapshot");
   const dataDir = join(folder, "data");
@@ -70,7 +69,7 @@ test("a restore that is interrupted leaves nothing, and one that was killed is m
   await assert.rejects(restoreInto(dataDir, path, { signal: controller.signal, onProgress }), /enough/);
   assert(!existsSync(dataDir));
 
-  // A process that was killed cannot clean up.
+  // Simulate the leftovers of a killed restore.
   mkdirSync(join(dataDir, "member.restoring", "store"), { recursive: true });
   writeFileSync(join(dataDir, "member.restoring", "store", "data.mdb"), "half of it");
   await assert.rejects(startLocalMember(dataDir), /restore .* did not end/);
@@ -80,7 +79,7 @@ test("a restore that is interrupted leaves nothing, and one that was killed is m
   await assert.rejects(restoreInto(dataDir, path), /not empty/);
 });
 
-test("clients that know a higher revision are told that history was given up", async (t) => {
+test("a bumped revision marks the history as compacted for clients of the old cluster", async (t) => {
   const folder = tempDir(t);
   const path = join(folder, "snapshot");
   writeFileSync(path, snapshotOf(5));

@@ -1,4 +1,4 @@
-// A deletion that is carried out while other commands go on, or wait for it.
+// Incremental deletes with concurrent and blocked commands.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StateMachine } from "../../../server/state/state-machine.ts";
@@ -16,7 +16,7 @@ class CountingBackend extends BufferedBackend {
   }
 }
 
-test("a command that waits for a deletion is looked at once, not every time it is its turn", () => {
+test("a command blocked by an incremental delete is checked once, not on every retry", () => {
   const backend = new CountingBackend(new MemoryStore());
   const machine = new StateMachine(backend);
   for (let i = 1; i <= 1000; i++) machine.apply(i, 1, putOf(`key ${i}`, "value"));

@@ -1,8 +1,7 @@
-// The long trial of snapshots (`npm run snapshots`): a store of a million keys is saved while a thousand writes a second go
-// on; what that takes of memory and of everybody's patience; both ways between a member and a genuine etcd, where there is
-// one; and a file of which every single bit is turned.
+// Snapshot stress test. Saves a store of a million keys under 1,000 writes per second and reports memory use and
+// latency, migrates to and from etcd if it is installed, and flips every bit of a small snapshot.
 //
-//   npm run snapshots -- [keys]
+//     npm run snapshots -- [keys]
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -25,11 +24,11 @@ const keysInTxn = 100;
 const txnsAtOnce = 20;
 const valueBytes = 100;
 const steadySeconds = 5;
-/** How long things take is told, and is no failure. */
+/** A generous timeout: latency is reported, not asserted. */
 const patience = { timeout: "2m" } as const;
 const memoryBytesMax = 200 * 1024 * 1024;
 
-/** Memory of a process, in bytes: what it has for itself, and what it shows of files, which the system takes back at will. */
+/** Memory of a process in bytes: anonymous, and file-backed (which the kernel can reclaim). */
 interface Memory {
   readonly own: number;
   readonly files: number;
@@ -42,12 +41,12 @@ function memoryOf(pid: number): Memory {
       Number(new RegExp(`^${name}:\\s+(\\d+) kB$`, "m").exec(status)?.[1] ?? 0) * 1024;
     return { own: field("RssAnon"), files: field("RssFile") };
   } catch {
-    // No such process any more, or no such file system.
+    // The process has exited, or there is no /proc.
     return { own: 0, files: 0 };
   }
 }
 
-/** Looks now and then; the function returned ends that and gives the most of each. */
+/** Samples memory periodically. The returned function stops sampling and returns the peaks. */
 function watchMemory(pid: number): () => Memory {
   let most = memoryOf(pid);
   const timer = setInterval(() => {
@@ -84,7 +83,7 @@ async function fill(client: Client, keys: number, progress: Progress): Promise<v
   progress.done();
 }
 
-/** A thousand puts a second, each at its time whatever became of those before, until `work` is over. */
+/** Runs an open-loop load of 1,000 puts per second until `work` settles. */
 async function underWrites<T>(client: Client, work: () => Promise<T>): Promise<{ latencies: Histogram; result: T }> {
   const latencies = new Histogram();
   const startMs = performance.now();
@@ -109,8 +108,8 @@ async function underWrites<T>(client: Client, work: () => Promise<T>): Promise<{
 const describe = (latencies: Histogram): string =>
   [0.5, 0.99, 1].map((part) => `${(latencies.quantile(part) / 1000).toFixed(1)} ms`).join(", ");
 
-/** Every bit of a small snapshot, turned by itself, is found. Returns how many there were. */
-async function turnEveryBit(): Promise<number> {
+/** Checks that every single-bit flip in a small snapshot is detected. Returns the number of bits. */
+async function flipEveryBit(): Promise<number> {
   const clock: Clock = { ...systemClock, nextTurn: (callback) => callback() };
   const options = { isCompared: true, clock, signal: new AbortController().signal };
   const snapshot = withDigest(
@@ -126,7 +125,7 @@ async function turnEveryBit(): Promise<number> {
   return snapshot.length * 8;
 }
 
-/** Memory of the server before a snapshot of it, and the most beside one. */
+/** The server's memory before a snapshot, and its peak during one. */
 interface Disturbance {
   readonly before: Memory;
   readonly most: Memory;
@@ -136,11 +135,11 @@ interface FullServer {
   readonly name: string;
   readonly server: ServerUnderTest;
   readonly client: Client;
-  /** The program that saves snapshots. */
+  /** The command that saves snapshots. */
   readonly saver: readonly string[];
 }
 
-/** Saves a snapshot of a full store while others write, and says what they noticed. */
+/** Saves a snapshot of a full store under write load, and reports the impact on the writes. */
 async function saveUnderWrites({ name, server, client, saver }: FullServer, path: string): Promise<Disturbance> {
   const pid = server.pid as number;
   const pause = () => sleep(steadySeconds * 1000);
@@ -163,7 +162,7 @@ async function saveUnderWrites({ name, server, client, saver }: FullServer, path
 }
 
 async function main(keys: number): Promise<void> {
-  console.log(`${await turnEveryBit()} turned bits, all refused`);
+  console.log(`${await flipEveryBit()} turned bits, all refused`);
   const folder = mkdtempSync(join(tmpdir(), "quorate-snapshots-"));
   const [target] = targets();
   assert(target !== undefined);

@@ -19,7 +19,7 @@ const names = [
   "\u0085锁",
 ];
 
-test("a shell takes every name for one word, and a terminal finds no sign in it to act on", () => {
+test("a quoted name is one shell word and contains no control characters", () => {
   const shown = names.map(shellQuote);
   for (const word of shown) assert.doesNotMatch(word, /[\p{Cc}\p{Cf}]/u);
   const { stdout } = spawnSync("bash", ["-c", `printf '%s\\0' ${shown.join(" ")}`], { encoding: "utf8" });
@@ -27,7 +27,7 @@ test("a shell takes every name for one word, and a terminal finds no sign in it 
   assert.equal(shellQuote("orders/42"), "orders/42");
 });
 
-test("a name is not taken for a flag", () => {
+test("a positional argument is not parsed as a flag", () => {
   assert.equal(shellQuotePositional("--endpoints=http://elsewhere"), "-- '--endpoints=http://elsewhere'");
   assert.equal(shellQuotePositional("a-b"), "a-b");
 });

@@ -1,4 +1,4 @@
-// What repeats itself is said some times, then counted.
+// Log sampling: repeated entries are logged a few times and then counted.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LogFields, Logger } from "../../../server/lib/logger.ts";
@@ -15,7 +15,7 @@ function open(): { readonly clock: VirtualClock; readonly logger: Logger; readon
   return { clock, logger: createSampledLogger(write("top"), clock), lines };
 }
 
-test("ten lines a second for an hour are about one a minute, and none is forgotten", async () => {
+test("ten entries per second are sampled to about one per minute, and dropped ones are counted", async () => {
   const { clock, logger, lines } = open();
   const door = logger.child("door");
   for (let i = 0; i < 36_000; i++) {
@@ -30,7 +30,7 @@ test("ten lines a second for an hour are about one a minute, and none is forgott
   assert.equal(counted, 36_000);
 });
 
-test("what comes now and then is said each time; what is fatal, or for debugging, always", async () => {
+test("infrequent, fatal and debug entries are never dropped", async () => {
   const { clock, logger, lines } = open();
   for (let i = 0; i < 100; i++) {
     logger.log("info", "leader changed", { i });
@@ -44,7 +44,7 @@ test("what comes now and then is said each time; what is fatal, or for debugging
   assert.equal(lines.length, 300);
 });
 
-test("after a quiet minute everything is said again", async () => {
+test("the limit resets after a quiet minute", async () => {
   const { clock, logger, lines } = open();
   for (let i = 0; i < 100; i++) logger.log("warn", "again");
   await clock.advance(200_000);
@@ -54,7 +54,7 @@ test("after a quiet minute everything is said again", async () => {
   assert.equal(lines.length, before + 1);
 });
 
-test("one reason that repeats itself does not hide the next", () => {
+test("a frequent reason does not suppress a different one", () => {
   const { logger, lines } = open();
   for (let i = 0; i < 100; i++) logger.log("warn", "rejected", { reason: "no certificate" });
   logger.log("warn", "rejected", { reason: "revoked" });

@@ -1,6 +1,6 @@
-// Random users, roles and requests against a reference that knows nothing of ranges: it goes through every key that could
-// tell one answer from another. Commands are applied, too, by one machine at once and by another in the smallest steps, and
-// both must refuse what the reference refuses.
+// Model-based test of RBAC with random users, roles and requests. The reference model checks every relevant key
+// individually instead of using ranges. Commands are applied by two state machines, one synchronous and one with
+// minimal steps, and both must reject exactly what the model rejects.
 import assert from "node:assert/strict";
 import type { Random } from "../../../server/lib/random.ts";
 import { systemUser } from "../../../server/state/auth/auth-command.ts";
@@ -14,7 +14,7 @@ import { BufferedBackend } from "../../../server/storage/buffered-backend.ts";
 import { MemoryStore } from "../../../server/storage/memory-store.ts";
 
 const characters = ["\0", "a", "b", "\xff"];
-/** Keys so long that the tables keep them in pieces stand among short ones. */
+/** Mixes keys that exceed the segment size with short ones. */
 const beginnings = ["", "", "", "", "b".repeat(900)];
 
 function textsUpTo(length: number): string[] {
@@ -25,8 +25,8 @@ function textsUpTo(length: number): string[] {
 
 const bounds = textsUpTo(2);
 /**
- * Between two bounds, or behind a single key, whatever is not granted begins with one of these: so a range that holds a key
- * which is not granted holds such a one here.
+ * A sufficient set of probe keys: any generated range that contains an ungranted key also contains an ungranted probe
+ * key.
  */
 const everyKey = [...new Set(beginnings)].flatMap((start) => textsUpTo(3).map((text) => start + text)).filter(Boolean);
 
@@ -36,7 +36,7 @@ const leases = [1n, 2n, 3n];
 
 type Access = "read" | "write";
 
-export class RightsTrial {
+export class AuthChecker {
   readonly #random: Random;
   readonly #backend = new BufferedBackend(new MemoryStore());
   readonly #machine = new StateMachine(this.#backend);
@@ -66,7 +66,7 @@ export class RightsTrial {
     for (const id of leases) this.#must({ kind: "lease-grant", id, ttlSeconds: 60 });
   }
 
-  /** One request tree, now and then after a change of accounts. */
+  /** Checks one random request, sometimes after an RBAC change. */
   step(): void {
     if (this.#random.below(8) === 0) this.#changeAccounts();
     if (this.#random.below(64) === 0) this.#replaceState();
@@ -88,7 +88,7 @@ export class RightsTrial {
     }
   }
 
-  /** Whether every key that counts is granted, asked one by one. */
+  /** The reference model: checks each relevant key individually. */
   #allows(user: string, request: AccessRequest): boolean {
     const may = (access: Access, range: KeyRange): boolean => {
       const keys = everyKey.filter((key) => rangeIncludes(range, key));
@@ -163,7 +163,7 @@ export class RightsTrial {
     }
   }
 
-  /** As when a snapshot comes: somebody else has written the rows. */
+  /** Simulates installing a snapshot: the rows are replaced from outside. */
   #replaceState(): void {
     const other = new StateMachine(this.#backend);
     const [role, other1] = [this.#pick(roles), this.#pick(users.slice(1))];
@@ -193,7 +193,7 @@ export class RightsTrial {
     return outcome;
   }
 
-  /** The outcome, unless it comes later. */
+  /** Returns the outcome, or undefined if the command is still in progress. */
   #applySlowly(command: Command, author: string): ApplyOutcome | undefined {
     const finishDeletion = (): void => {
       while (this.#isDeleting) this.#isDeleting = this.#slow.stepDeletion() === undefined;
@@ -285,10 +285,10 @@ export class RightsTrial {
 }
 
 /**
- * A key is put on a lease whose other keys, which the user may not touch, are being deleted. They count as deleted, and one
- * member may have deleted more of them than another: all must let the user in.
+ * Attaches a key to a lease while the lease's other keys, which the user cannot access, are being deleted
+ * incrementally. Every member must allow the put, however far its delete has progressed.
  */
-export function putBesideDeletion(): void {
+export function putDuringIncrementalDelete(): void {
   const options = { incrementalDeleteThreshold: 1, stepRows: 1, turnSteps: 1, eventsKeptMax: 3 };
   const machine = new StateMachine(new BufferedBackend(new MemoryStore()), options);
   let index = 0;
