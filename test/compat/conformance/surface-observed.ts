@@ -157,7 +157,7 @@ export const observedRows: readonly Row[] = [
     "O25",
     "parts of a permitted range, ranges that leave it, forbidden keys in the branch that does not run",
     cases("accounts-keys: ranges", "accounts-keys: txns"),
-    inFile("server/state/rights")("random requests of random users are judged as key by key"),
+    inFile("server/state/authorize")("authorization of random requests matches the per-key model"),
   ),
   row(
     "O26",

@@ -161,7 +161,7 @@ export const limitRows: readonly Row[] = [
     "N15",
     "batches and buffers of watches",
     cases("quick-progress: an idle watcher hears of progress"),
-    inFile("server/watch/limits")("many clients that do not read hold little together"),
+    inFile("server/watch/limits")("many stalled clients use bounded memory"),
     otherwise("buffers are counted in bytes and shared, not in messages for each stream"),
   ),
   row(

@@ -6,13 +6,9 @@ import { test } from "node:test";
 import { mutateEach } from "./mutate.ts";
 
 const hunts: readonly (readonly [bug: string, file: string, test: string])[] = [
-  ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd gave for it"],
-  [
-    "state/scrub-stale-version-unseen",
-    "server/state/scrub",
-    "rows that come back as they were some time ago are found",
-  ],
-  ["state/scrub-end-unseen", "server/state/scrub", "rows that come back as they were some time ago are found"],
+  ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd reported for it"],
+  ["state/scrub-stale-version-unseen", "server/state/scrub", "stale and missing rows are detected"],
+  ["state/scrub-end-unseen", "server/state/scrub", "stale and missing rows are detected"],
   ["replica/majority-of-answers", "server/replica/corruption-checks", "members that differ from the majority"],
   ["replica/first-hash-is-right", "server/replica/corruption-checks", "members that differ from the majority"],
   ["storage/oldest-files-count", "robustness/crash/defragment", "whatever a crash leaves of it"],

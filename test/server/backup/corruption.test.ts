@@ -52,7 +52,7 @@ test("a corrupt snapshot is rejected with the location, and no data directory is
   snapshot[top + 8] = 0;
   writeFileSync(path, snapshot);
   const place = `page ${top / 1024}: not a leaf or branch page`;
-  await assert.rejects(restoreInto(dataDir, path), new RegExp(`damaged: expected sha256 .*: ${place}`));
+  await assert.rejects(restoreInto(dataDir, path), new RegExp(`corrupt: expected sha256 .*: ${place}`));
   await assert.rejects(restoreInto(dataDir, path, { skipsHashCheck: true }), new RegExp(`damaged: ${place}`));
   assert(!existsSync(dataDir));
 });
@@ -72,7 +72,7 @@ test("an interrupted restore leaves nothing behind, and a killed one can be repe
   // Simulate the leftovers of a killed restore.
   mkdirSync(join(dataDir, "member.restoring", "store"), { recursive: true });
   writeFileSync(join(dataDir, "member.restoring", "store", "data.mdb"), "half of it");
-  await assert.rejects(startLocalMember(dataDir), /restore .* did not end/);
+  await assert.rejects(startLocalMember(dataDir), /contains an incomplete restore/);
   await restoreInto(dataDir, path);
   assert.deepEqual(readdirSync(dataDir), ["member"]);
   assert.equal(openState(t, dataDir).mvcc.currentRevision, 3001);

@@ -15,7 +15,7 @@ import { externalPath } from "../../support/external-data.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { fileOf } from "../bbolt/memory-file.ts";
-import { openState, exportState, restoreInto } from "./restored.ts";
+import { exportState, openState, restoreInto } from "./restored.ts";
 
 type ListedBytes = string | { readonly base64: string } | { readonly bytes: number; readonly sha256: string };
 

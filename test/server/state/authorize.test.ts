@@ -5,7 +5,7 @@ import { createRandom } from "../../../server/lib/random.ts";
 import { mutateEach } from "../../robustness/mutation/mutate.ts";
 import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { putDuringIncrementalDelete, AuthChecker } from "./auth-checker.ts";
+import { AuthChecker, putDuringIncrementalDelete } from "./auth-checker.ts";
 
 const trees = iterations(10_000, 300_000);
 /** Requests per run. Users and keys accumulate during a run, so each new one starts from an empty state. */
