@@ -24,7 +24,8 @@ const rules: readonly Rule[] = [
   { prefix: "server/wal/", may: ["server/raft/", "server/lib/", "node:"] },
   { prefix: "server/state/command-codec.ts", may: ["server/storage/", "server/lib/", "proto/gen/"] },
   { prefix: "server/state/cluster/member-codec.ts", may: ["proto/gen/"] },
-  { prefix: "server/state/auth/account-", may: ["server/lib/", "proto/gen/"] },
+  { prefix: "server/state/auth/auth-command-codec.ts", may: ["server/lib/", "proto/gen/"] },
+  { prefix: "server/state/auth/user-role-codec.ts", may: ["server/lib/", "proto/gen/"] },
   { prefix: "server/state/", may: ["server/storage/", "server/lib/", "node:zlib", "node:crypto"] },
   { prefix: "server/watch/", may: ["server/state/", "server/lib/"] },
   {

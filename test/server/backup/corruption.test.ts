@@ -53,7 +53,7 @@ test("a corrupt snapshot is rejected with the location, and no data directory is
   writeFileSync(path, snapshot);
   const place = `page ${top / 1024}: not a leaf or branch page`;
   await assert.rejects(restoreInto(dataDir, path), new RegExp(`corrupt: expected sha256 .*: ${place}`));
-  await assert.rejects(restoreInto(dataDir, path, { skipsHashCheck: true }), new RegExp(`damaged: ${place}`));
+  await assert.rejects(restoreInto(dataDir, path, { skipsHashCheck: true }), new RegExp(`corrupt: ${place}`));
   assert(!existsSync(dataDir));
 });
 
