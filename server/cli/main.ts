@@ -1,9 +1,10 @@
 #!/usr/bin/env node
-// The `quorate` program: decides between running a member and a client command, and loads only what that needs.
+// Entry point of the `quorate` program. Runs either a member or a client command, and imports only the code for that
+// one.
 
 /**
- * Flags alone, or `serve`, run a member; a command word, if need be after flags that clients have, is a client command.
- * What is neither is taken for a client command, whose error says what there is.
+ * `serve`, no arguments, or only flags start a member. Everything else is a client command, which may be preceded by
+ * global flags.
  */
 async function main(args: readonly string[]): Promise<number | undefined> {
   const [first] = args;
@@ -21,10 +22,10 @@ async function main(args: readonly string[]): Promise<number | undefined> {
 }
 
 async function hasCommandWord(args: readonly string[]): Promise<boolean> {
-  const { commandWordAt } = await import("./client/parse-command.ts");
-  return commandWordAt(args) !== undefined;
+  const { leadingWords } = await import("./client/parse-command.ts");
+  return leadingWords(args).length > 0;
 }
 
 const status = await main(process.argv.slice(2));
-// Whatever was written has left; an input that nobody reads any more must not keep the process.
+// Output is already flushed. Exit explicitly, because an open stdin would keep the process alive.
 if (status !== undefined) process.exit(status);

@@ -1,12 +1,12 @@
-// How the user calls this program, for texts that say what to type next.
+// Determines how the user invokes this program, so that suggested commands can be run unchanged.
 import { basename, relative } from "node:path";
 import type { Environment } from "./client/flag-values.ts";
 
-/** `quorate` when it was found on PATH; from a checkout, what works there. */
+/** Returns `quorate` for an installed program, or the equivalent npx or node command otherwise. */
 export function programName(): string {
   const script = process.argv[1] ?? "quorate";
   if (basename(script) === "quorate") return asCalled("quorate", process.env);
-  // `npm start` in a checkout: npx finds the program there, too.
+  // Under `npm start` in a checkout, npx resolves the local package.
   if (process.env["npm_lifecycle_event"] === "start" && process.env["npm_package_name"] === "quorate") {
     return "npx quorate";
   }
@@ -14,6 +14,10 @@ export function programName(): string {
   return `node ${path === "" || path.startsWith("..") ? script : path}`;
 }
 
-/** A text with the commands in it as its reader can type them: npx leaves no `quorate` behind in a terminal. */
+/**
+ * Prefixes the `quorate` commands in `text` with `npx` when running under npx, which does not add the program to PATH.
+ */
 export const asCalled = (text: string, environment: Environment): string =>
-  environment["npm_command"] === "exec" ? text.replace(/(^|&& |\| |type |Run ')quorate\b/g, "$1npx quorate") : text;
+  environment["npm_command"] === "exec"
+    ? text.replace(/(^|&& |\| |type |run |Run ')quorate\b/g, "$1npx quorate")
+    : text;

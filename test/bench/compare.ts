@@ -1,7 +1,7 @@
 // The comparison: every row at every shape, one server after the other, interleaved and repeated, never two under load
 // at once. Prints medians with the runs' range, ratios, and what each ratio should be.
 
-import { Progress } from "./lib/progress.ts";
+import { ProgressBar } from "../../server/cli/client/progress-bar.ts";
 import { inOrderOfRun } from "./lib/run-order.ts";
 import { formatShape, type Shape } from "./lib/shape.ts";
 import { type Spread, spreadOf } from "./lib/statistics.ts";
@@ -39,7 +39,7 @@ export interface ComparedRow {
 export async function compare(options: CompareOptions, onRow: (row: ComparedRow) => void): Promise<void> {
   const { contenders, rows, shapes, runs } = options;
   const total = rows.length * shapes.length * contenders.length * runs;
-  const progress = new Progress("measuring");
+  const progress = new ProgressBar("measuring");
   let done = 0;
   for (const row of rows) {
     for (const shape of shapes) {
@@ -63,7 +63,7 @@ export async function compare(options: CompareOptions, onRow: (row: ComparedRow)
           }
         }
       }
-      progress.done();
+      progress.clear();
       onRow({
         row,
         shape,

@@ -1,60 +1,66 @@
-// What there is to know of a client command without running it: its words, its arguments and its flags.
+// Declarations of client commands and their flags. Parsing, help, completion and the CLI reference are derived from them.
+import type { FlagDeclaration } from "../yargs.ts";
 
-export type ClientFlagType = "text" | "boolean" | "integer" | "duration" | "list";
+export type ClientFlagType = "string" | "boolean" | "integer" | "duration" | "list";
 
-export interface ClientFlag {
-  readonly name: string;
+export interface ClientFlag extends FlagDeclaration {
   readonly type: ClientFlagType;
-  /** As it would be typed. */
-  readonly default: string;
-  readonly help: string;
-  /** One letter, for a single dash. */
-  readonly short?: string;
 }
 
 export interface CommandDescription {
-  /** The words that call it: `lease grant`. */
+  /** The command's words, such as `lease grant`. */
   readonly name: string;
-  /** Its arguments, as help shows them: `<key> [range_end]`. */
+  /** Positional arguments as shown in help, such as `<key> [range_end]`. */
   readonly usage: string;
-  /** One line. */
+  /** One line, without a final period. */
   readonly summary: string;
-  readonly flags: readonly ClientFlag[];
-  /** It runs until it is stopped and takes its own flags only, none of those that all others share, and no variables. */
-  readonly isService?: true;
-  /** What help adds, if the summary is not enough. */
+  /** Additional help text. */
   readonly details?: string;
+  readonly flags: readonly ClientFlag[];
+  /** The command accepts neither the global flags nor their environment variables, like etcd's proxies. */
+  readonly isStandalone?: true;
 }
 
-export const text = (name: string, help: string, preset = "", short?: string): ClientFlag => ({
-  name,
-  type: "text",
-  default: preset,
-  help,
-  ...(short === undefined ? {} : { short }),
-});
-export const boolean = (name: string, help: string, preset = "false", short?: string): ClientFlag => ({
-  name,
-  type: "boolean",
-  default: preset,
-  help,
-  ...(short === undefined ? {} : { short }),
-});
-export const integer = (name: string, help: string, preset = "0"): ClientFlag => ({
-  name,
-  type: "integer",
-  default: preset,
-  help,
-});
-export const duration = (name: string, help: string, preset: string): ClientFlag => ({
-  name,
-  type: "duration",
-  default: preset,
-  help,
-});
-export const list = (name: string, help: string, preset = ""): ClientFlag => ({
-  name,
-  type: "list",
-  default: preset,
-  help,
-});
+/** Maps the first word of each command to a loader for the module that declares it. */
+export type CommandTable<Command extends CommandDescription = CommandDescription> = ReadonlyMap<
+  string,
+  () => Promise<{ readonly commands: readonly Command[] }>
+>;
+
+/** Loads the commands whose first word is `word`, or all commands if `word` is omitted. */
+export async function loadCommands<Command extends CommandDescription>(
+  table: CommandTable<Command>,
+  word?: string,
+): Promise<readonly Command[]> {
+  if (word === undefined) return (await Promise.all([...table.keys()].map((key) => loadCommands(table, key)))).flat();
+  const module = await table.get(word)?.();
+  return module?.commands.filter(({ name }) => name.split(" ")[0] === word) ?? [];
+}
+
+/** Returns the command words that can follow `words`. Loads only the module of the first word. */
+export async function nextWords(table: CommandTable, words: readonly string[]): Promise<readonly string[]> {
+  if (words.length === 0) return [...table.keys()];
+  return (await loadCommands(table, words[0]))
+    .map(({ name }) => name.split(" "))
+    .filter((parts) => parts.length > words.length && words.every((word, index) => parts[index] === word))
+    .map((parts) => parts[words.length]!);
+}
+
+const flagOfType =
+  (type: ClientFlagType, zero: string) =>
+  (name: string, help: string, preset = zero, short?: string): ClientFlag => ({
+    name,
+    type,
+    default: preset,
+    help,
+    ...(short === undefined ? {} : { short }),
+  });
+
+/** Flag constructors: `flag.string(name, help, default?, short?)`. The default is written in command-line syntax. */
+export const flag = {
+  string: flagOfType("string", ""),
+  boolean: flagOfType("boolean", "false"),
+  integer: flagOfType("integer", "0"),
+  duration: flagOfType("duration", "0s"),
+  list: flagOfType("list", ""),
+} as const;

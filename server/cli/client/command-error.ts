@@ -1,8 +1,8 @@
-// How a client command fails: with words for standard error and an exit status.
+// Errors that end a client command with a message on stderr and an exit status.
 
 /**
- * Exit statuses, as etcdctl has them: `unsupported` for a flag with a value that it does not take, `interrupted` for a
- * watch that the server ended.
+ * etcdctl's exit statuses. `unsupported`: invalid flag value or output format. `interrupted`: the server canceled a
+ * watch.
  */
 export const exitStatus = {
   error: 1,
@@ -14,7 +14,7 @@ export const exitStatus = {
   badArguments: 128,
 } as const;
 
-/** Ends a command with words for standard error and a status. */
+/** Ends a command with an error message and an exit status. */
 export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly status: number;
@@ -25,10 +25,10 @@ export class CommandError extends Error {
   }
 }
 
-/** A command was called with arguments that it does not take. */
+/** Creates the error for invalid command-line arguments (exit status 128). */
 export const badArguments = (message: string): CommandError => new CommandError(message, exitStatus.badArguments);
 
-/** Ends a command that has said everything already. */
+/** Ends a command with an exit status but no message, because the command has already printed its errors. */
 export class SilentExit extends Error {
   override readonly name = "SilentExit";
   readonly status: number;

@@ -1,13 +1,8 @@
-// What a client command is: its description, and the file that does it. commands-table.ts lists them.
+// A client command. Each module in commands/ exports its commands as `commands`.
 import type { CommandDescription } from "./command-description.ts";
 import type { CommandContext } from "./context.ts";
 
 export interface Command extends CommandDescription {
-  /** Loads the file that does it; nothing of it is needed before. */
-  load(): Promise<CommandModule>;
-}
-
-export interface CommandModule {
-  /** Does it. Rejects with whatever went wrong; run.ts turns that into words and an exit status. */
+  /** Runs the command. run.ts turns a rejection into an error message and an exit status. */
   run(context: CommandContext): Promise<void>;
 }

@@ -1,4 +1,4 @@
-// From the global flags to a connected client: endpoints, TLS, credentials, times.
+// Creates SDK clients from the global flags: endpoints, TLS, credentials and timeouts.
 import { readFileSync } from "node:fs";
 import {
   type Client,
@@ -11,25 +11,27 @@ import {
 import { badArguments } from "./command-error.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
-import { askPassword } from "./prompt.ts";
+import { promptPassword } from "./prompt.ts";
 import { type Side, withTlsFlags } from "./tls-advice.ts";
 
-/** Endpoints as given, or as the DNS domain of --discovery-srv names them. */
+/** Returns --endpoints, or the endpoints in the SRV records of --discovery-srv if that flag is set. */
 export async function findEndpoints(flags: FlagValues): Promise<readonly string[]> {
-  const domain = flags.text("discovery-srv");
+  const domain = flags.string("discovery-srv");
   if (domain !== "") {
     const { discoverEndpoints } = await import("./discover.ts");
-    return discoverEndpoints(domain, flags.text("discovery-srv-name"), flags.boolean("insecure-discovery"));
+    return discoverEndpoints(domain, flags.string("discovery-srv-name"), flags.boolean("insecure-discovery"));
   }
   const endpoints = flags.list("endpoints");
-  if (endpoints.length === 0) throw badArguments("no endpoints: type --endpoints=127.0.0.1:2379");
+  if (endpoints.length === 0)
+    throw badArguments("no endpoints given: set --endpoints, for example --endpoints=127.0.0.1:2379");
   return endpoints;
 }
 
-/** Everything but the endpoints, which asks for a password at most once. */
+/** Returns all client options except the endpoints. May prompt for a password, so callers should cache the result. */
 export async function readClientOptions(flags: FlagValues, io: Io): Promise<Omit<ClientOptions, "endpoints">> {
-  const token = flags.text("auth-jwt-token");
-  if (token !== "" && flags.text("user") !== "") throw badArguments("--user and --auth-jwt-token exclude each other");
+  const token = flags.string("auth-jwt-token");
+  if (token !== "" && flags.string("user") !== "")
+    throw badArguments("--user and --auth-jwt-token are mutually exclusive");
   const credentials = await readCredentials(flags, io, "");
   const tls = readTls(flags, "");
   const receiveBytesMax = Number(flags.integer("max-recv-bytes"));
@@ -53,7 +55,9 @@ function readTimes(flags: FlagValues) {
   } as const;
 }
 
-/** Connects to these endpoints; one without a scheme speaks TLS if the flags ask for it. */
+/**
+ * Connects to `endpoints`. An endpoint without a scheme uses TLS if a TLS flag is set or --insecure-transport is false.
+ */
 export function connectTo(
   endpoints: readonly string[],
   flags: FlagValues,
@@ -64,7 +68,7 @@ export function connectTo(
   return connect({ ...options, endpoints: urls });
 }
 
-/** Connects to the cluster that the `--dest-` flags describe; times are those of all connections. */
+/** Connects to the cluster described by the `--dest-*` flags. Timeouts come from the global flags. */
 export async function connectToDestination(endpoint: string, flags: FlagValues, io: Io): Promise<Client> {
   const { requestTimeout, connectTimeout, liveness } = readTimes(flags);
   const tls = readTls(flags, "dest-");
@@ -83,12 +87,12 @@ export async function connectToDestination(endpoint: string, flags: FlagValues, 
   });
 }
 
-/** TLS as the flags describe it; undefined where they do not. */
+/** Returns the TLS options from the flags, or undefined if no TLS flag is set. */
 export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
-  const [ca, cert, key] = [flags.text(`${side}cacert`), flags.text(`${side}cert`), flags.text(`${side}key`)];
+  const [ca, cert, key] = [flags.string(`${side}cacert`), flags.string(`${side}cert`), flags.string(`${side}key`)];
   if ((cert === "") !== (key === "")) {
     throw badArguments(
-      `--${side}cert and --${side}key belong together: found --${side}key=${key} and --${side}cert=${cert}`,
+      `--${side}cert and --${side}key must be set together, got --${side}key=${key} and --${side}cert=${cert}`,
     );
   }
   const isAnyTrusted = side === "" && flags.boolean("insecure-skip-tls-verify");
@@ -100,30 +104,29 @@ export function readTls(flags: FlagValues, side: Side): TlsOptions | undefined {
   };
 }
 
-/** What a flag's file has in it. */
+/** Reads a PEM file. @throws CommandError if the file is unreadable. */
 export function readPem(path: string): Buffer {
   try {
     return readFileSync(path);
   } catch (error) {
-    throw badArguments(`cannot read ${path}: ${(error as Error).message}`);
+    throw badArguments(`failed to read ${path}: ${(error as Error).message}`);
   }
 }
 
 async function readCredentials(flags: FlagValues, io: Io, side: Side): Promise<Credentials | undefined> {
-  const user = flags.text(`${side}user`);
-  const password = flags.isSet(`${side}password`) ? flags.text(`${side}password`) : undefined;
+  const user = flags.string(`${side}user`);
+  const password = flags.isSet(`${side}password`) ? flags.string(`${side}password`) : undefined;
   if (user === "") {
-    if (password !== undefined)
-      throw badArguments(`--${side}password belongs to --${side}user: type --${side}user=NAME`);
+    if (password !== undefined) throw badArguments(`--${side}password requires --${side}user`);
     return undefined;
   }
   if (password !== undefined) return { username: user, password };
   const at = user.indexOf(":");
   if (at >= 0) return { username: user.slice(0, at), password: user.slice(at + 1) };
-  return { username: user, password: await askPassword(side === "" ? "Password: " : "Destination password: ", io) };
+  return { username: user, password: await promptPassword(side === "" ? "Password:" : "Destination password:", io) };
 }
 
-/** Lines like the server's, on standard error. */
+/** Creates the logger for --debug, which writes JSON lines to stderr in the server's format. */
 function debugLogger(bindings: object, io: Io): Logger {
   const write =
     (level: string) =>

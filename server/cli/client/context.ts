@@ -1,17 +1,18 @@
-// What a command has at hand while it runs: its arguments and flags, a client when it needs one, a printer.
+// The state of a running command: arguments, flags, output, and clients that are created on demand.
+
 import type { CallOptions, Client, ClientOptions } from "../../../sdk/index.ts";
 import type { Answer } from "../printers/answer.ts";
 import type { Printer } from "../printers/printer.ts";
-import type { CommandDescription } from "./command-description.ts";
+import type { CommandTable } from "./command-description.ts";
 import { badArguments } from "./command-error.ts";
 import { connectTo, connectToDestination, findEndpoints, readClientOptions } from "./connect.ts";
 import type { FlagValues } from "./flag-values.ts";
 import type { Io } from "./io.ts";
 import type { Output } from "./output.ts";
+import { ProgressBar } from "./progress-bar.ts";
 
 export interface CommandContextOptions {
-  /** Every command, for the one that tells about the others. */
-  readonly commands: readonly CommandDescription[];
+  readonly commandTable: CommandTable;
   readonly args: readonly string[];
   readonly dashAt: number | undefined;
   readonly flags: FlagValues;
@@ -21,11 +22,11 @@ export interface CommandContextOptions {
 }
 
 export class CommandContext implements AsyncDisposable {
-  /** Every command that there is. */
-  readonly commands: readonly CommandDescription[];
-  /** Arguments without flags; those after `--` too. */
+  /** The table of all commands, for `completion`. */
+  readonly commandTable: CommandTable;
+  /** Positional arguments, including those after `--`. */
   readonly args: readonly string[];
-  /** How many of `args` came before `--`; undefined when there was none. */
+  /** Number of `args` that precede `--`; undefined if nothing follows `--`. */
   readonly dashAt: number | undefined;
   readonly flags: FlagValues;
   readonly io: Io;
@@ -35,8 +36,8 @@ export class CommandContext implements AsyncDisposable {
   #options: Promise<Omit<ClientOptions, "endpoints">> | undefined;
   #client: Promise<Client> | undefined;
 
-  constructor({ commands, args, dashAt, flags, io, out, printer }: CommandContextOptions) {
-    this.commands = commands;
+  constructor({ commandTable, args, dashAt, flags, io, out, printer }: CommandContextOptions) {
+    this.commandTable = commandTable;
     this.args = args;
     this.dashAt = dashAt;
     this.flags = flags;
@@ -45,28 +46,33 @@ export class CommandContext implements AsyncDisposable {
     this.#printer = printer;
   }
 
-  /** The form of the output. */
+  /** The output format selected by --write-out. */
   get format(): Printer["format"] {
     return this.#printer.format;
   }
 
-  /** Refuses arguments beyond `most`, which would otherwise be dropped in silence. */
-  expectAtMost(most: number, what: string): void {
-    if (this.args.length <= most) return;
-    throw badArguments(`${what}, found ${this.args.length} arguments; quote one that has spaces`);
+  /** Rejects more than `max` arguments, which would otherwise be ignored silently. */
+  expectAtMost(max: number, message: string): void {
+    if (this.args.length <= max) return;
+    throw badArguments(`${message}, got ${this.args.length}; quote arguments that contain spaces`);
   }
 
-  /** Prints an answer in the form that was asked for. */
+  /** Prints a result in the selected output format. */
   async print(answer: Answer): Promise<void> {
     await this.out.write(this.#printer.print(answer));
   }
 
-  /** Says something beside the output. */
+  /** Creates a progress bar that is shown only if stderr is a terminal. */
+  progressBar(title: string): ProgressBar {
+    return new ProgressBar(title, { stream: this.io.errors, isTerminalOnly: true });
+  }
+
+  /** Writes a line to stderr. */
   warn(message: string): void {
     this.io.errors.write(`${message}\n`);
   }
 
-  /** The client for all endpoints. */
+  /** Returns the shared client for all endpoints. */
   client(): Promise<Client> {
     this.#client ??= findEndpoints(this.flags).then((endpoints) => this.connect(endpoints));
     return this.#client;
@@ -76,7 +82,7 @@ export class CommandContext implements AsyncDisposable {
     return findEndpoints(this.flags);
   }
 
-  /** A client for these endpoints alone. It is closed when the command ends. */
+  /** Creates a client for the given endpoints only. It is closed when the command ends. */
   async connect(
     endpoints: readonly string[],
     more: Pick<ClientOptions, "loadBalancingPolicy" | "lazy"> = {},
@@ -85,19 +91,19 @@ export class CommandContext implements AsyncDisposable {
     return this.#keep(await connectTo(endpoints, this.flags, { ...(await this.#options), ...more }));
   }
 
-  /** A client for the cluster that the `--dest-` flags describe. It is closed when the command ends. */
+  /** Creates a client for the cluster described by the `--dest-*` flags. It is closed when the command ends. */
   async connectToDestination(endpoint: string): Promise<Client> {
     return this.#keep(await connectToDestination(endpoint, this.flags, this.io));
   }
 
   #keep(client: Client): Client {
-    // A command that only waits, for a signal or a lost lease, must not end for want of work.
+    // Keep the process alive while a command only waits, for example for a signal or a lease expiry.
     client.ref();
     this.#clients.push(client);
     return client;
   }
 
-  /** How long a call may take. */
+  /** Call options that apply --command-timeout. */
   get callOptions(): CallOptions {
     return { timeout: this.flags.durationMs("command-timeout") };
   }

@@ -1,4 +1,4 @@
-// How `doctor` and `explain` print: sentences on a terminal, JSON elsewhere, and advice that can be typed as it stands.
+// Output of `doctor` and `explain`: text on a terminal, JSON otherwise. Suggested commands can be run unchanged.
 import type { Finding } from "../../diagnostics/index.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import type { Answer } from "../printers/answer.ts";
@@ -13,16 +13,16 @@ export async function printFindings(
   answer: Answer,
 ): Promise<void> {
   const isTerminal = (io.output as Partial<NodeJS.WriteStream>).isTTY === true;
-  const format = flags.isSet("write-out") ? flags.text("write-out") : isTerminal ? "simple" : "json";
+  const format = flags.isSet("write-out") ? flags.string("write-out") : isTerminal ? "simple" : "json";
   const isColoured = isTerminal && (io.environment["NO_COLOR"] ?? "") === "";
-  if (format !== "simple") return out.write(createPrinter(format, false).print(answer));
+  if (format !== "simple") return out.write((await createPrinter(format, false)).print(answer));
   const typable = findings.map((finding) =>
     finding.advice === undefined ? finding : { ...finding, advice: asCalled(finding.advice, io.environment) },
   );
   await out.write(findingsText(typable, isColoured));
 }
 
-/** What leads to the cluster and is no secret. */
+/** Connection flags whose values are not secret. */
 const connectionFlags = [
   "endpoints",
   "cacert",
@@ -34,15 +34,15 @@ const connectionFlags = [
   "discovery-srv-name",
   "insecure-discovery",
 ] as const;
-/** Where a cluster has accounts, only root may do these. */
+/** Commands that require the root role when auth is enabled. */
 const rootCommands = /^quorate (?:alarm|compaction|defrag|endpoint|member|role) /;
 
-/** Advice with the flags that were typed for this command: the next one needs them as well. */
+/** Adds the connection flags of the current command line to each `quorate` command in `advice`. */
 export function adviceWithFlags({ flags }: CommandContext, advice: string): string {
   const typed = connectionFlags
     .filter((name) => flags.isTyped(name))
-    .map((name) => [name, name === "endpoints" ? flags.list(name).join(",") : flags.text(name)] as const);
-  const [user = ""] = flags.text("user").split(":");
+    .map((name) => [name, name === "endpoints" ? flags.list(name).join(",") : flags.string(name)] as const);
+  const [user = ""] = flags.string("user").split(":");
   const complete = (command: string): string => {
     if (!command.startsWith("quorate ")) return command;
     const needsRoot = user !== "" && user !== "root" && rootCommands.test(command);

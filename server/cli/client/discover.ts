@@ -1,5 +1,5 @@
-// Endpoints from DNS SRV records, as etcd names them: `_etcd-client-ssl._tcp.DOMAIN` for members with TLS and
-// `_etcd-client._tcp.DOMAIN` for those without.
+// Discovers client endpoints from etcd's DNS SRV records: `_etcd-client-ssl._tcp.DOMAIN` (TLS) and
+// `_etcd-client._tcp.DOMAIN` (plaintext).
 import { resolveSrv } from "node:dns/promises";
 import { CommandError, exitStatus } from "./command-error.ts";
 
@@ -13,7 +13,7 @@ export async function discoverEndpoints(
   const insecure = takesInsecure ? await lookUp(`_etcd-client${ending}._tcp.${domain}`, "http") : [];
   const endpoints = [...secure, ...insecure];
   if (endpoints.length > 0) return endpoints;
-  throw new CommandError(`${domain} has no SRV records of members`, exitStatus.badConnection);
+  throw new CommandError(`no etcd client SRV records found in ${domain}`, exitStatus.badConnection);
 }
 
 async function lookUp(name: string, scheme: string): Promise<readonly string[]> {
@@ -25,6 +25,6 @@ async function lookUp(name: string, scheme: string): Promise<readonly string[]> 
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOTFOUND" || code === "ENODATA") return [];
-    throw new CommandError(`cannot look up ${name}: ${(error as Error).message}`, exitStatus.badConnection);
+    throw new CommandError(`failed to resolve ${name}: ${(error as Error).message}`, exitStatus.badConnection);
   }
 }

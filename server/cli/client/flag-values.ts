@@ -1,4 +1,4 @@
-// The flags of one call of a client command: given on the command line, else by a variable, else the default.
+// Typed access to the flags of a client command. Precedence: command line, environment variable, default.
 import { parseBoolean, parseDurationMs } from "../serve/flag-value.ts";
 import type { ClientFlag, ClientFlagType } from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
@@ -8,7 +8,7 @@ export type Environment = { readonly [name: string]: string | undefined };
 
 const integerText = /^[+-]?\d+$/;
 
-/** Go's words for a text that is no value of its type. */
+/** Returns Go's parse error if `value` is not valid for `type`. */
 function faultOf(type: ClientFlagType, value: string): string | undefined {
   switch (type) {
     case "boolean":
@@ -18,7 +18,7 @@ function faultOf(type: ClientFlagType, value: string): string | undefined {
       return isInt64(BigInt(value)) ? undefined : `strconv.ParseInt: parsing "${value}": value out of range`;
     case "duration":
       return parseDurationMs(value) === undefined ? `time: invalid duration "${value}"` : undefined;
-    case "text":
+    case "string":
     case "list":
       return undefined;
   }
@@ -33,8 +33,9 @@ export class FlagValues {
   readonly #globals: ReadonlySet<string>;
 
   /**
-   * @param given What was typed, in order, by flag.
-   * @param globals Names of the flags that variables can stand for.
+   * @param given Command-line values by flag name, in order of appearance.
+   *
+   * @param globals Names of the flags that can also be set by environment variables.
    */
   constructor(
     flags: readonly ClientFlag[],
@@ -51,7 +52,7 @@ export class FlagValues {
       for (const value of values)
         this.#check(flag, value, flag.short === undefined ? `--${name}` : `-${flag.short}, --${name}`);
     }
-    for (const name of globals) this.#check(this.#flags.get(name)!, this.text(name), variablesOf(name).join(" or "));
+    for (const name of globals) this.#check(this.#flags.get(name)!, this.string(name), variablesOf(name).join(" or "));
   }
 
   #check(flag: ClientFlag, value: string, label: string): void {
@@ -61,12 +62,12 @@ export class FlagValues {
     }
   }
 
-  /** Whether the flag was set anywhere. */
+  /** Whether the flag is set on the command line or in the environment. */
   isSet(name: string): boolean {
     return this.#found(name) !== undefined;
   }
 
-  /** Whether the flag stands on the command line. */
+  /** Whether the flag is set on the command line. */
   isTyped(name: string): boolean {
     return this.#given.has(name);
   }
@@ -79,24 +80,24 @@ export class FlagValues {
     return value === undefined ? undefined : [value];
   }
 
-  /** The value that counts: of a repeated flag, the last. */
-  text(name: string): string {
+  /** Returns the flag's value; the last one if the flag is repeated. */
+  string(name: string): string {
     return this.#found(name)?.at(-1) ?? this.#flags.get(name)!.default;
   }
 
   boolean(name: string): boolean {
-    return parseBoolean(this.text(name))!;
+    return parseBoolean(this.string(name))!;
   }
 
   integer(name: string): bigint {
-    return BigInt(this.text(name));
+    return BigInt(this.string(name));
   }
 
   durationMs(name: string): number {
-    return parseDurationMs(this.text(name))!;
+    return parseDurationMs(this.string(name))!;
   }
 
-  /** Comma-separated values; a repeated flag adds to them. */
+  /** Returns the comma-separated values of all occurrences of the flag. */
   list(name: string): readonly string[] {
     const values = this.#found(name) ?? [this.#flags.get(name)!.default];
     return values.flatMap((value) => value.split(",")).filter((value) => value !== "");

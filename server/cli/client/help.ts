@@ -1,35 +1,30 @@
-// Help for the client commands, made from their table. Loaded only when somebody asks.
+// Renders help for client commands from their declarations.
 import type { Argv } from "yargs";
-import { createHelpParser } from "../help-parser.ts";
-import type { Command } from "./command.ts";
-import { commands } from "./commands-table.ts";
+import { addFlagHelp, createYargs } from "../yargs.ts";
+import { type CommandDescription, loadCommands } from "./command-description.ts";
+import { commandTable } from "./commands-table.ts";
 import { globalFlags } from "./global-flags.ts";
-import { addFlags } from "./help-flags.ts";
 
-/** Help for the command with these words, for all that begin with them, or for all. */
+/** Returns help for the command named by `words`, or else a list of the commands that start with them. */
 export async function helpText(words: readonly string[]): Promise<string> {
   const name = words.join(" ");
+  const commands = await loadCommands(commandTable, words[0]);
   const command = commands.find((candidate) => candidate.name === name);
-  const text = await (command === undefined ? listHelp(name) : commandHelp(command)).getHelp();
-  return `${text}\n`;
+  return `${await (command === undefined ? listHelp(name, commands) : commandHelp(command)).getHelp()}\n`;
 }
 
-function listHelp(name: string): Argv {
-  const some = commands.filter((command) => name === "" || command.name.startsWith(`${name} `));
-  const parser = createHelpParser(`quorate ${name === "" ? "" : `${name} `}<command> [flags]`);
-  for (const { name: full, usage, summary } of some) parser.command(`${full} ${usage}`.trim(), summary);
-  if (name === "") parser.command("serve [flags]", "Runs a member (quorate serve --help)");
-  return addFlags(parser, globalFlags, "Flags of every command:").epilog(
-    "A flag that is not given comes from a variable: QUORATECTL_ENDPOINTS, then ETCDCTL_ENDPOINTS, for --endpoints.",
+function listHelp(group: string, commands: readonly CommandDescription[]): Argv {
+  const parser = createYargs().usage(`quorate ${group === "" ? "" : `${group} `}<command> [flags]`);
+  for (const { name, usage, summary } of commands) parser.command(`${name} ${usage}`.trim(), summary);
+  if (group === "") parser.command("serve [flags]", "Runs a cluster member (see quorate serve --help)");
+  return addFlagHelp(parser, globalFlags, "Global flags:").epilog(
+    "Global flags can also be set by environment variables: QUORATECTL_ENDPOINTS or ETCDCTL_ENDPOINTS for --endpoints.",
   );
 }
 
-function commandHelp({ name, usage, summary, details, flags, isService }: Command): Argv {
-  const parser = createHelpParser(`quorate ${name} ${usage}\n\n${summary}.`);
-  if (isService) return addFlags(parser, flags, "Flags:").epilog(details ?? "");
-  const shared = globalFlags.map((flag) =>
-    flag.short === undefined ? `--${flag.name}` : `-${flag.short} --${flag.name}`,
-  );
-  const more = `Every command also takes ${shared.join(", ")}: see quorate help.`;
-  return addFlags(parser, flags, "Flags:").epilog(details === undefined ? more : `${details}\n\n${more}`);
+function commandHelp({ name, usage, summary, details, flags, isStandalone }: CommandDescription): Argv {
+  const parser = addFlagHelp(createYargs().usage(`quorate ${name} ${usage}\n\n${summary}.`), flags, "Flags:");
+  if (details !== undefined) parser.epilog(details).epilog("");
+  const names = globalFlags.map((flag) => `${flag.short === undefined ? "" : `-${flag.short} `}--${flag.name}`);
+  return isStandalone ? parser : parser.epilog(`Global flags (see quorate options): ${names.join(", ")}`);
 }

@@ -1,8 +1,10 @@
-// `host:port` as flags have it.
+// Parses `host:port` flag values.
 import { readHostPort } from "../serve/flag-value.ts";
 import { badArguments } from "./command-error.ts";
 
-/** Reads `host:port`, `[::1]:port` or `:port`; without a default the port must be there. @throws CommandError */
+/**
+ * Parses `host:port`, `[::1]:port` or `:port`. The port is required unless `defaultPort` is given. @throws CommandError
+ */
 export function parseHostPort(
   text: string,
   flag: string,
@@ -10,5 +12,5 @@ export function parseHostPort(
 ): { readonly host: string; readonly port: number } {
   const address = readHostPort(text, defaultPort);
   if (address !== undefined) return address;
-  throw badArguments(`${flag}: expected host:port, such as 127.0.0.1:23790, found ${text}`);
+  throw badArguments(`invalid ${flag}: expected host:port, such as 127.0.0.1:23790, got ${text}`);
 }

@@ -1,9 +1,9 @@
-// Ids on the command line: hexadecimal, as everything prints them.
+// Parses lease and member IDs, which are hexadecimal on the command line and in all output.
 import { badArguments } from "./command-error.ts";
 
 const hex = /^[+-]?[0-9a-fA-F]+$/;
 
-/** A lease's id. `label` is what the complaint begins with. */
+/** Parses a signed 64-bit lease ID. `label` is the prefix of the error message. */
 export function parseLeaseId(text: string, label: string): bigint {
   const fault = (why: string) =>
     badArguments(`${label} (strconv.ParseInt: parsing "${text}": ${why}), expecting ID in Hex`);
@@ -13,7 +13,7 @@ export function parseLeaseId(text: string, label: string): bigint {
   return value;
 }
 
-/** A member's id. */
+/** Parses an unsigned 64-bit member ID. `label` is the prefix of the error message. */
 export function parseMemberId(text: string, label: string): bigint {
   const fault = (why: string) =>
     badArguments(`${label} (strconv.ParseUint: parsing "${text}": ${why}), expecting ID in Hex`);

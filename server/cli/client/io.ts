@@ -1,17 +1,17 @@
-// What a command reads from and writes to: the process's streams and variables, or those of a test.
+// The streams and environment of a command. They are injected so that tests can run commands in process.
 import type { Readable, Writable } from "node:stream";
 import type { Environment } from "./flag-values.ts";
 
 export interface Io {
-  /** Where values and lines come from. A terminal has `isTTY` and `setRawMode`. */
+  /** Standard input. `isTTY` and `setRawMode` are present on a terminal. */
   readonly input: Readable & Partial<Pick<NodeJS.ReadStream, "isTTY" | "setRawMode">>;
   readonly output: Writable;
-  /** Where everything goes that is not the answer. */
+  /** Standard error: errors, warnings, prompts and progress. */
   readonly errors: Writable;
   readonly environment: Environment;
 }
 
-/** The process's own. */
+/** Returns the streams and environment of the current process. */
 export const processIo = (): Io => ({
   input: process.stdin,
   output: process.stdout,

@@ -1,11 +1,11 @@
-// The keys that a command means: one, a range, a prefix, or everything from a key on.
+// Converts command arguments to a key range: a single key, an interval, a prefix, or all keys from a start key.
 import { prefixEnd } from "../../../sdk/index.ts";
 import { badArguments } from "./command-error.ts";
 import { toBytes } from "./raw-text.ts";
 
 export interface WireRange {
   readonly key: Uint8Array;
-  /** Empty for a single key, one zero byte for no upper end. */
+  /** Empty for a single key; a single zero byte for no upper bound. */
   readonly rangeEnd: Uint8Array;
 }
 
@@ -17,7 +17,7 @@ interface RangeFlags {
   readonly isFromKey: boolean;
 }
 
-/** What `get` and `del` make of their arguments. @throws CommandError */
+/** Validates the arguments of `get` or `del` and returns their range. @throws CommandError */
 export function readRange(args: readonly string[], { isPrefix, isFromKey }: RangeFlags, command: string): WireRange {
   if (isPrefix && isFromKey) {
     throw badArguments("`--prefix` and `--from-key` cannot be set at the same time, choose one");
@@ -32,7 +32,7 @@ export function readRange(args: readonly string[], { isPrefix, isFromKey }: Rang
   return toRange(first, end, { isPrefix, isFromKey });
 }
 
-/** A range without further questions. An empty key with a flag means all keys. */
+/** Builds a range without validation. An empty key with --prefix or --from-key selects all keys. */
 export function toRange(first: string, end: string | undefined, { isPrefix, isFromKey }: RangeFlags): WireRange {
   const key = toBytes(first);
   if (end !== undefined) return { key, rangeEnd: toBytes(end) };

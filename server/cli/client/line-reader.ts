@@ -1,5 +1,5 @@
-// Lines of a stream, one at a time. Unlike readline it takes no more from a terminal than it was asked for, and it tells
-// a last line without an end from the end of the input.
+// Reads a stream line by line. Unlike readline, it reads only on demand and distinguishes an unterminated last line
+// from a complete one.
 import { StringDecoder } from "node:string_decoder";
 
 export class LineReader {
@@ -12,7 +12,7 @@ export class LineReader {
     this.#chunks = stream[Symbol.asyncIterator]() as AsyncIterator<Buffer | string>;
   }
 
-  /** The next line without its end; `undefined` at the end of the input. A line that the input breaks off is none. */
+  /** Returns the next line without its terminator, or `undefined` at EOF. An unterminated last line is not returned. */
   async next(): Promise<string | undefined> {
     for (;;) {
       const at = this.#rest.indexOf("\n");
@@ -30,13 +30,13 @@ export class LineReader {
     }
   }
 
-  /** What the input held after its last line end. */
+  /** The input after the last line terminator. */
   get brokenOff(): string {
     return this.#rest;
   }
 }
 
-/** Everything that a stream holds. */
+/** Reads a stream to its end. */
 export async function readAll(stream: NodeJS.ReadableStream): Promise<Buffer> {
   const chunks: Buffer[] = [];
   for await (const chunk of stream) chunks.push(typeof chunk === "string" ? Buffer.from(chunk) : chunk);

@@ -7,9 +7,9 @@ export interface ListenerTls {
   readonly key: Buffer;
 }
 
-/** What a service shows those who connect to it, from --cert-file and --key-file; `undefined` for no TLS. */
+/** Reads a listener's certificate and key from --cert-file and --key-file. Returns `undefined` if neither is set. */
 export function readListenerTls(flags: FlagValues): ListenerTls | undefined {
-  const [cert, key] = [flags.text("cert-file"), flags.text("key-file")];
-  if ((cert === "") !== (key === "")) throw badArguments("--cert-file and --key-file belong together");
+  const [cert, key] = [flags.string("cert-file"), flags.string("key-file")];
+  if ((cert === "") !== (key === "")) throw badArguments("--cert-file and --key-file must be set together");
   return cert === "" ? undefined : { cert: readPem(cert), key: readPem(key) };
 }

@@ -1,8 +1,8 @@
-// Reads one number from a member's /metrics, over the connection settings of the other calls.
+// Reads a single metric from a member's /metrics endpoint, using the command's TLS settings.
 import type { TlsOptions } from "../../../sdk/index.ts";
 import { httpGetText } from "../../lib/system-http-get.ts";
 
-/** The value of a metric without labels; undefined where the member does not tell. */
+/** Returns the value of an unlabeled metric, or undefined if the request fails or the metric is missing. */
 export async function readMetric(
   endpoint: string,
   name: string,
@@ -13,7 +13,7 @@ export async function readMetric(
     const found = new RegExp(`^${name} (\\S+)$`, "m").exec(page)?.[1];
     return found === undefined ? undefined : Number(found);
   } catch {
-    // Whoever asks says what it means that there is no number.
+    // The caller reports the missing value.
     return undefined;
   }
 }

@@ -1,5 +1,5 @@
-// Standard output of a client command: text and bytes, exactly as given. A reader that went away (`quorate get | head`)
-// ends the command quietly.
+// Standard output of a client command. Writes strings and bytes unchanged, and ignores EPIPE so that `quorate get |
+// head` exits quietly.
 
 import type { Writable } from "node:stream";
 
@@ -15,12 +15,12 @@ export class Output {
     });
   }
 
-  /** True when nobody reads any more. */
+  /** True once the reader has closed the pipe. */
   get isGone(): boolean {
     return this.#isGone;
   }
 
-  /** Writes; resolves when the stream takes more, so that a slow reader slows a long command down. */
+  /** Writes `content` and waits for `drain` if the stream's buffer is full (backpressure). */
   async write(content: string | Uint8Array): Promise<void> {
     if (this.#isGone || content.length === 0) return;
     if (this.#stream.write(content)) return;
@@ -33,7 +33,7 @@ export class Output {
     });
   }
 
-  /** Resolves when everything written has left. */
+  /** Resolves when all buffered output has been written. */
   async flush(): Promise<void> {
     if (this.#isGone || this.#stream.writableLength === 0) return;
     await new Promise<void>((resolve) => {

@@ -1,25 +1,23 @@
-// Reads a client command line as etcdctl does: flags and arguments in any order, `--f v`, `--f=v`, `-w v`, `-wv`, `--`
-// ends the flags, command words may be abbreviated to what is still unique. What comes back are exact bytes of text: no
-// number is read out of a key, no quote taken off a value.
-
-import type { Command } from "./command.ts";
-import type { ClientFlag } from "./command-description.ts";
+// Finds the client command on a command line and parses its arguments. As in etcdctl, flags and arguments may come in any
+// order, global flags may precede the command, and command words may be abbreviated to a unique prefix.
+import { nearestName } from "../nearest-name.ts";
+import { type ArgumentError, type ParsedArguments, parseArguments } from "../yargs.ts";
+import {
+  type ClientFlag,
+  type CommandDescription,
+  type CommandTable,
+  loadCommands,
+  nextWords,
+} from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 import { globalFlags } from "./global-flags.ts";
 
-/** `command`: run it; `help`: show help for the commands that begin with these words. */
-export type Parsed =
-  | {
-      readonly kind: "command";
-      readonly command: Command;
-      readonly given: ReadonlyMap<string, readonly string[]>;
-      readonly args: readonly string[];
-      /** How many of `args` came before `--`; undefined when there was none. */
-      readonly dashAt: number | undefined;
-    }
+/** A command to run, or a request for help on the commands that start with `words`. */
+export type Parsed<Command extends CommandDescription> =
+  | ({ readonly kind: "command"; readonly command: Command } & ParsedArguments)
   | { readonly kind: "help"; readonly words: readonly string[] };
 
-/** A call that no command understands. `words` is how far it was understood. */
+/** An unknown command or an invalid flag. `words` are the command words recognized so far. */
 export class UsageError extends CommandError {
   readonly words: readonly string[];
 
@@ -29,158 +27,79 @@ export class UsageError extends CommandError {
   }
 }
 
-interface Scanned {
-  readonly given: Map<string, string[]>;
-  readonly args: string[];
-  readonly dashAt: number | undefined;
-}
+/** Flags of earlier versions. They are rejected with a suggestion of the current name. */
+const renamedFlags = new Map([
+  ["keep", "self-preservation-period"],
+  ["keep-share", "self-preservation-threshold"],
+  ["login-idle", "session-idle-timeout"],
+  ["host-name", "allowed-hosts"],
+  ["drain", "drain-delay"],
+]);
 
-/** Reads arguments with the flags of one command. @throws UsageError */
-export function scanArguments(
+/** Parses the flags and positional arguments of one command. @throws UsageError */
+export function parseCommandArguments(
   args: readonly string[],
   flags: readonly ClientFlag[],
   words: readonly string[],
-): Scanned {
-  const given = new Map<string, string[]>();
-  const rest: string[] = [];
-  const put = (flag: ClientFlag, value: string): void => {
-    given.set(flag.name, [...(given.get(flag.name) ?? []), value]);
-  };
-  for (let at = 0; at < args.length; at++) {
-    const arg = args[at]!;
-    if (arg === "--") return { given, args: [...rest, ...args.slice(at + 1)], dashAt: rest.length };
-    if (!arg.startsWith("-") || arg === "-") rest.push(arg);
-    else if (arg.startsWith("--")) at += scanLong(args, at, flags, put, words);
-    else at += scanShort(args, at, flags, put, words);
-  }
-  return { given, args: rest, dashAt: undefined };
+): ParsedArguments {
+  const parsed = parseArguments(args, flags, "pflag");
+  const [error] = parsed.errors;
+  if (error !== undefined) throw new UsageError(errorMessage(error, flags), words);
+  return parsed;
 }
 
-type Put = (flag: ClientFlag, value: string) => void;
-
-/** Reads `--name`, `--name=value` or `--name value`: how many further arguments it took. */
-function scanLong(
-  args: readonly string[],
-  at: number,
-  flags: readonly ClientFlag[],
-  put: Put,
-  words: readonly string[],
-): number {
-  const arg = args[at]!;
-  const equals = arg.indexOf("=");
-  const name = arg.slice(2, equals < 0 ? undefined : equals);
-  const flag = flags.find((candidate) => candidate.name === name);
-  if (flag === undefined) throw new UsageError(`unknown flag: --${name}`, words);
-  if (equals >= 0) put(flag, arg.slice(equals + 1));
-  else if (flag.type === "boolean") put(flag, "true");
-  else {
-    const value = args[at + 1];
-    if (value === undefined) throw new UsageError(`flag needs an argument: --${name}`, words);
-    put(flag, value);
-    return 1;
-  }
-  return 0;
+/** Returns etcdctl's message for the error, with a suggestion if a flag has a similar name. */
+function errorMessage({ kind, name, arg }: ArgumentError, flags: readonly ClientFlag[]): string {
+  const isLong = arg.startsWith("--");
+  if (kind === "missing-value") return `flag needs an argument: ${isLong ? arg : `'${name}' in ${arg}`}`;
+  if (!isLong) return `unknown shorthand flag: '${name}' in ${arg}`;
+  const names = flags.map((flag) => flag.name);
+  const near = names.find((candidate) => candidate === renamedFlags.get(name)) ?? nearestName(name, names);
+  return `unknown flag: --${name}${didYouMean(near === undefined ? [] : [`--${near}`])}`;
 }
 
-/** Reads `-w value`, `-wvalue`, `-w=value`, or several letters of booleans in one. */
-function scanShort(
-  args: readonly string[],
-  at: number,
-  flags: readonly ClientFlag[],
-  put: Put,
-  words: readonly string[],
-): number {
-  const arg = args[at]!;
-  for (let letter = 1; letter < arg.length; letter++) {
-    const flag = flags.find((candidate) => candidate.short === arg[letter]);
-    if (flag === undefined) throw new UsageError(`unknown shorthand flag: '${arg[letter]}' in ${arg}`, words);
-    const attached = arg.slice(letter + 1);
-    if (attached.startsWith("=")) {
-      put(flag, attached.slice(1));
-      return 0;
-    }
-    if (flag.type === "boolean") {
-      put(flag, "true");
-      continue;
-    }
-    if (attached !== "") {
-      put(flag, attached);
-      return 0;
-    }
-    const value = args[at + 1];
-    if (value === undefined) throw new UsageError(`flag needs an argument: '${arg[letter]}' in ${arg}`, words);
-    put(flag, value);
-    return 1;
-  }
-  return 0;
+const didYouMean = (names: readonly string[]): string =>
+  names.length === 0 ? "" : `\n\nDid you mean this?\n${names.map((name) => `\t${name}\n`).join("")}`;
+
+/** Returns the positional arguments that precede `--` and the first flag that is not global. */
+export function leadingWords(args: readonly string[]): readonly string[] {
+  const parsed = parseArguments(args, globalFlags, "pflag");
+  return parsed.args.slice(0, parsed.dashAt);
 }
 
-/**
- * The index of the first argument that is a command word, when everything before it is a global flag; undefined when
- * there is none. So `quorate --endpoints=x get a` is a client command and `quorate --name a` is not.
- */
-export function commandWordAt(args: readonly string[]): number | undefined {
-  for (let at = 0; at < args.length; at++) {
-    const arg = args[at]!;
-    if (!arg.startsWith("-")) return at;
-    const [name = ""] = arg.slice(2).split("=");
-    const flag = arg.startsWith("--")
-      ? globalFlags.find((candidate) => candidate.name === name)
-      : globalFlags.find((candidate) => candidate.short === arg[1]);
-    if (flag === undefined) return undefined;
-    const isAttached = arg.startsWith("--") ? arg.includes("=") : arg.length > 2;
-    if (flag.type !== "boolean" && !isAttached) at += 1;
-  }
-  return undefined;
-}
-
-/** Every flag that a command takes. */
-export const flagsOf = ({ flags, isService }: Command): readonly ClientFlag[] => [
-  ...(isService ? globalFlags.filter(({ name }) => name === "help") : globalFlags),
+/** Returns all flags that a command accepts. */
+export const flagsOf = ({ flags, isStandalone }: CommandDescription): readonly ClientFlag[] => [
+  ...(isStandalone ? globalFlags.filter(({ name }) => name === "help") : globalFlags),
   ...flags,
 ];
 
-/** Finds the command and reads its arguments. @throws UsageError */
-export function parseCommand(args: readonly string[], commands: readonly Command[]): Parsed {
-  let rest = [...args];
-  let words: readonly string[] = [];
-  for (;;) {
-    const at = commandWordAt(rest);
-    const isHelp = rest.slice(0, at ?? rest.length).some((arg) => arg === "--help" || arg === "-h");
-    if (at === undefined || isHelp) {
-      if (words.length > 0 || isHelp) return { kind: "help", words };
-      throw new UsageError("no command", words);
-    }
-    const typed = rest[at]!;
-    rest = [...rest.slice(0, at), ...rest.slice(at + 1)];
-    if (words.length === 0 && typed === "help")
-      return { kind: "help", words: rest.filter((arg) => !arg.startsWith("-")) };
-    const word = expandWord(typed, words, commands);
-    words = [...words, word];
-    const command = commands.find(({ name }) => name === words.join(" "));
+/** Finds the command, loads its module and parses its arguments. @throws UsageError */
+export async function parseCommand<Command extends CommandDescription>(
+  args: readonly string[],
+  table: CommandTable<Command>,
+): Promise<Parsed<Command>> {
+  const leading = leadingWords(args);
+  if (leading[0] === "help") return { kind: "help", words: leading.slice(1) };
+  const words: string[] = [];
+  for (const typed of leading) {
+    words.push(expandWord(typed, words, await nextWords(table, words)));
+    const command = (await loadCommands(table, words[0])).find(({ name }) => name === words.join(" "));
     if (command === undefined) continue;
-    const flags = flagsOf(command);
-    const { given, args: found, dashAt } = scanArguments(rest, flags, words);
-    if (given.get("help")?.at(-1) === "true") return { kind: "help", words };
-    return { kind: "command", command, given, args: found, dashAt };
+    const parsed = parseCommandArguments(args, flagsOf(command), words);
+    if (parsed.given.get("help")?.at(-1) === "true") return { kind: "help", words };
+    const dashAt = parsed.dashAt === undefined ? undefined : parsed.dashAt - words.length;
+    return { ...parsed, kind: "command", command, args: parsed.args.slice(words.length), dashAt };
   }
+  // The words name at most a group, such as `lease`. Report an invalid flag, or list the group's commands.
+  parseCommandArguments(args, globalFlags, words);
+  return { kind: "help", words };
 }
 
-/** The full word for what was typed. @throws UsageError when there is none, or more than one. */
-function expandWord(typed: string, words: readonly string[], commands: readonly Command[]): string {
-  const depth = words.length;
-  const choices = [
-    ...new Set(
-      commands
-        .map(({ name }) => name.split(" "))
-        .filter((parts) => words.every((word, index) => parts[index] === word) && parts.length > depth)
-        .map((parts) => parts[depth]!),
-    ),
-  ];
+/** Expands an abbreviated command word. @throws UsageError if it is unknown or ambiguous. */
+function expandWord(typed: string, words: readonly string[], choices: readonly string[]): string {
   if (choices.includes(typed)) return typed;
   const matches = choices.filter((choice) => choice.startsWith(typed));
   if (matches.length === 1) return matches[0]!;
   const program = ["quorate", ...words].join(" ");
-  const hint = matches.length > 1 ? `\n\nDid you mean this?\n${matches.map((match) => `\t${match}\n`).join("")}` : "";
-  throw new UsageError(`unknown command "${typed}" for "${program}"${hint}`, words);
+  throw new UsageError(`unknown command "${typed}" for "${program}"${didYouMean(matches)}`, words);
 }

@@ -1,37 +1,62 @@
-// How far a long command has come: one line on standard error that is drawn anew, on a terminal only.
+// The progress bar of long-running commands, benchmarks and stress tests. It writes to stderr, so stdout stays clean.
 import type { Writable } from "node:stream";
 
-const widthOfBar = 40;
-const drawEveryMs = 100;
+const barWidth = 30;
+const redrawIntervalMs = 100;
+const logIntervalMs = 10_000;
+const eraseLine = "\r\u001b[K";
 
-export interface Progress {
-  /** Says how much is done. */
-  set(done: number): void;
-  /** Takes the line away. */
-  end(): void;
+export interface ProgressBarOptions {
+  /** Default: `process.stderr`. */
+  readonly stream?: Writable & { readonly isTTY?: boolean; readonly columns?: number };
+  /** If the stream is not a terminal, print nothing instead of a line every 10 seconds. */
+  readonly isTerminalOnly?: boolean;
 }
 
-/** `total` is what `set` comes to; `unit` says what is counted, in the plural. */
-export function showProgress(errors: Writable, total: number, unit: string): Progress {
-  if ((errors as Partial<NodeJS.WriteStream>).isTTY !== true) return { set: () => undefined, end: () => undefined };
-  const startMs = performance.now();
-  let drawnMs = Number.NEGATIVE_INFINITY;
-  return {
-    set(done) {
-      const nowMs = performance.now();
-      if (nowMs - drawnMs < drawEveryMs) return;
-      drawnMs = nowMs;
-      errors.write(`\r${lineOf(done, total, unit, nowMs - startMs)}\u001b[K`);
-    },
-    end: () => void errors.write("\r\u001b[K"),
-  };
+export class ProgressBar {
+  readonly #title: string;
+  readonly #stream: NonNullable<ProgressBarOptions["stream"]>;
+  readonly #isTerminalOnly: boolean;
+  readonly #startMs = performance.now();
+  #shownAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(title: string, { stream = process.stderr, isTerminalOnly = false }: ProgressBarOptions = {}) {
+    this.#title = title;
+    this.#stream = stream;
+    this.#isTerminalOnly = isTerminalOnly;
+  }
+
+  /** Shows that `fraction` (0 to 1) of the work is done. Calls are throttled, so it is safe to call this often. */
+  update(fraction: number, detail: string): void {
+    const { isTTY, columns } = this.#stream;
+    const nowMs = performance.now();
+    if (nowMs - this.#shownAtMs < (isTTY ? redrawIntervalMs : logIntervalMs)) return;
+    this.#shownAtMs = nowMs;
+    if (isTTY) {
+      const line = `${this.#title} ${progressLine(fraction, detail, nowMs - this.#startMs)}`;
+      // A wrapped line could not be erased.
+      this.#stream.write(eraseLine + line.slice(0, (columns || 100) - 1));
+    } else if (!this.#isTerminalOnly) this.#stream.write(`${this.#title}: ${Math.floor(fraction * 100)} % ${detail}\n`);
+  }
+
+  /** Prints a permanent line above the bar. */
+  log(line: string): void {
+    this.clear();
+    this.#stream.write(`${line}\n`);
+  }
+
+  /** Erases the bar. The next update draws it again. */
+  clear(): void {
+    if (!this.#stream.isTTY) return;
+    this.#stream.write(eraseLine);
+    this.#shownAtMs = Number.NEGATIVE_INFINITY;
+  }
 }
 
-export function lineOf(done: number, total: number, unit: string, elapsedMs: number): string {
-  const share = total === 0 ? 1 : Math.min(1, done / total);
-  const filled = Math.round(share * widthOfBar);
-  const bar = "█".repeat(filled) + "░".repeat(widthOfBar - filled);
-  const leftSeconds = share === 0 ? undefined : Math.ceil((elapsedMs / share - elapsedMs) / 1000);
-  const left = leftSeconds === undefined ? "" : `, ${leftSeconds} s left`;
-  return `${bar} ${Math.floor(share * 100)} %  ${done} of ${total} ${unit}${left}`;
+/** Formats the bar, the percentage, `detail` and the estimated time remaining. */
+export function progressLine(fraction: number, detail: string, elapsedMs: number): string {
+  const done = fraction < 1 ? fraction : 1;
+  const filled = Math.round(done * barWidth);
+  const remaining = done === 0 ? "" : `, ${Math.ceil((elapsedMs / done - elapsedMs) / 1000)} s left`;
+  return `${"█".repeat(filled).padEnd(barWidth, "░")} ${Math.floor(done * 100)} %  ${detail}${remaining}`;
 }

@@ -1,49 +1,22 @@
-// Passwords from a terminal, not shown while typed; from a pipe, one line.
+// Reads a password from a terminal without echoing it, or as one line from a pipe.
 import { badArguments } from "./command-error.ts";
 import type { Io } from "./io.ts";
 import { LineReader } from "./line-reader.ts";
 
-/** Asks on standard error, so that standard output stays what the command prints. */
-export async function askPassword(question: string, { input, errors }: Io): Promise<string> {
-  errors.write(question);
+/** Prompts on stderr, so that stdout contains only the command's output. */
+export async function promptPassword(message: string, { input, errors }: Io): Promise<string> {
   if (input.isTTY !== true) {
+    errors.write(`${message} `);
     const line = await new LineReader(input).next();
-    if (line === undefined) throw badArguments("a password was expected on standard input");
+    if (line === undefined) throw badArguments("failed to read password: unexpected end of standard input");
     return line;
   }
+  const { default: password } = await import("@inquirer/password");
   try {
-    return await readHidden(input);
-  } finally {
-    errors.write("\n");
+    return await password({ message, toggleMask: false }, { input, output: errors });
+  } catch (error) {
+    // Ctrl-C or Ctrl-D.
+    if ((error as Error).name === "ExitPromptError") throw badArguments("password prompt canceled");
+    throw error;
   }
-}
-
-function readHidden(input: Io["input"]): Promise<string> {
-  return new Promise((resolve, reject) => {
-    let typed = "";
-    input.setRawMode?.(true);
-    input.setEncoding("utf8");
-    input.resume();
-    const end = (): void => {
-      input.setRawMode?.(false);
-      input.pause();
-      input.off("data", onData);
-    };
-    const onData = (text: string): void => {
-      for (const letter of text) {
-        if (letter === "\r" || letter === "\n") {
-          end();
-          resolve(typed);
-          return;
-        }
-        if (letter === "\u0003" || letter === "\u0004") {
-          end();
-          reject(badArguments("no password was given"));
-          return;
-        }
-        typed = letter === "\u007f" || letter === "\b" ? typed.slice(0, -1) : typed + letter;
-      }
-    };
-    input.on("data", onData);
-  });
 }

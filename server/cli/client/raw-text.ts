@@ -1,19 +1,19 @@
-// Arguments as exact bytes. Node.js decodes the command line as UTF-8 and loses every byte that is none; Linux still has
-// the bytes. A byte that is no UTF-8 is carried through text as a lone low surrogate (U+DC80 to U+DCFF), which no
-// well-formed text contains, and becomes that byte again when the text is sent.
+// Preserves non-UTF-8 bytes in arguments. Node.js decodes the command line as UTF-8 and replaces invalid bytes, but
+// Linux keeps the original in /proc. An invalid byte is represented as a lone low surrogate (U+DC80 to U+DCFF), which
+// cannot occur in a well-formed string, and is converted back when the request is built.
 import { readFileSync } from "node:fs";
 
 const replacement = "\uFFFD";
 const carriers = /[\uDC80-\uDCFF]/;
 
-/** The program's arguments; read anew from the system when one of them may have lost bytes. */
+/** Returns the process arguments, re-read from /proc if any of them contains a replacement character. */
 export function exactArguments(args: readonly string[]): readonly string[] {
   if (!args.some((arg) => arg.includes(replacement))) return args;
   let line: Buffer;
   try {
     line = readFileSync("/proc/self/cmdline");
   } catch {
-    // Not Linux: what Node.js made of them is all there is.
+    // /proc is unavailable (not Linux), so the original bytes cannot be recovered.
     return args;
   }
   const parts: string[] = [];
@@ -25,7 +25,7 @@ export function exactArguments(args: readonly string[]): readonly string[] {
   return args.length === 0 ? [] : parts.slice(-args.length);
 }
 
-/** Text for bytes; `toBytes` gives exactly these back. */
+/** Decodes bytes losslessly; the inverse of `toBytes`. */
 export function fromBytes(bytes: Buffer): string {
   const text = bytes.toString("utf8");
   if (!text.includes(replacement)) return text;
@@ -49,11 +49,11 @@ function isCharacter(bytes: Buffer, size: number): boolean {
   return [...text].length === 1 && Buffer.from(text).equals(bytes);
 }
 
-/** The bytes that a key or value on the command line stands for. */
+/** Encodes a key or value from the command line, restoring non-UTF-8 bytes. */
 export function toBytes(text: string): Buffer {
   if (!carriers.test(text)) return Buffer.from(text);
   const parts: Buffer[] = [];
-  // By code point: a whole surrogate pair is a character, only a lone one carries a byte.
+  // Iterate by code point: a surrogate pair is a character, and only a lone surrogate represents a raw byte.
   for (const character of text) {
     const code = character.codePointAt(0)!;
     parts.push(code >= 0xdc80 && code <= 0xdcff ? Buffer.from([code - 0xdc00]) : Buffer.from(character));

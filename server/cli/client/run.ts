@@ -1,10 +1,10 @@
-// Runs one client command: reads the command line, loads the command, turns what went wrong into words on standard error
-// and an exit status.
+// Runs one client command: parses the command line, runs the command, and maps errors to a message and an exit status.
 import { AuthError, ClientError } from "../../../sdk/index.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { asCalled } from "../program-name.ts";
+import type { Command } from "./command.ts";
 import { CommandError, exitStatus, SilentExit } from "./command-error.ts";
-import { commands } from "./commands-table.ts";
+import { commandTable } from "./commands-table.ts";
 import { CommandContext } from "./context.ts";
 import { FlagValues } from "./flag-values.ts";
 import { globalFlags } from "./global-flags.ts";
@@ -17,7 +17,7 @@ import { withTlsFlags } from "./tls-advice.ts";
 export async function runClient(args: readonly string[], io: Io): Promise<number> {
   const out = new Output(io.output);
   try {
-    const parsed = parseCommand(args, commands);
+    const parsed = await parseCommand(args, commandTable);
     if (parsed.kind === "help") {
       const { helpText } = await import("./help.ts");
       await out.write(await helpText(parsed.words));
@@ -31,18 +31,17 @@ export async function runClient(args: readonly string[], io: Io): Promise<number
 }
 
 async function runCommand(
-  { command, given, args, dashAt }: Extract<Parsed, { kind: "command" }>,
+  { command, given, args, dashAt }: Extract<Parsed<Command>, { kind: "command" }>,
   io: Io,
   out: Output,
 ): Promise<void> {
-  const globals = command.isService ? [] : globalFlags.map(({ name }) => name).filter((name) => name !== "help");
+  const globals = command.isStandalone ? [] : globalFlags.map(({ name }) => name).filter((name) => name !== "help");
   const flags = new FlagValues(flagsOf(command), given, io.environment, globals);
-  const printer = command.isService
-    ? createPrinter("simple", false)
-    : createPrinter(flags.text("write-out"), flags.boolean("hex"));
-  const loaded = await command.load();
-  await using context = new CommandContext({ commands, args, dashAt, flags, io, out, printer });
-  await loaded.run(context);
+  const printer = command.isStandalone
+    ? await createPrinter("simple", false)
+    : await createPrinter(flags.string("write-out"), flags.boolean("hex"));
+  await using context = new CommandContext({ commandTable, args, dashAt, flags, io, out, printer });
+  await command.run(context);
 }
 
 function tell(thrown: unknown, { errors, environment }: Io): number {
@@ -57,25 +56,25 @@ function tell(thrown: unknown, { errors, environment }: Io): number {
   return statusOf(error);
 }
 
-/** What went wrong first: where cleaning up failed too, `await using` throws both as one. */
+/** Returns the original error. If disposal also fails, `await using` wraps both errors in a SuppressedError. */
 function firstOf(error: unknown): unknown {
   const isBoth = error instanceof Error && error.name === "SuppressedError" && "suppressed" in error;
   return isBoth ? firstOf(error.suppressed) : error;
 }
 
-/** A line with what to do next, where the message is the server's or the SDK's and cannot know the commands. */
+/** Returns a CLI-specific hint for errors from the server or the SDK, or an empty string. */
 function adviceFor(error: unknown): string {
   if (error instanceof AuthError && messageOf(error).endsWith("user name is empty")) {
-    return "The cluster has accounts: say who you are with --user NAME.\n";
+    return "Authentication is enabled: log in with --user NAME.\n";
   }
   if (error instanceof CommandError || !isUnreached(error)) return "";
-  // Whoever finds fault with a certificate has found a member.
+  // A certificate error means that a member was reached.
   if (messageOf(error).includes("certificate")) return "";
-  return "To start a member, type quorate; to use another one, say where it listens with --endpoints.\n";
+  return "To start a member, run quorate; to connect to a different address, set --endpoints.\n";
 }
 
 function messageOf(error: unknown): string {
-  // What the SDK adds is for those who write programs; who types commands knows `--user`.
+  // Use the server's message: the SDK's wrapper refers to client options, not to flags.
   if (error instanceof AuthError && error.cause instanceof Error) return error.cause.message;
   if (error instanceof CommandError) return error.message;
   if (error instanceof ClientError) return withTlsFlags(error.message, "");
@@ -88,6 +87,6 @@ function statusOf(error: unknown): number {
   return isUnreached(error) || error.code === "AUTH_FAILED" ? exitStatus.badConnection : exitStatus.error;
 }
 
-/** A member that answers "unavailable" was reached; without an answer there is a cause. */
+/** Whether no member was reached. An UNAVAILABLE status returned by a member has no `cause`. */
 const isUnreached = (error: unknown): boolean =>
   error instanceof ClientError && error.code === "UNAVAILABLE" && error.cause !== undefined;

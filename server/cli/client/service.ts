@@ -1,4 +1,4 @@
-// Commands that serve others until they are stopped: their log, and their end.
+// Logging and graceful shutdown for long-running server commands: console, discovery, gateway and grpc-proxy.
 
 import type { Logger } from "../../lib/logger.ts";
 import { createSystemLogger } from "../../lib/system-logger.ts";
@@ -9,22 +9,22 @@ import { CommandError } from "./command-error.ts";
 import type { CommandContext } from "./context.ts";
 
 export interface Service {
-  /** Lets what is under way end, for so long at most. */
+  /** Shuts down, waiting at most `timeoutMs` for in-flight requests. */
   close(timeoutMs: number): Promise<void>;
 }
 
 const stopMsMax = 5_000;
-/** What takes longer than it may is left as it is. */
+/** Extra time after the shutdown timeout before the process exits regardless. */
 const lateMs = 1_000;
 
-/** What to do about an address that cannot be had. */
+/** Hints for listen errors, by error code. */
 const advice: { readonly [code: string]: string } = {
-  EADDRINUSE: "stop the process that listens there, or choose another address; --help names the flag",
-  EADDRNOTAVAIL: "this machine has no such address; choose one that it has, or 0.0.0.0 for all",
-  EACCES: "ports below 1024 need privileges; choose a higher one",
+  EADDRINUSE: "stop the process that uses this address, or choose another address (see --help)",
+  EADDRNOTAVAIL: "use an address of this host, or 0.0.0.0 for all interfaces",
+  EACCES: "ports below 1024 require privileges; choose a higher port",
 };
 
-/** Starts a service and waits until a signal ends it, which also ends the process. JSON lines go to standard error. */
+/** Starts a service, runs it until SIGTERM or SIGINT, and then exits the process. Logs go to stderr. */
 export async function runService(
   { io }: CommandContext,
   start: (logger: Logger) => Promise<Service>,
@@ -43,7 +43,7 @@ export async function runService(
     const { code } = error as NodeJS.ErrnoException;
     if (code === undefined || error instanceof CommandError) throw error;
     const next = advice[code] === undefined ? "" : `: ${advice[code]}`;
-    throw new CommandError(`cannot listen: ${(error as Error).message}${next}`, 1, { cause: error });
+    throw new CommandError(`failed to listen: ${(error as Error).message}${next}`, 1, { cause: error });
   }
   notifyReady(logger.child("cli/service"));
   await new Promise<never>((_, reject) => {

@@ -1,9 +1,9 @@
-// The SDK says which of its options to change; who types commands has flags.
+// Rewrites the SDK's TLS error messages to name CLI flags instead of client options.
 
-/** `--dest-` in front of a flag's name means the cluster that is written to. */
+/** Flag prefix. `dest-` selects the destination cluster of `make-mirror`. */
 export type Side = "" | "dest-";
 
-/** A message of the SDK with flags in the place of its TLS options. */
+/** Replaces the TLS option names in an SDK error message with the corresponding flags. */
 export const withTlsFlags = (message: string, side: Side): string =>
   message
     .replace("set tls.serverName", "use one of its names in the endpoint")

@@ -1,12 +1,14 @@
-// The lines of `txn`: comparisons such as `mod("key") > "0"`, and requests, which are get, put and del as on the command
-// line.
+// Parses the input of `txn`: comparisons such as `mod("key") > "0"`, and get, put and del requests in command-line
+// syntax.
+
 import type { wire } from "../../../sdk/index.ts";
+import { delFlags, readDelete } from "../commands/del.ts";
+import { getFlags, readGet } from "../commands/get.ts";
+import { putFlags, readPut } from "../commands/put.ts";
 import type { ClientFlag } from "./command-description.ts";
 import { CommandError, exitStatus } from "./command-error.ts";
 import { FlagValues, isInt64 } from "./flag-values.ts";
-import { getFlags, readGet } from "./get-request.ts";
-import { scanArguments } from "./parse-command.ts";
-import { delFlags, putFlags, readDelete, readPut } from "./put-request.ts";
+import { parseCommandArguments } from "./parse-command.ts";
 import { toBytes } from "./raw-text.ts";
 import { readQuoted, splitWords } from "./txn-words.ts";
 
@@ -26,7 +28,7 @@ const targets: { readonly [word: string]: "version" | "createRevision" | "modRev
 const targetNumbers = { version: 0, createRevision: 1, modRevision: 2, value: 3, lease: 4 } as const;
 const results = { "=": 0, ">": 1, "<": 2, "!=": 3 } as const;
 
-/** Reads `target("key") operator "value"`. A lease's value is its id in hexadecimal, as everywhere. @throws CommandError */
+/** Parses `target("key") operator "value"`. Lease IDs are hexadecimal. @throws CommandError */
 export function parseCompare(line: string): wire.Compare {
   const malformed = (): CommandError => invalid(`malformed comparison: ${line}`);
   const start = /^\s*([A-Za-z]+)\s*\(\s*(?=")/.exec(line);
@@ -60,25 +62,25 @@ function unionOf(
   return { $case: target, value };
 }
 
-/** Reads one request. @throws CommandError */
+/** Parses one get, put or del request. @throws CommandError */
 export async function parseOperation(line: string): Promise<wire.RequestOp> {
   const [word, ...rest] = splitWords(line);
-  const read = async (flags: readonly ClientFlag[]) => {
-    const { given, args } = scanArguments(rest, flags, []);
+  const read = (flags: readonly ClientFlag[]) => {
+    const { given, args } = parseCommandArguments(rest, flags, []);
     return { args, values: new FlagValues(flags, given, {}, []) };
   };
   try {
     switch (word) {
       case "get": {
-        const { args, values } = await read(getFlags);
+        const { args, values } = read(getFlags);
         return { request: { $case: "requestRange", value: readGet(args, values) } };
       }
       case "put": {
-        const { args, values } = await read(putFlags);
+        const { args, values } = read(putFlags);
         return { request: { $case: "requestPut", value: await readPut(args, values, undefined) } };
       }
       case "del": {
-        const { args, values } = await read(delFlags);
+        const { args, values } = read(delFlags);
         return { request: { $case: "requestDeleteRange", value: readDelete(args, values) } };
       }
     }

@@ -1,11 +1,11 @@
-// Words of a line of `txn` and `watch -i`: separated by blanks; "double quotes" with Go's escapes, 'single quotes'
-// without any.
+// Splits an input line of `txn` or `watch -i` at whitespace. Double quotes support Go's escape sequences; single quotes
+// support none.
 import { CommandError, exitStatus } from "./command-error.ts";
 import { fromBytes } from "./raw-text.ts";
 
 const invalid = (message: string): CommandError => new CommandError(message, exitStatus.invalidInput);
 
-/** True while a double-quoted word goes on in the next line. */
+/** Whether the line ends inside a double-quoted string, which then continues on the next line. */
 export function isOpen(line: string): boolean {
   let quote = "";
   for (let at = 0; at < line.length; at++) {
@@ -17,7 +17,7 @@ export function isOpen(line: string): boolean {
   return quote === '"';
 }
 
-/** @throws CommandError for a quote that is not closed and for escapes that there are not. */
+/** @throws CommandError for an unclosed quote or an invalid escape sequence. */
 export function splitWords(line: string): string[] {
   const words: string[] = [];
   let word: string | undefined;
@@ -57,7 +57,10 @@ const simpleEscapes: { readonly [letter: string]: string } = {
   '"': '"',
 };
 
-/** Reads a Go string that begins at `start`: its text, and where it ends. @throws CommandError */
+/**
+ * Parses the Go string literal at `start`. Returns its value and the index after the closing quote. @throws
+ * CommandError
+ */
 export function readQuoted(line: string, start: number): { readonly text: string; readonly end: number } {
   const bytes: Buffer[] = [];
   for (let at = start + 1; at < line.length; ) {

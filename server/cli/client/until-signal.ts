@@ -1,5 +1,5 @@
-// SIGINT and SIGTERM for commands that hold something: the first aborts, so that they can let go of it; a second one
-// ends the process as it would without us.
+// SIGINT and SIGTERM handling for commands that must clean up. The first signal aborts an AbortSignal and removes the
+// handlers, so a second signal terminates the process.
 
 export interface StopSignals extends Disposable {
   readonly signal: AbortSignal;
@@ -18,7 +18,7 @@ export function onStop(): StopSignals {
   return { signal: controller.signal, [Symbol.dispose]: undo };
 }
 
-/** Resolves when one of the signals aborts. */
+/** Resolves when any of the signals aborts. */
 export function aborted(...signals: readonly AbortSignal[]): Promise<void> {
   const any = AbortSignal.any([...signals]);
   if (any.aborted) return Promise.resolve();

@@ -1,5 +1,7 @@
 // `auth enable|disable|status`.
+
 import { type Client, ClientError, methods } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 
@@ -11,7 +13,7 @@ function says(error: unknown, text: string): boolean {
   return error instanceof ClientError && error.message.includes(text);
 }
 
-/** Gives the user root the role of that name, which no cluster with accounts can do without; etcdctl does so, too. */
+/** Creates the root role and grants it to the root user, which enabling auth requires. etcdctl does the same. */
 async function makeRoot(client: Client, context: CommandContext): Promise<void> {
   try {
     await client.raw.call(methods.auth.roleAdd, { name: "root" }, context.callOptions);
@@ -21,8 +23,12 @@ async function makeRoot(client: Client, context: CommandContext): Promise<void> 
   await client.raw.call(methods.auth.userGrantRole, { user: "root", role: "root" }, context.callOptions);
 }
 
-export const enable = {
-  async run(context: CommandContext): Promise<void> {
+const enable: Command = {
+  name: "auth enable",
+  usage: "",
+  summary: "Enables authentication",
+  flags: [],
+  async run(context) {
     expectNothing(context, "enable");
     const client = await context.client();
     try {
@@ -36,8 +42,12 @@ export const enable = {
   },
 };
 
-export const disable = {
-  async run(context: CommandContext): Promise<void> {
+const disable: Command = {
+  name: "auth disable",
+  usage: "",
+  summary: "Disables authentication",
+  flags: [],
+  async run(context) {
     expectNothing(context, "disable");
     const client = await context.client();
     await client.raw.call(methods.auth.disable, {}, context.callOptions);
@@ -45,11 +55,17 @@ export const disable = {
   },
 };
 
-export const status = {
-  async run(context: CommandContext): Promise<void> {
+const status: Command = {
+  name: "auth status",
+  usage: "",
+  summary: "Shows whether authentication is enabled",
+  flags: [],
+  async run(context) {
     expectNothing(context, "status");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.status, {}, context.callOptions);
     await context.print({ kind: "auth-status", response });
   },
 };
+
+export const commands: readonly Command[] = [enable, disable, status];

@@ -1,9 +1,10 @@
-// `check perf|datascale`: whether a cluster keeps a given pace, and what memory its keys take. The loads are etcdctl's.
+// `check perf|datascale`: write throughput and memory usage checks, with etcdctl's workloads.
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { exitStatus, SilentExit } from "../client/command-error.ts";
 import { readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
 import { readMetric } from "../client/metrics-page.ts";
-import { showProgress } from "../client/progress-bar.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
 import { cleanUp, expectNoKeys, readLoad, tellErrors } from "../load/cleaning.ts";
@@ -27,30 +28,44 @@ const amounts: { readonly [size in Size]: { readonly writes: number; readonly ca
 
 const slowestMsMax = 500;
 const deviationMsMax = 100;
-/** A part of the pace that may be missing. */
+/** Minimum fraction of the target rate that passes the check. */
 const paceShareMin = 0.9;
-/** Of one processor; above it this program, not the cluster, may have set the pace. */
+/** CPU usage of this process, as a fraction of one core, above which the client may have been the bottleneck. */
 const ownShareMax = 0.9;
 
 const seconds = (milliseconds: number): string => `${(milliseconds / 1000).toFixed(6)}s`;
 
-export const perf = {
-  async run(context: CommandContext): Promise<void> {
+const checkFlags = (prefix: string) => [
+  flag.string("load", "Workload size: s, m, l or xl", "s"),
+  flag.string("prefix", "Prefix of the test keys, which are deleted afterwards", prefix),
+  flag.boolean("auto-compact", "Compact the history after the check"),
+  flag.boolean("auto-defrag", "Defragment the endpoints after the check"),
+];
+
+const perf: Command = {
+  name: "check perf",
+  usage: "",
+  summary: "Checks the write throughput and latency of the cluster",
+  details:
+    "The workloads are 150, 1,000, 8,000 and 15,000 writes per second. Exits with status 1 if the " +
+    "cluster does not sustain the rate, or if a write takes longer than 500 ms.",
+  flags: [...checkFlags("/etcdctl-check-perf/"), flag.duration("duration", "Duration of the check", "60s")],
+  async run(context) {
     const { perSecond, callers } = readLoad(context, paces);
     context.expectAtMost(0, "check perf takes no arguments");
     const durationMs = context.flags.durationMs("duration");
-    const prefix = toBytes(context.flags.text("prefix"));
+    const prefix = toBytes(context.flags.string("prefix"));
     const client = await context.connect(await context.endpoints(), { loadBalancingPolicy: "roundRobin" });
     await expectNoKeys(client, prefix);
     using stop = onStop();
-    const bar = showProgress(context.io.errors, Math.round(durationMs / 1000), "seconds");
+    const bar = context.progressBar("writing");
     const cpuBefore = process.cpuUsage();
     const sizes = { keyBytes: 256, valueBytes: 1024 };
-    const onProgress = (_: number, elapsedMs: number): void => bar.set(Math.floor(elapsedMs / 1000));
+    const onProgress = (done: number, elapsedMs: number): void => bar.update(elapsedMs / durationMs, `${done} keys`);
     const { signal } = stop;
     const result = await runLoad({ client, prefix, ...sizes, callers, perSecond, durationMs, signal, onProgress });
     const cpu = process.cpuUsage(cpuBefore);
-    bar.end();
+    bar.clear();
     await cleanUp(context, client, prefix);
     if (signal.aborted) throw new SilentExit(exitStatus.error);
 
@@ -68,19 +83,27 @@ export const perf = {
     await context.out.write(`${lines.join("\n")}\n${hasPassed ? "PASS" : "FAIL"}\n`);
     if (hasPassed) return;
     if ((cpu.user + cpu.system) / 1000 / result.elapsedMs > ownShareMax) {
-      context.warn("this program was busy all the time: it may have been slower than the cluster");
+      context.warn("warning: this client was CPU-bound, so the result may understate the cluster's throughput");
     }
     throw new SilentExit(exitStatus.error);
   },
 };
 
-export const datascale = {
-  async run(context: CommandContext): Promise<void> {
+const datascale: Command = {
+  name: "check datascale",
+  usage: "",
+  summary: "Measures how much memory the first endpoint uses for a number of keys",
+  details: "The workloads are 10,000, 100,000, 1,000,000 and 3,000,000 keys of 1 KiB each.",
+  flags: [
+    ...checkFlags("/etcdctl-check-datascale/"),
+    flag.integer("keys", "Number of keys to write; overrides --load"),
+  ],
+  async run(context) {
     const load = readLoad(context, amounts);
     const writes = Number(context.flags.integer("keys")) || load.writes;
     const callers = Math.min(load.callers, writes);
     context.expectAtMost(0, "check datascale takes no arguments");
-    const prefix = toBytes(context.flags.text("prefix"));
+    const prefix = toBytes(context.flags.string("prefix"));
     const [endpoint = ""] = await context.endpoints();
     const client = await context.client();
     await expectNoKeys(client, prefix);
@@ -91,7 +114,7 @@ export const datascale = {
     await context.out.write(
       `Start data scale check for work load [${writes} key-value pairs, 1024 bytes per key-value, ${callers} concurrent clients].\n`,
     );
-    const bar = showProgress(context.io.errors, writes, "keys");
+    const bar = context.progressBar("writing");
     const sizes = { keyBytes: 512, valueBytes: 512 };
     const { signal } = stop;
     const result = await runLoad({
@@ -101,9 +124,9 @@ export const datascale = {
       callers,
       writes,
       signal,
-      onProgress: (done) => bar.set(done),
+      onProgress: (done) => bar.update(done / writes, `${done} of ${writes} keys`),
     });
-    bar.end();
+    bar.clear();
     const after = await memory();
     await cleanUp(context, client, prefix);
     if (signal.aborted) throw new SilentExit(exitStatus.error);
@@ -118,3 +141,5 @@ async function fail(context: CommandContext, when: "before" | "after"): Promise<
   await context.out.write(`FAIL: Could not read process_resident_memory_bytes ${when} the put operations.\n`);
   throw new SilentExit(exitStatus.error);
 }
+
+export const commands: readonly Command[] = [perf, datascale];

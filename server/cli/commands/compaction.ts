@@ -1,10 +1,23 @@
-// `compaction`: forgets the history up to a revision.
+// `compaction`: discards the key history before a revision.
+
 import { methods } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { isInt64 } from "../client/flag-values.ts";
 
-export async function run(context: CommandContext): Promise<void> {
+export const commands: readonly Command[] = [
+  {
+    name: "compaction",
+    usage: "<revision>",
+    summary: "Discards the key history before a revision",
+    flags: [flag.boolean("physical", "Wait until the old revisions are removed from storage")],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   const [text] = context.args;
   if (text === undefined || context.args.length !== 1) throw badArguments("compaction command needs 1 argument");
   if (!/^[+-]?\d+$/.test(text)) throw new CommandError(`strconv.ParseInt: parsing "${text}": invalid syntax`);
@@ -12,7 +25,7 @@ export async function run(context: CommandContext): Promise<void> {
   if (!isInt64(revision)) throw new CommandError(`strconv.ParseInt: parsing "${text}": value out of range`);
   const physical = context.flags.boolean("physical");
   const client = await context.client();
-  // Waiting for the disk has no limit of its own: how long it takes depends on how much there is.
+  // Physical compaction time grows with the amount of data, so --command-timeout does not apply.
   const options = physical ? { timeout: 3_600_000 } : context.callOptions;
   await client.raw.call(methods.kv.compact, { revision, physical }, options);
   await context.out.write(`compacted revision ${revision}\n`);

@@ -1,8 +1,10 @@
-// `console`: see server/console.
+// `console`: runs the web console (server/console).
+
 import { fileURLToPath } from "node:url";
-import { ConsoleServer } from "../../console/console-server.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { productVersion } from "../../version.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import { connectTo, findEndpoints, readClientOptions } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -10,22 +12,45 @@ import { parseHostPort } from "../client/host-port.ts";
 import { readListenerTls } from "../client/listener-tls.ts";
 import { runService } from "../client/service.ts";
 
-/** The build puts the pages there, beside the compiled server. */
+/** The build writes the console's static assets here. */
 const assetsFolder = fileURLToPath(new URL("../../console/assets", import.meta.url));
 
-export async function run(context: CommandContext): Promise<void> {
+export const commands: readonly Command[] = [
+  {
+    name: "console",
+    usage: "",
+    summary: "Runs the web console",
+    details:
+      "Also works with etcd. If authentication is enabled, users log in and see only the keys that they " + "can read.",
+    flags: [
+      flag.string("listen-addr", "Address to listen on", "127.0.0.1:2390"),
+      flag.boolean("console-write", "Allow changes; the console is read-only by default"),
+      flag.list(
+        "allowed-hosts",
+        "Comma-separated hostnames accepted in the Host header, besides IP addresses and localhost",
+      ),
+      flag.string("cert-file", "Server certificate file; enables HTTPS"),
+      flag.string("key-file", "Private key file for --cert-file"),
+      flag.duration("session-idle-timeout", "Idle time after which a user is logged out", "30m"),
+    ],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "console takes no arguments");
   const { flags, io } = context;
-  if (flags.text("user") !== "" || flags.text("auth-jwt-token") !== "") {
-    throw badArguments("console takes no user: whoever opens it logs in, and sees what they may read");
+  if (flags.string("user") !== "" || flags.string("auth-jwt-token") !== "") {
+    throw badArguments("console does not accept --user or --auth-jwt-token: users log in from the browser");
   }
-  const { host, port } = parseHostPort(flags.text("listen-addr"), "--listen-addr");
+  const { host, port } = parseHostPort(flags.string("listen-addr"), "--listen-addr");
   const tls = readListenerTls(flags);
   const endpoints = await findEndpoints(flags);
   const options = await readClientOptions(flags, io);
+  const { ConsoleServer } = await import("../../console/console-server.ts");
   await runService(context, async (logger) => {
     const server = await ConsoleServer.start({
-      // It starts before the cluster, and survives that another store takes its place.
+      // The console may start before the cluster, and keeps working if the cluster is restored or replaced.
       connect: (identity) =>
         connectTo(endpoints, flags, {
           ...options,
@@ -37,15 +62,15 @@ export async function run(context: CommandContext): Promise<void> {
       host,
       port,
       tls,
-      hostNames: new Set(flags.list("host-name").map((name) => name.toLowerCase())),
+      hostNames: new Set(flags.list("allowed-hosts").map((name) => name.toLowerCase())),
       mayWrite: flags.boolean("console-write"),
       assetsFolder,
       version: productVersion,
       clock: systemClock,
       logger,
-      loginIdleMsMax: flags.durationMs("login-idle"),
+      loginIdleMsMax: flags.durationMs("session-idle-timeout"),
     });
-    await context.out.write(`The console is at ${server.url}\n`);
+    await context.out.write(`Console listening on ${server.url}\n`);
     await context.out.flush();
     return server;
   });

@@ -1,14 +1,17 @@
-// `downgrade validate|enable|cancel`: prepares a cluster for members of the version before.
+// `downgrade validate|enable|cancel`.
 import { methods } from "../../../sdk/index.ts";
-import type { CommandModule } from "../client/command.ts";
+import type { Command } from "../client/command.ts";
 import { badArguments } from "../client/command-error.ts";
-import type { CommandContext } from "../client/context.ts";
 
 const actions = { validate: 0, enable: 1, cancel: 2 } as const;
 
-function command(name: keyof typeof actions): CommandModule {
+function command(name: keyof typeof actions, summary: string): Command {
   return {
-    async run(context: CommandContext): Promise<void> {
+    name: `downgrade ${name}`,
+    usage: name === "cancel" ? "" : "<version>",
+    summary,
+    flags: [],
+    async run(context) {
       const [version, ...more] = context.args;
       if (name === "cancel") context.expectAtMost(0, "downgrade cancel takes no arguments");
       else if (version === undefined) throw badArguments("TARGET_VERSION not provided");
@@ -24,6 +27,8 @@ function command(name: keyof typeof actions): CommandModule {
   };
 }
 
-export const validate = command("validate");
-export const enable = command("enable");
-export const cancel = command("cancel");
+export const commands: readonly Command[] = [
+  command("validate", "Checks whether the cluster can be downgraded to a version"),
+  command("enable", "Starts a downgrade of the cluster to a version"),
+  command("cancel", "Cancels a downgrade in progress"),
+];

@@ -1,15 +1,28 @@
-// `elect`: stands in an election and leads until it is interrupted; with -l, shows who leads and every change of it.
+// `elect`: campaigns in an election and holds leadership until interrupted. With -l, observes the leader instead.
+
 import { Election, openSession } from "../../../recipes/index.ts";
 import { methods } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import { singleKey } from "./single-key.ts";
 
-/** etcdctl's sessions live as long, too. */
+/** Same as etcdctl's default session TTL. */
 const sessionTtl = "60s";
 
-export async function run(context: CommandContext): Promise<void> {
+export const commands: readonly Command[] = [
+  {
+    name: "elect",
+    usage: "<name> [proposal]",
+    summary: "Campaigns in a leader election and leads until interrupted",
+    flags: [flag.boolean("listen", "Observe the leader instead of campaigning", "false", "l")],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   const [name, proposal] = context.args;
   if (name === undefined || context.args.length > 2) {
     throw badArguments("elect takes one election name argument and an optional proposal argument");
@@ -30,7 +43,7 @@ async function observe(context: CommandContext, name: string): Promise<void> {
       if (leader === undefined) continue;
       const request = { ...singleKey(leader.key), revision };
       const response = await client.raw.call(methods.kv.range, request, context.callOptions);
-      // As etcdctl, which passes on an answer without a count.
+      // etcdctl prints this response without a count.
       await context.print({ kind: "get", response: { ...response, count: 0n }, isValueOnly: false });
       if (context.out.isGone) return;
     }

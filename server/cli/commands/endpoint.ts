@@ -1,10 +1,13 @@
-// `endpoint health|status|hashkv`: asks every endpoint by itself.
+// `endpoint health|status|hashkv`: queries each endpoint separately.
+
 import { ClientError, methods } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../printers/answer.ts";
 
-/** The endpoints of the command line, or with --cluster those of every member. */
+/** Returns the configured endpoints or, with --cluster, the client URLs of all members. */
 async function endpointsOf(context: CommandContext): Promise<readonly string[]> {
   if (!context.flags.boolean("cluster")) return context.endpoints();
   try {
@@ -17,8 +20,14 @@ async function endpointsOf(context: CommandContext): Promise<readonly string[]> 
   }
 }
 
-export const status = {
-  async run(context: CommandContext): Promise<void> {
+const clusterFlag = flag.boolean("cluster", "Use the endpoints of all cluster members");
+
+const status: Command = {
+  name: "endpoint status",
+  usage: "",
+  summary: "Shows the status of each endpoint",
+  flags: [clusterFlag],
+  async run(context) {
     context.expectAtMost(0, "endpoint status takes no arguments");
     const list: EndpointStatus[] = [];
     let hasFailed = false;
@@ -36,8 +45,12 @@ export const status = {
   },
 };
 
-export const hashKv = {
-  async run(context: CommandContext): Promise<void> {
+const hashKv: Command = {
+  name: "endpoint hashkv",
+  usage: "",
+  summary: "Shows the hash of the key history of each endpoint",
+  flags: [clusterFlag, flag.integer("rev", "Highest revision to hash; 0 for the latest")],
+  async run(context) {
     context.expectAtMost(0, "endpoint hashkv takes no arguments");
     const revision = context.flags.integer("rev");
     const list: EndpointHash[] = [];
@@ -57,8 +70,12 @@ export const hashKv = {
   },
 };
 
-export const health = {
-  async run(context: CommandContext): Promise<void> {
+const health: Command = {
+  name: "endpoint health",
+  usage: "",
+  summary: "Checks the health of each endpoint",
+  flags: [clusterFlag],
+  async run(context) {
     context.expectAtMost(0, "endpoint health takes no arguments");
     const endpoints = await endpointsOf(context);
     const list = await Promise.all(endpoints.map((endpoint) => healthOf(context, endpoint)));
@@ -72,7 +89,7 @@ export const health = {
   },
 };
 
-/** Healthy is a member that answers a linearizable read, which takes the whole cluster, and has no alarm raised. */
+/** An endpoint is healthy if it serves a linearizable read, which requires a quorum, and no alarm is active. */
 async function healthOf(context: CommandContext, endpoint: string): Promise<EndpointHealth> {
   let start = process.hrtime.bigint();
   const took = (): number => Number(process.hrtime.bigint() - start);
@@ -83,7 +100,7 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Endp
     try {
       await client.kv.get("health", context.callOptions);
     } catch (error) {
-      // Who may not read has been answered all the same.
+      // A permission error still shows that the member is serving.
       if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
     }
     const tookNanoseconds = took();
@@ -99,3 +116,5 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Endp
 }
 
 const messageOf = (error: unknown): string => (error as Error).message;
+
+export const commands: readonly Command[] = [status, hashKv, health];

@@ -1,28 +1,33 @@
-// `explain lock|election|queue|service|lease|key`: who holds it, who waits, what was before, and what to type.
+// `explain lock|election|queue|service|lease|key`: describes the state and recent history of an object.
 import { ClientError } from "../../../sdk/index.ts";
 import { explain, type Kind } from "../../diagnostics/index.ts";
-import type { CommandModule } from "../client/command.ts";
+import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { adviceWithFlags, printFindings, withFlags } from "../client/diagnosis-output.ts";
 
-/** A cluster that does not answer is explained by another command. */
+/** Rethrows `error`, suggesting `quorate doctor` if the cluster is unreachable. */
 function sendToDoctor(context: CommandContext, error: unknown): never {
   const isSilent = error instanceof ClientError && ["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(error.code);
   if (!isSilent) throw error;
   const doctor = adviceWithFlags(context, "quorate doctor");
-  throw new CommandError(`${error.message}: type ${doctor} to see why`, exitStatus.badConnection, {
+  throw new CommandError(`${error.message}; run ${doctor} to diagnose the cluster`, exitStatus.badConnection, {
     cause: error,
   });
 }
 
-const explains = (kind: Kind): CommandModule => ({
+const explainCommand = (kind: Kind, summary: string): Command => ({
+  name: `explain ${kind}`,
+  usage: kind === "lease" ? "<id>" : "<name>",
+  summary,
+  details: `Prints text on a terminal and JSON otherwise. Exits with status 1 if the ${kind} does not exist.`,
+  flags: [],
   async run(context) {
     const [name] = context.args;
     if (name === undefined || name === "")
-      throw badArguments(`explain ${kind} takes a name: type quorate explain ${kind} NAME`);
+      throw badArguments(`explain ${kind} requires a name: run quorate explain ${kind} NAME`);
     context.expectAtMost(1, `explain ${kind} takes one name`);
-    const user = context.flags.text("user").split(":")[0];
+    const user = context.flags.string("user").split(":")[0];
     const found = await context
       .client()
       .then((client) => explain(client, kind, name, user === "" ? {} : { user }))
@@ -33,9 +38,11 @@ const explains = (kind: Kind): CommandModule => ({
   },
 });
 
-export const lock = explains("lock");
-export const election = explains("election");
-export const queue = explains("queue");
-export const service = explains("service");
-export const lease = explains("lease");
-export const key = explains("key");
+export const commands: readonly Command[] = [
+  explainCommand("lock", "Shows the holder, waiters and previous holders of a lock"),
+  explainCommand("election", "Shows the leader, candidates and previous leaders of an election"),
+  explainCommand("queue", "Shows the items, workers and failures of a queue"),
+  explainCommand("service", "Shows the current, deregistered and expired instances of a service"),
+  explainCommand("lease", "Shows the remaining TTL and attached keys of a lease"),
+  explainCommand("key", "Shows the value and history of a key, and the recipe it belongs to"),
+];

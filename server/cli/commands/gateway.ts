@@ -1,10 +1,13 @@
-// `gateway start`: see server/proxy/tcp.
+// `gateway start`: runs the TCP gateway (server/proxy/tcp).
+
 import { readFileSync } from "node:fs";
 import { connect } from "node:tls";
 import { systemClock } from "../../lib/system-clock.ts";
 import { descriptorsInUse, descriptorsMax } from "../../lib/system-descriptors.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import { TcpGateway } from "../../proxy/tcp/tcp-gateway.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import { findEndpoints } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -13,17 +16,42 @@ import { parseHostPort } from "../client/host-port.ts";
 import { runService } from "../client/service.ts";
 
 const defaultPort = 2379;
-/** What the process opens beside connections. */
+/** File descriptors reserved for uses other than proxied connections. */
 const descriptorsReserved = 64;
 const connectionsMax = 50_000;
 
-export async function run(context: CommandContext): Promise<void> {
+/** Flags shared with `grpc-proxy start`. Names and defaults are etcd's. */
+export const proxyFlags = [
+  flag.string("listen-addr", "Address to listen on for clients", "127.0.0.1:23790"),
+  flag.list("endpoints", "Comma-separated client URLs of the cluster", "127.0.0.1:2379"),
+  flag.string("discovery-srv", "Domain to query for SRV records of the cluster's endpoints"),
+  flag.string("discovery-srv-name", "Suffix of the SRV service name"),
+  flag.boolean("insecure-discovery", "Also accept SRV records of plaintext endpoints"),
+];
+
+export const commands: readonly Command[] = [
+  {
+    name: "gateway start",
+    usage: "",
+    summary: "Runs a TCP proxy that forwards connections to the cluster members",
+    isStandalone: true,
+    flags: [
+      ...proxyFlags,
+      flag.string("trusted-ca-file", "CA bundle for verifying the endpoints found by --discovery-srv"),
+      flag.duration("retry-delay", "Delay before retrying an unreachable endpoint", "1m0s"),
+      flag.duration("connect-timeout", "Timeout for connecting to an endpoint before trying the next one", "3s"),
+    ],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "gateway start takes no arguments");
   const { flags } = context;
-  const listen = parseHostPort(flags.text("listen-addr"), "--listen-addr");
+  const listen = parseHostPort(flags.string("listen-addr"), "--listen-addr");
   const connectTimeoutMs = flags.durationMs("connect-timeout");
   const retryDelayMs = flags.durationMs("retry-delay");
-  if (retryDelayMs <= 0) throw badArguments("--retry-delay: expected a time above 0, such as 1m");
+  if (retryDelayMs <= 0) throw badArguments("invalid --retry-delay: expected a positive duration, such as 1m");
   const endpoints = await findMembers(flags, connectTimeoutMs);
   await runService(context, async (logger) => {
     const gateway = await TcpGateway.start({
@@ -31,7 +59,7 @@ export async function run(context: CommandContext): Promise<void> {
       endpoints,
       retryDelayMs,
       connectTimeoutMs,
-      // Each connection has two sides.
+      // Each proxied connection uses two file descriptors.
       connectionsMax: Math.max(
         1,
         Math.min(connectionsMax, Math.floor((descriptorsMax() - descriptorsInUse() - descriptorsReserved) / 2)),
@@ -40,7 +68,7 @@ export async function run(context: CommandContext): Promise<void> {
       clock: systemClock,
     });
     logger.child("cli/gateway").log("info", "ready to proxy client requests", {
-      "listen-addr": flags.text("listen-addr"),
+      "listen-addr": flags.string("listen-addr"),
       endpoints: endpoints.map(({ host, port }) => `${host}:${port}`),
     });
     return { close: (timeoutMs) => gateway.close(timeoutMs) };
@@ -49,17 +77,20 @@ export async function run(context: CommandContext): Promise<void> {
 
 async function findMembers(flags: FlagValues, timeoutMs: number) {
   const found = await findEndpoints(flags);
-  const caFile = flags.text("trusted-ca-file");
-  const domain = flags.text("discovery-srv");
+  const caFile = flags.string("trusted-ca-file");
+  const domain = flags.string("discovery-srv");
   const isChecked = domain !== "" && caFile !== "";
   const trusted = isChecked ? await keepTrusted(found, readFileSync(caFile), domain, timeoutMs) : found;
   if (trusted.length === 0) {
-    throw new CommandError(`no member of ${domain} shows a certificate from ${caFile}`, exitStatus.badConnection);
+    throw new CommandError(
+      `no endpoint of ${domain} has a certificate signed by a CA in ${caFile}`,
+      exitStatus.badConnection,
+    );
   }
   return trusted.map((endpoint) => parseHostPort(endpoint.replace(/^https?:\/\//, ""), "--endpoints", defaultPort));
 }
 
-/** Members whose certificate comes from one of the authorities and is for the domain that named them. */
+/** Drops the HTTPS endpoints whose certificate is not signed by `ca` or not valid for `servername`. */
 async function keepTrusted(
   endpoints: readonly string[],
   ca: Buffer,

@@ -1,13 +1,15 @@
-// `grpc-proxy start`: see server/proxy.
+// `grpc-proxy start`: runs the gRPC proxy (server/proxy).
+
 import { X509Certificate } from "node:crypto";
 import { mkdirSync, readFileSync } from "node:fs";
 import { type Client, type ClientOptions, connect } from "../../../sdk/index.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { certificatesOf } from "../../member/certificates.ts";
-import { GrpcProxy } from "../../proxy/grpc-proxy.ts";
 import { certificateNames } from "../../transport/tls/certificate.ts";
 import { TlsContext } from "../../transport/tls/tls-context.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import { findEndpoints, readTls } from "../client/connect.ts";
 import type { CommandContext } from "../client/context.ts";
@@ -15,22 +17,88 @@ import type { FlagValues } from "../client/flag-values.ts";
 import { parseHostPort } from "../client/host-port.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { runService } from "../client/service.ts";
+import { proxyFlags } from "./gateway.ts";
 
 const overheadBytes = 512 * 1024;
 const streamsMax = 10_000;
-/** What a member's silence may last unless the flags say otherwise. */
+/** Idle time before a keepalive probe when --dial-keepalive-time is 0. */
 const probeAfterMsDefault = 1_250;
 
-export async function run(context: CommandContext): Promise<void> {
+/** Names and defaults are etcd's. */
+const grpcProxyFlags = [
+  ...proxyFlags,
+  flag.string(
+    "advertise-client-url",
+    "Address returned by MemberList; empty to return the real members",
+    "127.0.0.1:23790",
+  ),
+  flag.string("namespace", "Prefix added to all keys; clients cannot access keys outside it"),
+  flag.string("resolver-prefix", "Key prefix under which proxies register themselves"),
+  flag.integer("resolver-ttl", "TTL in seconds of the proxy's registration"),
+  flag.string("metrics-addr", "Additional URL that serves /metrics and the health endpoints"),
+  flag.string("cacert", "CA bundle for verifying the members' certificates"),
+  flag.string("cert", "Client certificate file for connecting to members; must not have a Common Name"),
+  flag.string("key", "Private key file for --cert"),
+  flag.boolean("insecure-skip-tls-verify", "Skip verification of the members' certificates (for testing only)"),
+  flag.duration(
+    "endpoints-auto-sync-interval",
+    "Interval for refreshing the endpoints from the member list; 0 to disable",
+  ),
+  flag.duration("dial-keepalive-time", "Idle time before a keepalive probe to a member; 0 for 1.25s"),
+  flag.duration("dial-keepalive-timeout", "Timeout for the response to a keepalive probe", "20s"),
+  flag.integer("max-send-bytes", "Maximum request size in bytes", "1572864"),
+  flag.integer("max-recv-bytes", "Maximum response size in bytes", "2147483647"),
+  flag.string("cert-file", "Server certificate file for client connections"),
+  flag.string("key-file", "Private key file for --cert-file"),
+  flag.string("trusted-ca-file", "CA bundle for verifying client certificates"),
+  flag.string("client-crl-file", "Certificate revocation list (CRL) file for client certificates"),
+  flag.boolean("auto-tls", "Serve TLS with a generated self-signed certificate"),
+  flag.integer("self-signed-cert-validity", "Validity of the generated certificate, in years", "1"),
+  flag.string("data-dir", "Directory for the generated certificate", "default.proxy"),
+  flag.list("listen-cipher-suites", "Comma-separated TLS cipher suites for client connections, by their Go names"),
+  flag.string("tls-min-version", "Minimum TLS version: TLS1.2 or TLS1.3", "TLS1.2"),
+  flag.string("tls-max-version", "Maximum TLS version: TLS1.2 or TLS1.3; empty for the latest"),
+  flag.duration("grpc-keepalive-min-time", "Minimum interval allowed between a client's pings", "5s"),
+  flag.duration("grpc-keepalive-interval", "Idle time after which the proxy pings a client; 0 to disable", "2h0m0s"),
+  flag.duration("grpc-keepalive-timeout", "Time to wait for a ping response before closing the connection", "20s"),
+  flag.boolean("permit-without-stream", "Ignored: the proxy probes members with requests instead of pings"),
+  flag.integer(
+    "max-concurrent-streams",
+    "Maximum concurrent streams per client connection, capped at 10000",
+    "4294967295",
+  ),
+  flag.boolean("experimental-serializable-ordering", "Ensure that serializable reads never return an older revision"),
+  flag.string("experimental-leasing-prefix", "Not supported"),
+  flag.boolean("experimental-enable-grpc-logging", "Ignored: use --debug"),
+  flag.boolean("enable-pprof", "Not supported"),
+  flag.boolean("debug", "Enable debug logging"),
+];
+
+export const commands: readonly Command[] = [
+  {
+    name: "grpc-proxy start",
+    usage: "",
+    summary: "Runs a gRPC proxy for the etcd API that coalesces watches and lease keepalives",
+    isStandalone: true,
+    flags: grpcProxyFlags,
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "grpc-proxy start takes no arguments");
   const { flags } = context;
   refuseWhatIsNotOffered(flags);
-  parseHostPort(flags.text("listen-addr"), "--listen-addr");
-  const prefix = flags.text("resolver-prefix");
+  parseHostPort(flags.string("listen-addr"), "--listen-addr");
+  const prefix = flags.string("resolver-prefix");
   const ttlSeconds = Number(flags.integer("resolver-ttl"));
-  if (prefix !== "" && ttlSeconds < 1) throw badArguments(`invalid resolver-ttl ${ttlSeconds}: type --resolver-ttl=60`);
+  if (prefix !== "" && ttlSeconds < 1)
+    throw badArguments(
+      `invalid resolver-ttl ${ttlSeconds}: --resolver-prefix requires a positive TTL, such as --resolver-ttl=60`,
+    );
   const memberTls = readTls(flags, "");
   const endpoints = await findEndpoints(flags);
+  const { GrpcProxy } = await import("../../proxy/grpc-proxy.ts");
   await runService(
     context,
     async (logger) => {
@@ -42,17 +110,17 @@ export async function run(context: CommandContext): Promise<void> {
       client.ref();
       const stopSyncing = keepEndpoints(client, flags.durationMs("endpoints-auto-sync-interval"));
       const tls = openListenerTls(flags, logger);
-      const metricsUrl = flags.text("metrics-addr");
+      const metricsUrl = flags.string("metrics-addr");
       const proxy = await GrpcProxy.start({
         client,
         endpoints,
         memberTls,
-        listenUrl: `${tls === undefined ? "http" : "https"}://${flags.text("listen-addr")}`,
+        listenUrl: `${tls === undefined ? "http" : "https"}://${flags.string("listen-addr")}`,
         tls,
         metricsUrl: metricsUrl === "" ? undefined : metricsUrl,
-        advertiseAddress: flags.text("advertise-client-url"),
+        advertiseAddress: flags.string("advertise-client-url"),
         resolver: prefix === "" ? undefined : { prefix, ttlSeconds },
-        namespace: toBytes(flags.text("namespace")),
+        namespace: toBytes(flags.string("namespace")),
         isOrdered: flags.boolean("experimental-serializable-ordering"),
         limits: {
           maxReceiveMessageBytes: Number(flags.integer("max-send-bytes")) + overheadBytes,
@@ -68,7 +136,7 @@ export async function run(context: CommandContext): Promise<void> {
       });
       logger
         .child("cli/grpc-proxy")
-        .log("info", "started gRPC proxy", { address: flags.text("listen-addr"), endpoints });
+        .log("info", "started gRPC proxy", { address: flags.string("listen-addr"), endpoints });
       return {
         async close(timeoutMs) {
           stopSyncing();
@@ -83,22 +151,26 @@ export async function run(context: CommandContext): Promise<void> {
 }
 
 function refuseWhatIsNotOffered(flags: FlagValues): void {
-  if (flags.text("experimental-leasing-prefix") !== "") {
-    throw badArguments("--experimental-leasing-prefix is not offered: every linearizable read goes to a member");
+  if (flags.string("experimental-leasing-prefix") !== "") {
+    throw badArguments(
+      "--experimental-leasing-prefix is not supported: linearizable reads are always forwarded to a member",
+    );
   }
   if (flags.boolean("enable-pprof")) {
-    throw badArguments("--enable-pprof is not offered: start Node.js with --inspect or --cpu-prof");
+    throw badArguments("--enable-pprof is not supported: start Node.js with --inspect or --cpu-prof instead");
   }
 }
 
-/** A name in the proxy's certificate would be the user that everybody who comes through it acts as. */
+/** Members would authenticate every proxied client as the user named by the Common Name of the proxy's certificate. */
 function refuseNamedCertificate(flags: FlagValues, logger: Logger): void {
-  const file = flags.text("cert");
+  const file = flags.string("cert");
   if (file === "") return;
   const { commonName } = certificateNames(new X509Certificate(readFileSync(file)).raw);
   if (commonName === "") return;
   logger.child("cli/grpc-proxy").log("fatal", "cert has non empty Common Name", { "common-name": commonName, file });
-  throw new CommandError(`cert has non empty Common Name (${commonName}): make one without it, or leave --cert away`);
+  throw new CommandError(
+    `cert has non empty Common Name (${commonName}): use a certificate without one, or omit --cert`,
+  );
 }
 
 function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
@@ -107,7 +179,7 @@ function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
   return {
     liveness: { probeAfter, deadAfter: probeAfter + flags.durationMs("dial-keepalive-timeout") },
     maxReceiveBytes: Number(flags.integer("max-recv-bytes")),
-    // A proxy that starts before its cluster waits for it.
+    // The proxy may start before the cluster.
     lazy: true,
     ...(tls === undefined ? {} : { tls }),
   };
@@ -116,12 +188,12 @@ function clientOptionsOf(flags: FlagValues): Omit<ClientOptions, "endpoints"> {
 const withScheme = (endpoints: readonly string[], isTls: boolean): readonly string[] =>
   endpoints.map((endpoint) => (endpoint.includes("://") || !isTls ? endpoint : `https://${endpoint}`));
 
-/** Asks for the members' endpoints now and then. Returns what ends that. */
+/** Refreshes the client's endpoints from the member list every `intervalMs`. Returns a function that stops it. */
 function keepEndpoints(client: Client, intervalMs: number): () => void {
   if (intervalMs === 0) return () => undefined;
   let timer = systemClock.setTimer(intervalMs, ask);
   function ask(): void {
-    // Without an answer those that are known stay.
+    // On failure, keep the current endpoints.
     void client.refreshEndpoints().catch(() => undefined);
     timer = systemClock.setTimer(intervalMs, ask);
   }
@@ -129,14 +201,14 @@ function keepEndpoints(client: Client, intervalMs: number): () => void {
 }
 
 function openListenerTls(flags: FlagValues, logger: Logger): TlsContext | undefined {
-  const [certFile, keyFile] = [flags.text("cert-file"), flags.text("key-file")];
-  if ((certFile === "") !== (keyFile === "")) throw badArguments("--cert-file and --key-file belong together");
+  const [certFile, keyFile] = [flags.string("cert-file"), flags.string("key-file")];
+  if ((certFile === "") !== (keyFile === "")) throw badArguments("--cert-file and --key-file must be set together");
   const [trustedCaFile, crlFile, maxVersion] = ["trusted-ca-file", "client-crl-file", "tls-max-version"].map((name) =>
-    flags.text(name),
+    flags.string(name),
   );
   const cipherSuites = flags.list("listen-cipher-suites");
   const rules = {
-    minVersion: flags.text("tls-min-version"),
+    minVersion: flags.string("tls-min-version"),
     ...(maxVersion === "" ? {} : { maxVersion: maxVersion! }),
     ...(trustedCaFile === "" ? {} : { trustedCaFile: trustedCaFile! }),
     ...(crlFile === "" ? {} : { crlFile: crlFile! }),
@@ -146,14 +218,14 @@ function openListenerTls(flags: FlagValues, logger: Logger): TlsContext | undefi
   if (trustedCaFile !== "" && certFile === "" && !flags.boolean("auto-tls")) {
     warn("--trusted-ca-file: unused, because the listener serves plaintext. Set --cert-file and --key-file");
   } else if (crlFile !== "" && trustedCaFile === "") {
-    warn("--client-crl-file: not enforced, because no certificate is required of callers. Set --trusted-ca-file");
+    warn("--client-crl-file: not enforced, because client certificates are not required. Set --trusted-ca-file");
   }
   if (certFile !== "") return new TlsContext({ certFile, keyFile, ...rules }, systemClock, logger);
   if (!flags.boolean("auto-tls")) return undefined;
-  const folder = flags.text("data-dir");
+  const folder = flags.string("data-dir");
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const validYears = Math.max(1, Number(flags.integer("self-signed-cert-validity")));
-  const url = `https://${flags.text("listen-addr")}`;
+  const url = `https://${flags.string("listen-addr")}`;
   const files = certificatesOf({ validYears, ...rules }, folder, "client", [url], systemClock);
   return files === undefined ? undefined : new TlsContext(files, systemClock, logger);
 }

@@ -1,16 +1,22 @@
 // `lease grant|revoke|timetolive|list|keep-alive`.
+
 import { methods } from "../../../sdk/index.ts";
-import { SystemTimer } from "../../lib/system-timer.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
-import type { CommandContext } from "../client/context.ts";
 import { isInt64 } from "../client/flag-values.ts";
 import { parseLeaseId } from "../client/ids.ts";
 import { leaseId } from "../printers/go-text.ts";
 
 const badId = "bad lease ID arg";
 
-export const grant = {
-  async run(context: CommandContext): Promise<void> {
+const grant: Command = {
+  name: "lease grant",
+  usage: "<ttl>",
+  summary: "Creates a lease with a TTL in seconds",
+  flags: [],
+  async run(context) {
     const [text] = context.args;
     if (text === undefined || context.args.length !== 1) throw badArguments("lease grant command needs TTL argument");
     if (!/^[+-]?\d+$/.test(text)) throw badArguments(`bad TTL (strconv.ParseInt: parsing "${text}": invalid syntax)`);
@@ -23,8 +29,12 @@ export const grant = {
   },
 };
 
-export const revoke = {
-  async run(context: CommandContext): Promise<void> {
+const revoke: Command = {
+  name: "lease revoke",
+  usage: "<id>",
+  summary: "Revokes a lease and deletes its attached keys",
+  flags: [],
+  async run(context) {
     const [text] = context.args;
     if (text === undefined || context.args.length !== 1) throw badArguments("lease revoke command needs 1 argument");
     const id = parseLeaseId(text, badId);
@@ -35,8 +45,12 @@ export const revoke = {
   },
 };
 
-export const timeToLive = {
-  async run(context: CommandContext): Promise<void> {
+const timeToLive: Command = {
+  name: "lease timetolive",
+  usage: "<id>",
+  summary: "Shows the remaining TTL of a lease",
+  flags: [flag.boolean("keys", "Also list the attached keys")],
+  async run(context) {
     const [text] = context.args;
     if (text === undefined || context.args.length !== 1) {
       throw badArguments("lease timetolive command needs lease ID as argument");
@@ -49,8 +63,12 @@ export const timeToLive = {
   },
 };
 
-export const list = {
-  async run(context: CommandContext): Promise<void> {
+const list: Command = {
+  name: "lease list",
+  usage: "",
+  summary: "Lists all active leases",
+  flags: [],
+  async run(context) {
     context.expectAtMost(0, "lease list takes no arguments");
     const client = await context.client();
     const response = await client.raw.call(methods.lease.leases, {}, context.callOptions);
@@ -58,8 +76,12 @@ export const list = {
   },
 };
 
-export const keepAlive = {
-  async run(context: CommandContext): Promise<void> {
+const keepAlive: Command = {
+  name: "lease keep-alive",
+  usage: "<id>",
+  summary: "Renews a lease until interrupted",
+  flags: [flag.boolean("once", "Renew the lease once and exit")],
+  async run(context) {
     const [text] = context.args;
     if (text === undefined || context.args.length !== 1) {
       throw badArguments("lease keep-alive command needs lease ID as argument");
@@ -74,15 +96,14 @@ export const keepAlive = {
       }
       await context.print({ kind: "lease-keep-alive", response });
       if (context.flags.boolean("once") || context.out.isGone) return;
-      // A third of its life, as everybody does: two of them may be lost.
-      const pauseMs = (Number(response.TTL) * 1000) / 3;
-      await new Promise<void>((resolve) => new SystemTimer(pauseMs, resolve, { keepsProcessAlive: true }));
+      // Renew after a third of the TTL, as etcd's client does.
+      await sleep((Number(response.TTL) * 1000) / 3);
     }
     await context.out.write(`lease ${leaseId(id)} expired or revoked.\n`);
   },
 };
 
-/** Puts what was tried around why it failed, as etcdctl does for these two. */
+/** Wraps a failure as `<what> (<cause>)`, the format etcdctl uses for lease grant and revoke. */
 async function naming<T>(what: string, call: Promise<T>): Promise<T> {
   try {
     return await call;
@@ -90,3 +111,5 @@ async function naming<T>(what: string, call: Promise<T>): Promise<T> {
     throw new CommandError(`${what} (${(error as Error).message})`, exitStatus.error, { cause: error });
   }
 }
+
+export const commands: readonly Command[] = [grant, revoke, timeToLive, list, keepAlive];

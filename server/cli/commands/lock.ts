@@ -1,13 +1,27 @@
-// `lock`: holds a lock until it is interrupted, or while a command runs.
+// `lock`: holds a lock until interrupted, or while a command runs.
+
 import { spawn } from "node:child_process";
 import { type HeldLock, Mutex, openSession } from "../../../recipes/index.ts";
 import { type Client, methods } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
 import { singleKey } from "./single-key.ts";
 
-export async function run(context: CommandContext): Promise<void> {
+export const commands: readonly Command[] = [
+  {
+    name: "lock",
+    usage: "<name> [-- command args...]",
+    summary: "Acquires a lock and holds it until interrupted, or while a command runs",
+    details: "The command receives the lock key in ETCD_LOCK_KEY and the fencing token in ETCD_LOCK_REV.",
+    flags: [flag.integer("ttl", "Session TTL in seconds; the lock is released if keepalives stop for this long", "10")],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   const [name, ...command] = context.args;
   if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
   using stop = onStop();
@@ -40,7 +54,7 @@ async function hold(context: CommandContext, client: Client, lock: HeldLock, sto
   return 0;
 }
 
-/** Runs the command; ends it when the lock is lost, since what it does is no longer protected. */
+/** Runs the command, and sends it SIGTERM if the lock is lost, because mutual exclusion no longer holds. */
 async function runHolding(
   context: CommandContext,
   lock: HeldLock,
@@ -59,7 +73,7 @@ async function runHolding(
   stop.addEventListener("abort", end);
   try {
     return await new Promise<number>((resolve, reject) => {
-      child.once("error", (error) => reject(new CommandError(`cannot run ${program}: ${error.message}`)));
+      child.once("error", (error) => reject(new CommandError(`failed to run ${program}: ${error.message}`)));
       child.once("exit", (code, signal) => {
         if (code === 0) return resolve(0);
         context.warn(`Error: ${signal === null ? `exit status ${code}` : `signal: ${signal}`}`);

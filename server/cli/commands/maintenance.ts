@@ -1,13 +1,19 @@
 // `alarm`, `move-leader` and `defrag`.
+
 import { methods, type wire } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, exitStatus, SilentExit } from "../client/command-error.ts";
-import type { CommandContext } from "../client/context.ts";
 import { parseMemberId } from "../client/ids.ts";
 
 const everyMember = { memberID: 0n, alarm: 0 } as const;
 
-export const alarmList = {
-  async run(context: CommandContext): Promise<void> {
+const alarmList: Command = {
+  name: "alarm list",
+  usage: "",
+  summary: "Lists the active alarms",
+  flags: [],
+  async run(context) {
     if (context.args.length > 0) throw badArguments("alarm list command accepts no arguments");
     const client = await context.client();
     const response = await client.raw.call(
@@ -19,8 +25,12 @@ export const alarmList = {
   },
 };
 
-export const alarmDisarm = {
-  async run(context: CommandContext): Promise<void> {
+const alarmDisarm: Command = {
+  name: "alarm disarm",
+  usage: "",
+  summary: "Disarms all alarms",
+  flags: [],
+  async run(context) {
     if (context.args.length > 0) throw badArguments("alarm disarm command accepts no arguments");
     const client = await context.client();
     const found = await client.raw.call(
@@ -38,12 +48,16 @@ export const alarmDisarm = {
   },
 };
 
-export const moveLeader = {
-  async run(context: CommandContext): Promise<void> {
+const moveLeader: Command = {
+  name: "move-leader",
+  usage: "<id>",
+  summary: "Transfers leadership to another member",
+  flags: [],
+  async run(context) {
     const [text] = context.args;
     if (text === undefined || context.args.length !== 1) throw badArguments("move-leader command needs 1 argument");
     const targetID = parseMemberId(text, "bad member ID arg");
-    // Only the leader can do it, so it is looked for among the endpoints first.
+    // Only the leader accepts MoveLeader, so find it among the endpoints first.
     for (const endpoint of await context.endpoints()) {
       const client = await context.connect([endpoint]);
       const { header, leader } = await client.raw.call(methods.maintenance.status, {}, context.callOptions);
@@ -59,8 +73,12 @@ export const moveLeader = {
 /** Default timeout per member. Defragmentation copies every row, so it is not a short command. */
 const defragTimeoutMs = 600_000;
 
-export const defrag = {
-  async run(context: CommandContext): Promise<void> {
+const defrag: Command = {
+  name: "defrag",
+  usage: "",
+  summary: "Defragments the storage of each endpoint to reclaim disk space",
+  flags: [flag.boolean("cluster", "Use the endpoints of all cluster members")],
+  async run(context) {
     context.expectAtMost(0, "defrag takes no arguments");
     let endpoints = await context.endpoints();
     if (context.flags.boolean("cluster")) {
@@ -77,7 +95,8 @@ export const defrag = {
     for (const endpoint of endpoints) {
       try {
         const client = await context.connect([endpoint]);
-        // Calls wait for a connection until their deadline, so an unreachable member has to fail on a short one.
+        // A call waits for a connection until its deadline. Probe with a short one so that an unreachable member fails
+        // fast.
         await client.raw.call(methods.maintenance.status, {}, context.callOptions);
         await client.raw.call(methods.maintenance.defragment, {}, callOptions);
         await context.out.write(`Finished defragmenting etcd member[${endpoint}]\n`);
@@ -89,3 +108,5 @@ export const defrag = {
     if (hasFailed) throw new SilentExit(exitStatus.error);
   },
 };
+
+export const commands: readonly Command[] = [alarmList, alarmDisarm, moveLeader, defrag];

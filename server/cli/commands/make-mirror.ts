@@ -1,31 +1,60 @@
-// `make-mirror`: keeps a copy of a range of keys in another cluster until it is interrupted.
+// `make-mirror`: replicates a key prefix to another cluster until interrupted.
+
 import { ClientError } from "../../../sdk/index.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { pause } from "../client/pause.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
 import { Mirror } from "../mirror/mirror.ts";
 
-/** How often the number of mirrored keys is printed, as etcdctl does. */
+/** Interval for printing the number of mirrored keys, as in etcdctl. */
 const countEveryMs = 30_000;
 
-export async function run(context: CommandContext): Promise<void> {
+export const commands: readonly Command[] = [
+  {
+    name: "make-mirror",
+    usage: "<destination>",
+    summary: "Mirrors keys to another cluster until interrupted",
+    details:
+      "The mirror recovers from outages and compactions. On exit it prints the --rev to resume from. Keys " +
+      "that are deleted while no mirror runs remain at the destination unless --rev or --delete is set.",
+    flags: [
+      flag.string("prefix", "Key prefix to mirror"),
+      flag.string("dest-prefix", "Prefix that replaces --prefix at the destination"),
+      flag.boolean("no-dest-prefix", "Strip --prefix from the keys at the destination"),
+      flag.integer("rev", "Skip the initial copy and mirror the changes from this revision on"),
+      flag.boolean("delete", "Delete destination keys that do not exist in the source"),
+      flag.integer("max-txn-ops", "Maximum number of operations per transaction at the destination", "128"),
+      flag.string("dest-user", "Username or username:password for the destination"),
+      flag.string("dest-password", "Password for --dest-user"),
+      flag.string("dest-cacert", "CA bundle for verifying the destination's certificates"),
+      flag.string("dest-cert", "Client certificate file for the destination"),
+      flag.string("dest-key", "Private key file for --dest-cert"),
+      flag.boolean("dest-insecure-transport", "Use plaintext if the destination has no URL scheme", "true"),
+    ],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   const { args, flags } = context;
   const [endpoint] = args;
   if (endpoint === undefined || args.length !== 1) throw badArguments("make-mirror takes one destination argument");
-  const prefix = toBytes(flags.text("prefix"));
+  const prefix = toBytes(flags.string("prefix"));
   const destinationPrefix = readDestinationPrefix(context);
   const startRevision = flags.integer("rev");
-  if (startRevision < 0n) throw badArguments(`--rev: expected a revision, found ${startRevision}`);
+  if (startRevision < 0n) throw badArguments(`invalid --rev: expected a non-negative revision, got ${startRevision}`);
   const operationsMax = Number(flags.integer("max-txn-ops"));
-  if (operationsMax < 1) throw badArguments(`--max-txn-ops: expected at least 1, found ${operationsMax}`);
+  if (operationsMax < 1) throw badArguments(`invalid --max-txn-ops: expected at least 1, got ${operationsMax}`);
 
   using stop = onStop();
   const source = await context.client();
   const destination = await context.connectToDestination(endpoint);
   if (source.clusterId === destination.clusterId && isOverlapping(prefix, destinationPrefix)) {
-    throw badArguments("source and destination are the same keys of one cluster: type another --dest-prefix");
+    throw badArguments("source and destination prefixes overlap in the same cluster: set a different --dest-prefix");
   }
   const mirror = new Mirror({
     source,
@@ -51,14 +80,14 @@ export async function run(context: CommandContext): Promise<void> {
   }
 }
 
-/** What stands in front of the destination's keys: the source's prefix unless something else is said. */
+/** Returns the destination prefix, which defaults to the source prefix. */
 function readDestinationPrefix({ flags }: CommandContext): Uint8Array {
-  const given = flags.text("dest-prefix");
+  const given = flags.string("dest-prefix");
   const isNone = flags.boolean("no-dest-prefix");
   if (isNone && given !== "") {
     throw badArguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
   }
-  return toBytes(isNone ? "" : given === "" ? flags.text("prefix") : given);
+  return toBytes(isNone ? "" : given === "" ? flags.string("prefix") : given);
 }
 
 function isOverlapping(one: Uint8Array, other: Uint8Array): boolean {
@@ -71,13 +100,13 @@ const isInterruption = (error: unknown): boolean =>
 
 function tellHowFar(context: CommandContext, { written, revision }: Mirror): void {
   const keys = `${written} keys written or deleted`;
-  if (revision === undefined) context.warn(`${keys}; the first copy was not complete`);
-  else context.warn(`${keys}, up to revision ${revision}; to go on from there: --rev=${revision + 1n}`);
+  if (revision === undefined) context.warn(`${keys}; the initial copy did not complete`);
+  else context.warn(`${keys}, up to revision ${revision}; resume with --rev=${revision + 1n}`);
 }
 
 async function printCounts(context: CommandContext, mirror: Mirror, done: AbortSignal): Promise<void> {
   for (;;) {
-    await pause(countEveryMs, done);
+    await sleep(countEveryMs, done);
     if (done.aborted) return;
     await context.out.write(`${mirror.written}\n`);
   }

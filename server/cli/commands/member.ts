@@ -1,15 +1,24 @@
 // `member list|add|remove|update|promote`.
+
 import { methods, type wire } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { parseMemberId } from "../client/ids.ts";
 
 const badId = "bad member ID arg";
 
-export const list = {
-  async run(context: CommandContext): Promise<void> {
+const peerUrlsFlag = flag.list("peer-urls", "Comma-separated peer URLs of the member");
+
+const list: Command = {
+  name: "member list",
+  usage: "",
+  summary: "Lists the cluster members",
+  flags: [flag.string("consistency", "Read consistency: linearizable (l) or serializable (s)", "l")],
+  async run(context) {
     context.expectAtMost(0, "member list takes no arguments");
-    const consistency = context.flags.text("consistency");
+    const consistency = context.flags.string("consistency");
     if (consistency !== "l" && consistency !== "s") throw badArguments(`unknown consistency flag "${consistency}"`);
     const client = await context.client();
     const linearizable = consistency === "l";
@@ -18,8 +27,12 @@ export const list = {
   },
 };
 
-export const add = {
-  async run(context: CommandContext): Promise<void> {
+const add: Command = {
+  name: "member add",
+  usage: "<name>",
+  summary: "Adds a member to the cluster",
+  flags: [peerUrlsFlag, flag.boolean("learner", "Add the member as a non-voting learner")],
+  async run(context) {
     const [name] = context.args;
     if (name === undefined) throw badArguments("member name not provided");
     if (context.args.length > 1) throw badArguments("too many arguments");
@@ -31,8 +44,12 @@ export const add = {
   },
 };
 
-export const remove = {
-  async run(context: CommandContext): Promise<void> {
+const remove: Command = {
+  name: "member remove",
+  usage: "<id>",
+  summary: "Removes a member from the cluster",
+  flags: [],
+  async run(context) {
     const ID = onlyId(context);
     const client = await context.client();
     const response = await client.raw.call(methods.cluster.memberRemove, { ID }, context.callOptions);
@@ -41,8 +58,12 @@ export const remove = {
   },
 };
 
-export const update = {
-  async run(context: CommandContext): Promise<void> {
+const update: Command = {
+  name: "member update",
+  usage: "<id>",
+  summary: "Updates the peer URLs of a member",
+  flags: [peerUrlsFlag],
+  async run(context) {
     const ID = onlyId(context);
     const peerURLs = peerUrlsOf(context);
     const client = await context.client();
@@ -52,8 +73,12 @@ export const update = {
   },
 };
 
-export const promote = {
-  async run(context: CommandContext): Promise<void> {
+const promote: Command = {
+  name: "member promote",
+  usage: "<id>",
+  summary: "Promotes a learner to a voting member",
+  flags: [],
+  async run(context) {
     const ID = onlyId(context);
     const client = await context.client();
     const response = await client.raw.call(methods.cluster.memberPromote, { ID }, context.callOptions);
@@ -82,7 +107,7 @@ function peerUrlsOf(context: CommandContext): string[] {
 const idText = (id: bigint): string => id.toString(16).padStart(16, " ");
 const clusterOf = ({ header }: { header: wire.ResponseHeader | undefined }): string => idText(header?.clusterId ?? 0n);
 
-/** Says what the new member has to be started with, as variables that a shell can read. */
+/** Formats the result of `member add`, including the environment variables to start the new member with. */
 function addedText(name: string, { member, members, header }: wire.MemberAddResponse): string {
   const id = member?.ID ?? 0n;
   const cluster = members
@@ -98,3 +123,5 @@ function addedText(name: string, { member, members, header }: wire.MemberAddResp
     "",
   ].join("\n");
 }
+
+export const commands: readonly Command[] = [list, add, remove, update, promote];

@@ -1,11 +1,21 @@
-// `options`: the flags that every command takes.
+// `options`: lists the global flags.
+import type { Command } from "../client/command.ts";
 import type { CommandContext } from "../client/context.ts";
 import { globalFlags } from "../client/global-flags.ts";
-import { addFlags } from "../client/help-flags.ts";
-import { createHelpParser } from "../help-parser.ts";
+import { addFlagHelp, createYargs } from "../yargs.ts";
 
-export async function run(context: CommandContext): Promise<void> {
+export const commands: readonly Command[] = [
+  {
+    name: "options",
+    usage: "",
+    summary: "Lists the global flags",
+    flags: [],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "options takes no arguments");
-  const parser = createHelpParser("Every command takes these flags.");
-  await context.out.write(`${await addFlags(parser, globalFlags, "Flags:").getHelp()}\n`);
+  const parser = createYargs().usage("These flags are accepted by all client commands.");
+  await context.out.write(`${await addFlagHelp(parser, globalFlags, "Flags:").getHelp()}\n`);
 }

@@ -1,5 +1,8 @@
 // `role add|delete|get|list|grant-permission|revoke-permission`.
+
 import { methods } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { toRange, type WireRange } from "../client/key-range.ts";
@@ -11,8 +14,17 @@ function onlyRole(context: CommandContext, command: string): string {
   throw badArguments(`role ${command} command requires role name as its argument`);
 }
 
-export const add = {
-  async run(context: CommandContext): Promise<void> {
+const rangeFlags = [
+  flag.boolean("prefix", "Apply to all keys with the prefix <key>"),
+  flag.boolean("from-key", "Apply to all keys greater than or equal to <key>, in byte order"),
+];
+
+const add: Command = {
+  name: "role add",
+  usage: "<role>",
+  summary: "Adds a role",
+  flags: [],
+  async run(context) {
     const name = onlyRole(context, "add");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.roleAdd, { name }, context.callOptions);
@@ -20,8 +32,12 @@ export const add = {
   },
 };
 
-export const remove = {
-  async run(context: CommandContext): Promise<void> {
+const remove: Command = {
+  name: "role delete",
+  usage: "<role>",
+  summary: "Deletes a role",
+  flags: [],
+  async run(context) {
     const role = onlyRole(context, "delete");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.roleDelete, { role }, context.callOptions);
@@ -29,8 +45,12 @@ export const remove = {
   },
 };
 
-export const get = {
-  async run(context: CommandContext): Promise<void> {
+const get: Command = {
+  name: "role get",
+  usage: "<role>",
+  summary: "Shows the permissions of a role",
+  flags: [],
+  async run(context) {
     const role = onlyRole(context, "get");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.roleGet, { role }, context.callOptions);
@@ -38,8 +58,12 @@ export const get = {
   },
 };
 
-export const list = {
-  async run(context: CommandContext): Promise<void> {
+const list: Command = {
+  name: "role list",
+  usage: "",
+  summary: "Lists all roles",
+  flags: [],
+  async run(context) {
     if (context.args.length > 0) throw badArguments("role list command requires no arguments");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.roleList, {}, context.callOptions);
@@ -49,8 +73,12 @@ export const list = {
 
 const permissionTypes: { readonly [word: string]: 0 | 1 | 2 } = { READ: 0, WRITE: 1, READWRITE: 2 };
 
-export const grantPermission = {
-  async run(context: CommandContext): Promise<void> {
+const grantPermission: Command = {
+  name: "role grant-permission",
+  usage: "<role> <read|write|readwrite> <key> [endkey]",
+  summary: "Grants a role access to a key or a range of keys",
+  flags: rangeFlags,
+  async run(context) {
     const [name, type, ...keys] = context.args;
     if (name === undefined || type === undefined || keys.length === 0) {
       throw badArguments("role grant command requires role name, permission type, and key [endkey] as its argument");
@@ -65,8 +93,12 @@ export const grantPermission = {
   },
 };
 
-export const revokePermission = {
-  async run(context: CommandContext): Promise<void> {
+const revokePermission: Command = {
+  name: "role revoke-permission",
+  usage: "<role> <key> [endkey]",
+  summary: "Revokes a permission from a role",
+  flags: rangeFlags,
+  async run(context) {
     const [role, ...keys] = context.args;
     if (role === undefined || keys.length === 0) {
       throw badArguments("role revoke-permission command requires role name and key [endkey] as its argument");
@@ -87,7 +119,7 @@ function rangeOf(context: CommandContext, keys: readonly string[]): WireRange {
   const [first = "", end, ...more] = keys;
   if (end !== undefined && isPrefix) throw badArguments("unexpected endkey argument with --prefix flag");
   if (end !== undefined && isFromKey) throw badArguments("unexpected endkey argument with --from-key flag");
-  if (more.length > 0) throw badArguments(`a key and an endkey are expected, found ${keys.length} arguments`);
+  if (more.length > 0) throw badArguments(`expected a key and an optional endkey, got ${keys.length} arguments`);
   return toRange(first, end, { isPrefix, isFromKey });
 }
 
@@ -96,3 +128,5 @@ function rangeText(first: string, { rangeEnd }: WireRange): string {
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return `range [${first}, <open ended>`;
   return `range [${first}, ${fromBytes(Buffer.from(rangeEnd))})`;
 }
+
+export const commands: readonly Command[] = [add, remove, get, list, grantPermission, revokePermission];

@@ -1,8 +1,11 @@
-// `service list|show|register|run`: who serves, and keeping an instance on the list, with a program or without.
+// `service list|show|register|run`: queries the service registry and registers instances.
+
 import { type RegisterOptions, type Registration, Registry } from "../../../recipes/index.ts";
 import { advertisedAddress } from "../../../recipes/registry/address.ts";
 import { checkedId, checkedService } from "../../../recipes/registry/endpoint-record.ts";
 import { type Client, ClientError } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
@@ -12,8 +15,30 @@ import { readCheck } from "../service/checks.ts";
 import { startProgram } from "../service/program.ts";
 import { StopOrders } from "../service/signals.ts";
 
-export const list = {
-  async run(context: CommandContext): Promise<void> {
+const registerFlags = [
+  flag.string("address", "Address to advertise: host:port or unix:PATH"),
+  flag.string("id", "Stable instance ID; a later registration with the same ID replaces this one"),
+  flag.string("zone", "Availability zone, for zone-aware load balancing"),
+  flag.string("weight", "Relative load balancing weight", "1"),
+  flag.string("metadata", "Instance metadata as JSON"),
+  flag.integer("ttl", "Lease TTL in seconds; the instance expires if keepalives stop for this long", "15"),
+  flag.string("check-http", "Health check: URL that must return a status from 200 to 399"),
+  flag.string("check-tcp", "Health check: host:port that must accept TCP connections"),
+  flag.string("check-grpc", "Health check: host:port[/SERVICE] that must report SERVING (grpc.health.v1)"),
+  flag.string("check-command", "Health check: shell command that must exit with status 0"),
+  flag.duration("check-interval", "Interval between health checks", "5s"),
+  flag.duration("check-timeout", "Timeout of each health check", "2s"),
+];
+
+const list: Command = {
+  name: "service list",
+  usage: "[prefix]",
+  summary: "Lists the services that have instances",
+  details:
+    "Prints a table on a terminal and JSON otherwise; -w simple prints only the names. Without [prefix] " +
+    "it scans the whole keyspace, so pass one, such as shop/, if the cluster holds much other data.",
+  flags: [],
+  async run(context) {
     context.expectAtMost(1, "service list takes at most a prefix");
     const [prefix = ""] = context.args;
     const registry = new Registry(await context.client());
@@ -23,42 +48,53 @@ export const list = {
   },
 };
 
-export const show = {
-  async run(context: CommandContext): Promise<void> {
+const show: Command = {
+  name: "service show",
+  usage: "<name>",
+  summary: "Shows the instances of a service",
+  details: "Prints a table on a terminal and JSON otherwise; -w simple prints only the addresses.",
+  flags: [],
+  async run(context) {
     const [name] = context.args;
     if (name === undefined)
-      throw badArguments("service show takes a name: type quorate service list to see what there is");
+      throw badArguments("service show requires a service name: run quorate service list to see all services");
     context.expectAtMost(1, "service show takes one name");
     const registry = new Registry(await context.client());
     const timeout = context.flags.durationMs("command-timeout");
     const service = checked(() => checkedService(name));
     const instances = await registry.inspect(service, { timeout }).catch(advise("read", `${service}/`));
     if (instances.length === 0) {
-      throw new CommandError(`${name} has no instances: type quorate service list to see which services have some`);
+      throw new CommandError(`service ${name} has no instances: run quorate service list to see all services`);
     }
     await print(context, { kind: "service-show", name, instances });
   },
 };
 
-/** Says what to type to somebody who may not do something with the keys below a prefix. */
+/** Returns an error handler that adds the required `role grant-permission` command to a permission error. */
 const advise =
   (permission: "read" | "readwrite", prefix: string) =>
   (error: unknown): never => {
     if (!(error instanceof ClientError) || error.code !== "PERMISSION_DENIED") throw error;
     const grant = `quorate role grant-permission ROLE ${permission} "${prefix}" --prefix`;
-    const other = prefix === "" ? ", or give a prefix that you may read" : "";
-    throw new CommandError(`${error.message}: a role of the user needs it: type ${grant}${other}`);
+    const other = prefix === "" ? ", or specify a prefix that the user can read" : "";
+    throw new CommandError(`${error.message}: to grant access to one of the user's roles, run ${grant}${other}`);
   };
 
-/** People get a table and programs JSON, unless something else is asked for. */
+/** Without --write-out, prints a table on a terminal and JSON otherwise. */
 async function print(context: CommandContext, answer: Answer): Promise<void> {
   if (context.flags.isSet("write-out")) return context.print(answer);
   const isTerminal = (context.io.output as Partial<NodeJS.WriteStream>).isTTY === true;
-  await context.out.write(createPrinter(isTerminal ? "table" : "json", false).print(answer));
+  const printer = await createPrinter(isTerminal ? "table" : "json", false);
+  await context.out.write(printer.print(answer));
 }
 
-export const register = {
-  async run(context: CommandContext): Promise<void> {
+const register: Command = {
+  name: "service register",
+  usage: "<name>",
+  summary: "Registers a service instance until interrupted",
+  details: "Example: quorate service register billing --address 10.0.0.7:8443 --check-tcp 127.0.0.1:8443",
+  flags: registerFlags,
+  async run(context) {
     context.expectAtMost(1, "service register takes one name");
     const options = readRegistration(context, "register");
     using stop = onStop();
@@ -80,17 +116,33 @@ export const register = {
   },
 };
 
-export const run = {
-  async run(context: CommandContext): Promise<void> {
+const run: Command = {
+  name: "service run",
+  usage: "<name> -- <program> [args...]",
+  summary: "Runs a program and registers it as a service instance",
+  details:
+    "On SIGTERM, SIGINT or SIGQUIT, deregisters the instance, waits for --drain-delay, and then " +
+    "forwards the signal. A second signal skips the delay. Exits with the status of the program. If " +
+    "this command is killed, the program is terminated too.\n\nExample: quorate service run billing " +
+    "--address 10.0.0.7:8443 --check-http http://127.0.0.1:8443/health -- python app.py",
+  flags: [
+    ...registerFlags,
+    flag.duration(
+      "drain-delay",
+      "Delay between deregistering and signaling the program, so that clients stop using it",
+      "2s",
+    ),
+  ],
+  async run(context) {
     const { args, dashAt, flags } = context;
     if (dashAt !== 1 || args.length < 2) {
       throw badArguments(
-        "service run takes a name, and a program after --: type quorate service run billing --address HOST:PORT -- PROGRAM",
+        "service run requires a service name and a program after --: run quorate service run NAME --address HOST:PORT -- PROGRAM",
       );
     }
     const options = readRegistration(context, "run");
-    const drainMs = flags.durationMs("drain");
-    // The program runs whether the cluster can be reached or not, and is listed as soon as it can.
+    const drainMs = flags.durationMs("drain-delay");
+    // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
     const client = await context.connect(await context.endpoints(), { lazy: true });
     using orders = new StopOrders();
     const program = await startProgram(args.slice(1), context.io.environment, (text) => context.warn(text));
@@ -103,13 +155,13 @@ export const run = {
       .register({ ...options, signal: isOver })
       .catch(async (error: unknown) => {
         if (isOver.aborted) return undefined;
-        context.warn("the program is ended, since nobody would ever find it");
+        context.warn("registration failed; stopping the program");
         program.signal("SIGTERM");
         await program.ended;
         return advise("readwrite", `${options.service}/`)(error);
       });
     if (registration !== undefined) {
-      context.warn(`${options.service} at ${registration.address} is listed`);
+      context.warn(`${options.service} at ${registration.address} is registered`);
       tellStates(context, registration);
     }
     await aborted(isOver);
@@ -130,26 +182,26 @@ export const run = {
 const registryFor = ({ flags }: CommandContext, client: Client): Registry =>
   new Registry(client, { session: { ttl: `${Number(flags.integer("ttl"))}s` } });
 
-/** Everything that can be wrong with it is told before anything is begun. */
+/** Validates all registration flags before anything is started. */
 function readRegistration({ args, flags }: CommandContext, command: "register" | "run"): RegisterOptions {
   const [name] = args;
-  const address = flags.text("address");
+  const address = flags.string("address");
   if (name === undefined || address === "") {
     const program = command === "run" ? " -- PROGRAM" : "";
     throw badArguments(
-      `service ${command} takes a name and an address: type quorate service ${command} billing --address HOST:PORT${program}`,
+      `service ${command} requires a service name and an address: run quorate service ${command} NAME --address HOST:PORT${program}`,
     );
   }
-  const weight = Number(flags.text("weight"));
+  const weight = Number(flags.string("weight"));
   if (!(weight >= 0 && Number.isFinite(weight))) {
-    throw badArguments(`--weight: expected a number from 0 on, found ${flags.text("weight")}`);
+    throw badArguments(`invalid --weight: expected a non-negative number, got ${flags.string("weight")}`);
   }
-  const [id, zone, check] = [flags.text("id"), flags.text("zone"), readCheck(flags)];
+  const [id, zone, check] = [flags.string("id"), flags.string("zone"), readCheck(flags)];
   return {
     service: checked(() => checkedService(name)),
     address: checked(() => advertisedAddress(address, undefined)),
     weight,
-    metadata: readMetadata(flags.text("metadata"), zone),
+    metadata: readMetadata(flags.string("metadata"), zone),
     ...(id === "" ? {} : { id: checked(() => checkedId(id)) }),
     ...(zone === "" ? {} : { zone }),
     ...(check === undefined ? {} : { check }),
@@ -162,15 +214,17 @@ function readMetadata(text: string, zone: string): unknown {
   try {
     metadata = JSON.parse(text);
   } catch {
-    throw badArguments(`--metadata: expected JSON, such as '{"version":2}', found ${text}`);
+    throw badArguments(`invalid --metadata: expected JSON, such as '{"version":2}', got ${text}`);
   }
   if (zone !== "" && (typeof metadata !== "object" || metadata === null || Array.isArray(metadata))) {
-    throw badArguments(`--zone is kept in the metadata: type --metadata as an object, such as '{"version":2}'`);
+    throw badArguments(
+      `invalid --metadata: expected a JSON object, such as '{"version":2}', because --zone is stored in it`,
+    );
   }
   return metadata;
 }
 
-/** What a recipe refuses was typed here. */
+/** Converts a validation error from the recipes into a bad-arguments error. */
 function checked<T>(read: () => T): T {
   try {
     return read();
@@ -180,8 +234,8 @@ function checked<T>(read: () => T): T {
 }
 
 const endings: { readonly [state: string]: string } = {
-  replaced: "was replaced: somebody else has registered the same --id",
-  failed: "cannot be registered any more",
+  replaced: "was replaced by another registration with the same --id",
+  failed: "failed to register and will not be retried",
 };
 
 const isFinal = (state: string): boolean => Object.hasOwn(endings, state);
@@ -191,16 +245,19 @@ function tellStates(context: CommandContext, registration: Registration): void {
   const tell = (text: string): void => context.warn(`${service} at ${address} ${text}`);
   registration.on("state", (state, previous) => {
     if (isFinal(state)) tell(endings[state]!);
-    else if (state === "unhealthy") tell(`is off the list: ${textOf(registration.checkFailure)}`);
-    else if (state === "registered" && previous !== "suspended") tell("is listed again");
-    else if (state === "suspended") tell("is listed, but the cluster does not answer");
+    else if (state === "unhealthy") tell(`is deregistered: ${textOf(registration.checkFailure)}`);
+    else if (state === "registered" && previous !== "suspended") tell("is registered again");
+    else if (state === "suspended") tell("is registered, but the cluster is unavailable");
   });
 }
 
-const textOf = (failure: unknown): string => `its check fails: ${failure instanceof Error ? failure.message : failure}`;
+const textOf = (failure: unknown): string =>
+  `health check failed: ${failure instanceof Error ? failure.message : failure}`;
 
 async function leave(context: CommandContext, registration: Registration): Promise<void> {
   const result = await registration.close();
   if (!result.removed) context.warn(result.error.message);
   await registration.session?.close();
 }
+
+export const commands: readonly Command[] = [list, show, register, run];

@@ -1,4 +1,4 @@
-// A read of one key, for commands that show what they stored.
+// Builds a range request for a single key. `lock` and `elect` use it to print the key they created.
 import type { wire } from "../../../sdk/index.ts";
 
 export const singleKey = (key: string): wire.RangeRequest => ({

@@ -1,34 +1,65 @@
-// `snapshot status`, `snapshot restore` and `hashkv`: what can be done with a snapshot without any member.
+// `snapshot status`, `snapshot restore` and `hashkv`: offline operations on a snapshot file.
+
 import { statSync } from "node:fs";
 import { BboltReader, CorruptFileError } from "../../bbolt/file-reader.ts";
 import { keyValueHashOf, statusOf } from "../../bbolt/hashes.ts";
 import { systemClock } from "../../lib/system-clock.ts";
 import { openForReading } from "../../lib/system-read-file.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import { showProgress } from "../client/progress-bar.ts";
-import { identityFlags } from "../client/restore-flags.ts";
 import { onStop } from "../client/until-signal.ts";
 import { programName } from "../program-name.ts";
-import { resolveConfig } from "../serve/resolve-config.ts";
 
-export const status = {
-  async run(context: CommandContext): Promise<void> {
+/** These have the same meaning and defaults as the server flags of the same names. */
+const identityFlags = [
+  flag.string("name", "Name of the member", "default"),
+  flag.string("data-dir", "Data directory to create (default <name>.quorate)"),
+  flag.list("initial-cluster", "Members of the new cluster, as name=url,name=url,... (default: only this member)"),
+  flag.string("initial-cluster-token", "Token that distinguishes the new cluster", "etcd-cluster"),
+  flag.list("initial-advertise-peer-urls", "Peer URLs of the member", "http://localhost:2380"),
+  flag.string("wal-dir", "Dedicated WAL directory, which must be empty (default: inside --data-dir)"),
+];
+
+const status: Command = {
+  name: "snapshot status",
+  usage: "<file>",
+  summary: "Shows the hash, revision, key count and size of a snapshot",
+  flags: [],
+  async run(context) {
     const path = pathIn(context, "snapshot status");
     await context.print({ kind: "snapshot-status", ...readFile(path, statusOf) });
   },
 };
 
-export const hashKv = {
-  async run(context: CommandContext): Promise<void> {
+const hashKv: Command = {
+  name: "hashkv",
+  usage: "<file>",
+  summary: "Shows the hash of the key history in a snapshot or an etcd db file",
+  flags: [flag.integer("rev", "Highest revision to hash; 0 for the latest")],
+  async run(context) {
     const path = pathIn(context, "hashkv");
     const revision = Number(context.flags.integer("rev"));
     await context.print({ kind: "file-hash", ...readFile(path, (file) => keyValueHashOf(file, revision)) });
   },
 };
 
-export const restore = {
-  async run(context: CommandContext): Promise<void> {
+const restore: Command = {
+  name: "snapshot restore",
+  usage: "<file>",
+  summary: "Creates the data directory of a new member from a Quorate or etcd snapshot",
+  details:
+    "Restore every member of the new cluster from the same file and with the same --initial-cluster. " +
+    "Users, roles and leases are restored too.",
+  flags: [
+    ...identityFlags,
+    flag.integer("bump-revision", "Amount to add to the snapshot's revision"),
+    flag.boolean("mark-compacted", "Mark the bumped revision as compacted; required with --bump-revision"),
+    flag.boolean("skip-hash-check", "Accept a file without a checksum, such as a copy of an etcd db file"),
+    flag.integer("initial-memory-map-size", "Ignored (etcdutl compatibility)"),
+  ],
+  async run(context) {
     const path = pathIn(context, "snapshot restore");
     const { flags } = context;
     const bumpRevision = Number(flags.integer("bump-revision"));
@@ -41,7 +72,7 @@ export const restore = {
     const { RestoreError, restoreMember } = await import("../../bootstrap/restore.ts");
     using stop = onStop();
     const megabytes = sizeOf(path) / 1_000_000;
-    const progress = showProgress(context.io.errors, Math.ceil(megabytes), "MB");
+    const progress = context.progressBar("restoring");
     try {
       const { revision, isAuthEnabled, alarmCount } = await restoreMember({
         path,
@@ -51,18 +82,20 @@ export const restore = {
         skipsHashCheck: flags.boolean("skip-hash-check"),
         clock: systemClock,
         signal: stop.signal,
-        onProgress: (part) => progress.set(Math.floor(part * megabytes)),
+        onProgress: (part) => progress.update(part, `${Math.floor(part * megabytes)} of ${Math.ceil(megabytes)} MB`),
       });
-      progress.end();
+      progress.clear();
       context.warn(`Restored ${path} at revision ${revision} into ${member.dataDir}.`);
-      if (isAuthEnabled) context.warn("Its users and roles came along, and clients must say who they are.");
-      if (alarmCount > 0) context.warn("The alarms of the old cluster were left behind.");
+      if (isAuthEnabled) context.warn("Users and roles were restored, and authentication is enabled.");
+      if (alarmCount > 0) context.warn("The alarms in the snapshot were not restored.");
       const folders = `--data-dir ${member.dataDir}${member.walDir === undefined ? "" : ` --wal-dir ${member.walDir}`}`;
       const peerUrls = member.initialAdvertisePeerUrls.join(",");
-      context.warn(`Start the member: ${programName()} --name ${member.name} ${folders}, and its URLs.`);
-      context.warn(`Others will find it at ${peerUrls}, as --initial-advertise-peer-urls says here, not at its start.`);
+      context.warn(
+        `Start the member with its listen and advertise URLs: ${programName()} --name ${member.name} ${folders}`,
+      );
+      context.warn(`Its peer URLs are ${peerUrls}; --initial-advertise-peer-urls at startup does not change them.`);
     } catch (cause) {
-      progress.end();
+      progress.clear();
       if (cause instanceof RestoreError) throw new CommandError(cause.message, undefined, { cause });
       if (stop.signal.aborted) throw new CommandError("interrupted; nothing was restored", undefined, { cause });
       throw cause;
@@ -70,23 +103,24 @@ export const restore = {
   },
 };
 
-/** The flags of a member's start, with its rules and its words where they are broken. */
+/** Resolves the member flags with the server's own validation and defaults. */
 async function memberOf({ flags }: CommandContext) {
   const given = identityFlags.filter(({ name }) => flags.isSet(name));
+  const { resolveConfig } = await import("../serve/resolve-config.ts");
   const resolved = await resolveConfig(
-    given.map(({ name, type }) => `--${name}=${type === "list" ? flags.list(name).join() : flags.text(name)}`),
+    given.map(({ name, type }) => `--${name}=${type === "list" ? flags.list(name).join() : flags.string(name)}`),
     {},
   );
   if (resolved.kind === "config") return resolved.config.member;
   const problems = resolved.kind === "problems" ? resolved.problems : [];
   throw new CommandError(
     problems
-      .map(({ label, found, expected, type }) => `${label}: found ${found}, expected ${expected}: ${type}`)
+      .map(({ label, found, expected, type }) => `invalid ${label}: expected ${expected}, got ${found}; try ${type}`)
       .join("\n"),
   );
 }
 
-/** 0 where there is no such file, which whoever opens it finds out. */
+/** Returns 0 for a missing file, which is reported when the file is opened. */
 const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
 
 function pathIn({ args }: CommandContext, command: string): string {
@@ -95,21 +129,23 @@ function pathIn({ args }: CommandContext, command: string): string {
   return path;
 }
 
-/** @throws CommandError when there is no such file, or it is damaged */
+/** @throws CommandError if the file is missing or corrupt. */
 function readFile<T>(path: string, read: (file: BboltReader) => T): T {
   let file: ReturnType<typeof openForReading>;
   try {
     file = openForReading(path);
   } catch (cause) {
-    throw new CommandError(`cannot read ${path}: ${(cause as Error).message}`, undefined, { cause });
+    throw new CommandError(`failed to read ${path}: ${(cause as Error).message}`, undefined, { cause });
   }
   try {
     return read(new BboltReader(file));
   } catch (cause) {
     if (cause instanceof CorruptFileError)
-      throw new CommandError(`${path} is damaged: ${cause.message}`, undefined, { cause });
+      throw new CommandError(`${path} is corrupt: ${cause.message}`, undefined, { cause });
     throw cause;
   } finally {
     file.close();
   }
 }
+
+export const commands: readonly Command[] = [status, hashKv, restore];

@@ -1,21 +1,33 @@
-// `snapshot save`: the whole store of one member in a file.
+// `snapshot save`: streams a snapshot from one member to a file.
+
 import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
+import type { Command } from "../client/command.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import type { Io } from "../client/io.ts";
-import { type Progress, showProgress } from "../client/progress-bar.ts";
+import type { ProgressBar } from "../client/progress-bar.ts";
+import { commands as fileCommands } from "./snapshot-file.ts";
 
 const digestBytes = 32;
 const megabyte = 1_000_000;
 
+export const commands: readonly Command[] = [
+  {
+    name: "snapshot save",
+    usage: "<file>",
+    summary: "Saves a snapshot of one member to a file",
+    flags: [],
+    run,
+  },
+  ...fileCommands,
+];
+
 /**
- * Writes beside the file and renames at the end, so that a file of that name is always whole. The checksum at the end
- * of the stream must be right.
+ * Writes to `<path>.part` and renames it after verifying the checksum, so that `path` never holds a partial snapshot.
  */
-export async function run(context: CommandContext): Promise<void> {
+async function run(context: CommandContext): Promise<void> {
   const [path] = context.args;
   if (path === undefined || context.args.length !== 1) throw badArguments("snapshot save expects one argument");
   const endpoints = await context.endpoints();
@@ -27,7 +39,7 @@ export async function run(context: CommandContext): Promise<void> {
   const partPath = `${path}.part`;
   const file = await openPart(partPath);
   try {
-    await copy(client.maintenance.snapshot(), file, context.io);
+    await copy(client.maintenance.snapshot(), file, context.progressBar("saving"));
     await file.sync();
     await file.close();
     await rename(partPath, path);
@@ -44,34 +56,32 @@ async function openPart(path: string): Promise<FileHandle> {
   try {
     return await open(path, constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC, 0o600);
   } catch (error) {
-    throw new CommandError(`cannot write ${path}: ${(error as Error).message}`, exitStatus.io, { cause: error });
+    throw new CommandError(`failed to write ${path}: ${(error as Error).message}`, exitStatus.io, { cause: error });
   }
 }
 
-/** Copies the stream and checks it: its last 32 bytes are the SHA-256 of all before them. */
+/** Copies the stream to `file` and verifies it: the last 32 bytes are the SHA-256 of the preceding bytes. */
 async function copy(
   chunks: AsyncIterable<{ readonly blob: Uint8Array; readonly remainingBytes: number }>,
   file: FileHandle,
-  { errors }: Io,
+  progress: ProgressBar,
 ): Promise<void> {
   const hash = createHash("sha256");
   let tail = Buffer.alloc(0);
   let savedBytes = 0;
-  let progress: Progress | undefined;
   for await (const { blob, remainingBytes } of chunks) {
     await file.writeFile(blob);
     savedBytes += blob.length;
-    // How much it is in all is known from the first message on.
-    progress ??= showProgress(errors, Math.ceil((savedBytes + remainingBytes) / megabyte), "MB");
-    progress.set(Math.floor(savedBytes / megabyte));
+    progress.update(savedBytes / (savedBytes + remainingBytes), `${Math.floor(savedBytes / megabyte)} MB`);
     const held = Buffer.concat([tail, blob]);
     const split = Math.max(0, held.length - digestBytes);
     hash.update(held.subarray(0, split));
     tail = held.subarray(split);
   }
-  progress?.end();
-  if (tail.length < digestBytes) throw new CommandError("the snapshot is empty or was broken off", exitStatus.io);
-  if (!hash.digest().equals(tail)) throw new CommandError("the snapshot was damaged on its way", exitStatus.io);
+  progress.clear();
+  if (tail.length < digestBytes) throw new CommandError("snapshot is empty or truncated", exitStatus.io);
+  if (!hash.digest().equals(tail))
+    throw new CommandError("snapshot checksum mismatch: the data was corrupted in transit", exitStatus.io);
 }
 
 async function syncDir(folder: string): Promise<void> {

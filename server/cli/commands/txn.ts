@@ -1,13 +1,37 @@
-// `txn`: comparisons, requests for success and requests for failure from standard input, each part ended by an empty
-// line. Input that ends early is an error: half of a transaction must not be sent.
+// `txn`: reads comparisons, success requests and failure requests from stdin, each section ended by an empty line.
+// Early EOF is an error, so a partial transaction is never sent.
+
 import { methods, type wire } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { LineReader } from "../client/line-reader.ts";
 import { parseCompare, parseOperation } from "../client/txn-grammar.ts";
 import { isOpen } from "../client/txn-words.ts";
 
-export async function run(context: CommandContext): Promise<void> {
+export const commands: readonly Command[] = [
+  {
+    name: "txn",
+    usage: "",
+    summary: "Runs a transaction read from stdin",
+    details: `The input has three sections, each ended by an empty line: comparisons, success requests and failure requests.
+
+  mod("key") > "0"
+  value("key") = "text"
+
+  put key "text"
+  get key --prefix
+
+  del key
+
+A comparison tests ver, create, mod, value or lease with =, !=, < or >.`,
+    flags: [flag.boolean("interactive", "Prompt for each section of the transaction", "false", "i")],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   if (context.args.length > 0) throw badArguments("txn command does not accept argument");
   const lines = new LineReader(context.io.input);
   const isInteractive = context.flags.boolean("interactive");

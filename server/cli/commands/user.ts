@@ -1,11 +1,13 @@
 // `user add|delete|get|list|passwd|grant-role|revoke-role`.
+
 import { methods } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { LineReader } from "../client/line-reader.ts";
-import { askPassword } from "../client/prompt.ts";
+import { promptPassword } from "../client/prompt.ts";
 
-/** The only argument. */
 function onlyName(context: CommandContext, command: string): string {
   const [name] = context.args;
   if (name !== undefined && context.args.length === 1) return name;
@@ -18,8 +20,22 @@ function userAndRole(context: CommandContext, command: string): readonly [string
   throw badArguments(`user ${command} command requires user name and role name as its argument`);
 }
 
-export const add = {
-  async run(context: CommandContext): Promise<void> {
+const interactiveFlag = flag.boolean(
+  "interactive",
+  "Prompt for the password; if false, read one line from stdin",
+  "true",
+);
+
+const add: Command = {
+  name: "user add",
+  usage: "<name or name:password>",
+  summary: "Adds a user",
+  flags: [
+    interactiveFlag,
+    flag.string("new-user-password", "Password of the new user"),
+    flag.boolean("no-password", "Create a user that can only authenticate with a client certificate"),
+  ],
+  async run(context) {
     const given = onlyName(context, "add");
     const { flags } = context;
     const noPassword = flags.boolean("no-password");
@@ -27,7 +43,7 @@ export const add = {
     let name = given;
     let password = "";
     if (!noPassword) {
-      if (flags.isSet("new-user-password")) password = flags.text("new-user-password");
+      if (flags.isSet("new-user-password")) password = flags.string("new-user-password");
       else if (at >= 0) [name, password] = [given.slice(0, at), given.slice(at + 1)];
       else password = await newPassword(context, given);
     }
@@ -39,8 +55,12 @@ export const add = {
   },
 };
 
-export const passwd = {
-  async run(context: CommandContext): Promise<void> {
+const passwd: Command = {
+  name: "user passwd",
+  usage: "<name>",
+  summary: "Changes the password of a user",
+  flags: [interactiveFlag],
+  async run(context) {
     const name = onlyName(context, "passwd");
     const password = await newPassword(context, name);
     const client = await context.client();
@@ -51,22 +71,26 @@ export const passwd = {
   },
 };
 
-/** Asks twice on a terminal; with --interactive=false takes one line of standard input. */
+/** Prompts for a new password, twice on a terminal. With --interactive=false, reads one line from stdin. */
 async function newPassword(context: CommandContext, name: string): Promise<string> {
   if (!context.flags.boolean("interactive")) {
     const lines = new LineReader(context.io.input);
     return (await lines.next()) ?? lines.brokenOff;
   }
-  const password = await askPassword(`Password of ${name}: `, context.io);
+  const password = await promptPassword(`Password of ${name}:`, context.io);
   if (password === "") throw badArguments("empty password");
   if (context.io.input.isTTY !== true) return password;
-  const again = await askPassword(`Type password of ${name} again for confirmation: `, context.io);
+  const again = await promptPassword(`Type password of ${name} again for confirmation:`, context.io);
   if (again !== password) throw badArguments("given passwords are different");
   return password;
 }
 
-export const remove = {
-  async run(context: CommandContext): Promise<void> {
+const remove: Command = {
+  name: "user delete",
+  usage: "<name>",
+  summary: "Deletes a user",
+  flags: [],
+  async run(context) {
     const name = onlyName(context, "delete");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.userDelete, { name }, context.callOptions);
@@ -74,8 +98,12 @@ export const remove = {
   },
 };
 
-export const get = {
-  async run(context: CommandContext): Promise<void> {
+const get: Command = {
+  name: "user get",
+  usage: "<name>",
+  summary: "Shows the roles of a user",
+  flags: [flag.boolean("detail", "Also show the permissions of each role")],
+  async run(context) {
     const name = onlyName(context, "get");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.userGet, { name }, context.callOptions);
@@ -92,8 +120,12 @@ export const get = {
   },
 };
 
-export const list = {
-  async run(context: CommandContext): Promise<void> {
+const list: Command = {
+  name: "user list",
+  usage: "",
+  summary: "Lists all users",
+  flags: [],
+  async run(context) {
     if (context.args.length > 0) throw badArguments("user list command requires no arguments");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.userList, {}, context.callOptions);
@@ -101,8 +133,12 @@ export const list = {
   },
 };
 
-export const grantRole = {
-  async run(context: CommandContext): Promise<void> {
+const grantRole: Command = {
+  name: "user grant-role",
+  usage: "<name> <role>",
+  summary: "Grants a role to a user",
+  flags: [],
+  async run(context) {
     const [user, role] = userAndRole(context, "grant");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.userGrantRole, { user, role }, context.callOptions);
@@ -111,8 +147,12 @@ export const grantRole = {
   },
 };
 
-export const revokeRole = {
-  async run(context: CommandContext): Promise<void> {
+const revokeRole: Command = {
+  name: "user revoke-role",
+  usage: "<name> <role>",
+  summary: "Revokes a role from a user",
+  flags: [],
+  async run(context) {
     const [name, role] = userAndRole(context, "revoke-role");
     const client = await context.client();
     const response = await client.raw.call(methods.auth.userRevokeRole, { name, role }, context.callOptions);
@@ -120,3 +160,5 @@ export const revokeRole = {
     await context.print({ kind: "done", response, text, method: methods.auth.userRevokeRole });
   },
 };
+
+export const commands: readonly Command[] = [add, remove, get, list, passwd, grantRole, revokeRole];

@@ -1,9 +1,21 @@
-// `version`: of this program, and of the API that it speaks.
+// `version`: prints the Quorate version and the etcd API version.
+
 import { defaultApiVersion } from "../../config.ts";
 import { productVersion } from "../../version.ts";
+import type { Command } from "../client/command.ts";
 import type { CommandContext } from "../client/context.ts";
 
-export async function run(context: CommandContext): Promise<void> {
+export const commands: readonly Command[] = [
+  {
+    name: "version",
+    usage: "",
+    summary: "Shows the Quorate version and the etcd API version",
+    flags: [],
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   const [major, minor] = defaultApiVersion.split(".");
   await context.out.write(`quorate version: ${productVersion}\nAPI version: ${major}.${minor}\n`);
 }

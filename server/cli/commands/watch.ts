@@ -1,5 +1,6 @@
-// `watch`: prints what happens to a key or a range until it is interrupted, and runs a command for each event if one is
-// given after `--`. With -i, watches are read from standard input, one a line.
+// `watch`: prints the events of a key or range until interrupted, and optionally runs a command for each event. With
+// -i, reads watch requests from stdin, one per line.
+
 import { spawn } from "node:child_process";
 import {
   bytes,
@@ -10,25 +11,49 @@ import {
   type WatchEvent,
   type wireKv,
 } from "../../../sdk/index.ts";
+import type { Command } from "../client/command.ts";
+import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { type Environment, FlagValues } from "../client/flag-values.ts";
 import { toRange } from "../client/key-range.ts";
 import { LineReader } from "../client/line-reader.ts";
-import { scanArguments } from "../client/parse-command.ts";
+import { parseCommandArguments } from "../client/parse-command.ts";
 import { splitWords } from "../client/txn-words.ts";
-import { watchFlags } from "../client/watch-flags.ts";
 import { goQuote } from "../printers/go-text.ts";
 
-/** One watch as asked for. */
+/** A parsed watch request. */
 interface WatchCommand {
   readonly keys: KeyOrRange;
   readonly flags: FlagValues;
-  /** The command to run for each event; empty for none. */
+  /** The command to run for each event; empty if there is none. */
   readonly exec: readonly string[];
 }
 
-export async function run(context: CommandContext): Promise<void> {
+const watchFlags = [
+  flag.boolean("prefix", "Watch all keys with the prefix <key>"),
+  flag.integer("rev", "Revision to start watching from; 0 for new events only"),
+  flag.boolean("prev-kv", "Also print the key-value pair from before each event"),
+  flag.boolean("progress-notify", "Print periodic progress notifications"),
+  flag.boolean("interactive", "Read watch requests from stdin", "false", "i"),
+];
+
+export const commands: readonly Command[] = [
+  {
+    name: "watch",
+    usage: "[key] [range_end] [-- command args...]",
+    summary: "Watches a key or a range of keys for changes",
+    details:
+      "The command runs once per event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY " +
+      "and ETCD_WATCH_VALUE in its environment. The key and range end can also be set by " +
+      "ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. With -i, each input line is either `watch [flags] " +
+      "<key> [range_end] [-- command]` or `progress`.",
+    flags: watchFlags,
+    run,
+  },
+];
+
+async function run(context: CommandContext): Promise<void> {
   if (context.flags.boolean("interactive")) await runInteractive(context);
   else await runWatch(context, readWatch(context.args, context.dashAt, context.flags, context.io.environment));
 }
@@ -61,7 +86,7 @@ function keysOf({ key, rangeEnd }: ReturnType<typeof toRange>): KeyOrRange {
 
 async function startWatch(context: CommandContext, { keys, flags }: WatchCommand, withProgress: boolean) {
   const revision = flags.integer("rev");
-  if (revision < 0n) throw badArguments(`--rev: expected a revision from 1 on, or 0 for now, found ${revision}`);
+  if (revision < 0n) throw badArguments(`invalid --rev: expected a non-negative revision, got ${revision}`);
   const client = await context.client();
   return client.watch(keys, {
     codec: bytes,
@@ -77,7 +102,7 @@ async function runWatch(context: CommandContext, command: WatchCommand): Promise
   await readEvents(context, watch, command, () => command.flags.boolean("progress-notify"));
 }
 
-/** Prints until the output is gone. Rejects when the server ends the watch. */
+/** Prints events until stdout is closed. Rejects if the server cancels the watch. */
 async function readEvents(
   context: CommandContext,
   watch: Watch<Uint8Array>,
@@ -140,7 +165,7 @@ const kvOf = ({ keyBytes, createRevision, modRevision, version, value, leaseId }
   lease: leaseId,
 });
 
-/** Runs the command with the event in its environment; key and value are quoted, since they may hold anything. */
+/** Runs the command with the event in its environment. Key and value are quoted because they can contain any byte. */
 async function runFor(event: WatchEvent<Uint8Array>, exec: readonly string[], context: CommandContext): Promise<void> {
   const [program = "", ...args] = exec;
   const value = event.type === "delete" ? none : event.kv.value;
@@ -168,8 +193,8 @@ async function runFor(event: WatchEvent<Uint8Array>, exec: readonly string[], co
 }
 
 /**
- * Lines like `watch [flags] <key> [range_end] [-- command]`, each of which begins another watch, and `progress`, which
- * asks how far they have come. Ends at the first watch that fails and at the end of the input.
+ * Reads commands from stdin: `watch [flags] <key> [range_end] [-- command]` starts a watch, and `progress` requests a
+ * progress notification. Stops at EOF or when any watch fails.
  */
 async function runInteractive(context: CommandContext): Promise<void> {
   const lines = new LineReader(context.io.input);
@@ -194,7 +219,7 @@ async function runInteractive(context: CommandContext): Promise<void> {
       continue;
     }
     try {
-      const { given, args, dashAt } = scanArguments(rest, watchFlags, ["watch"]);
+      const { given, args, dashAt } = parseCommandArguments(rest, watchFlags, ["watch"]);
       const command = readWatch(args, dashAt, new FlagValues(watchFlags, given, {}, []), context.io.environment);
       const watch = await startWatch(context, command, true);
       watches.add(watch);

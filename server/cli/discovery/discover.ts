@@ -1,4 +1,4 @@
-// Finds the other members of a cluster that is about to begin, and completes what a member is started with.
+// Discovers the initial cluster at bootstrap, from DNS SRV records or from a discovery service.
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { MemberConfig } from "../../config.ts";
@@ -10,7 +10,9 @@ import type { Discovery } from "./settings.ts";
 import { clusterFromRecords } from "./srv-records.ts";
 
 /**
- * What a member is started with, its cluster filled in. One that has data knows its cluster, and asks nobody.
+ * Returns `config` with the discovered initial cluster. Discovery is skipped if the data directory is already
+ * initialized.
+ *
  * @throws StartError
  */
 export async function discover(config: MemberConfig, discovery: Discovery, logger: Logger): Promise<MemberConfig> {
@@ -19,7 +21,7 @@ export async function discover(config: MemberConfig, discovery: Discovery, logge
   const urls = initialCluster.flatMap(({ peerUrls }) => peerUrls);
   if (new Set(urls).size < urls.length)
     throw new StartError(`the discovered cluster has duplicate url: ${urls.join()}`);
-  logger.log("info", "found the cluster", {
+  logger.log("info", "discovered initial cluster", {
     "initial-cluster": initialCluster.flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`)).join(),
   });
   return { ...config, initialCluster };

@@ -1,14 +1,16 @@
-// etcd's discovery service, version 3. Any cluster that runs can be the registry: somebody puts the size of the new
-// cluster under a token, each member adds itself, and the first ones to come, as many as the size says, are the cluster.
+// etcd's v3 discovery protocol. An operator stores the expected cluster size under a token in any existing cluster. Each new
+// member registers there, and the first `size` members form the cluster.
 //
 //   /_etcd/registry/TOKEN/_config/size     3
 //   /_etcd/registry/TOKEN/members/ID       name=http://10.0.1.10:2380
+
 import { readFileSync } from "node:fs";
 import { AuthError, type Client, ClientError, type ClientOptions, connect } from "../../../sdk/index.ts";
+import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
 import type { MemberConfig } from "../../config.ts";
 import { StartError } from "../../datadir/identity.ts";
 import type { Logger } from "../../lib/logger.ts";
-import { systemClock } from "../../lib/system-clock.ts";
 import { memberIdOf } from "../../state/cluster/member-id.ts";
 import type { RegistryDiscovery } from "./settings.ts";
 
@@ -21,31 +23,33 @@ interface Registered {
   readonly createRevision: bigint;
 }
 
-/** Pause after a failure of the registry: doubled each time, up to the latter. */
-const retryMs = { first: 500, last: 30_000 } as const;
+const backoff: Backoff = { initialMs: 500, maxMs: 30_000 };
 
 /**
- * Registers this member and resolves with the cluster once it is complete, as the value of --initial-cluster. The registry
- * may be away for a while.
- * @throws StartError when there is nothing to wait for.
+ * Registers this member and waits until the cluster is complete. Retries while the discovery service is unavailable.
+ *
+ * @returns The cluster in the format of --initial-cluster.
+ *
+ * @throws StartError if the size key is missing or invalid, the cluster is full, or authentication fails.
  */
 export async function clusterFromRegistry(settings: RegistryDiscovery, own: Own, logger: Logger): Promise<string> {
   const client = await connect({ ...clientOptions(settings), lazy: true });
   try {
-    for (let pauseMs: number = retryMs.first; ; pauseMs = Math.min(pauseMs * 2, retryMs.last)) {
+    for (let attempt = 1; ; attempt++) {
+      const delayMs = Math.round(backoffMs(backoff, attempt));
       try {
         return await join(client, settings.token, own, logger);
       } catch (error) {
         if (!(error instanceof ClientError)) throw error;
         if (error instanceof AuthError)
-          throw new StartError(`the discovery service: ${error.message}`, { cause: error });
+          throw new StartError(`failed to authenticate with the discovery service: ${error.message}`, { cause: error });
         logger.log("warn", "retry connecting to discovery service", {
           "discovery-endpoints": settings.endpoints.join(),
           reason: error.message,
-          backoff: `${pauseMs}ms`,
+          backoff: `${delayMs}ms`,
         });
       }
-      await new Promise<void>((resolve) => systemClock.setTimer(pauseMs, resolve));
+      await sleep(delayMs);
     }
   } finally {
     await client.close();
@@ -57,13 +61,15 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
   const sizeKey = `${folder}/_config/size`;
   const size = await client.kv.get(sizeKey);
   if (size === undefined) {
-    throw new StartError(`discovery: size key not found. Say how many members there will be: put ${sizeKey} 3`);
+    throw new StartError(
+      `discovery: size key not found. Set the expected cluster size first, for example: put ${sizeKey} 3`,
+    );
   }
   const sizeMax = Number(size.value.trim());
   if (!Number.isSafeInteger(sizeMax) || sizeMax <= 0) {
     throw new StartError(`discovery: size key is bad: ${sizeKey} is ${JSON.stringify(size.value)}`);
   }
-  // The id that it would have alone, by which it is known again should it be started anew before the cluster is complete.
+  // The ID is deterministic, so a member that restarts before the cluster is complete reuses its key.
   const id = memberIdOf(own.initialAdvertisePeerUrls, token).toString(16);
   const ownKey = `${folder}/members/${id}`;
   const text = own.initialAdvertisePeerUrls.map((url) => `${own.name}=${url}`).join(",");
@@ -74,7 +80,7 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
   await using watch = client.watch({ prefix: `${folder}/members/` }, { snapshot: true });
   for await (const batch of watch) {
     for (const event of batch.events) {
-      // Who has registered has a place, whatever becomes of its key.
+      // The first registration of a key counts; later updates and deletes are ignored.
       if (event.type !== "put" || registered.has(event.key) || !event.kv.value.includes("=")) continue;
       registered.set(event.key, {
         key: event.key,
@@ -95,14 +101,14 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
     if (members.length === sizeMax) {
       const names = members.map((member) => member.text.split("=", 1)[0]);
       if (new Set(names).size === sizeMax) return members.map((member) => member.text).join(",");
-      throw new StartError(`discovery: members need names of their own (--name), and these are ${names.join(", ")}`);
+      throw new StartError(`discovery: member names must be unique (--name), got ${names.join(", ")}`);
     }
     logger.log("info", "waiting for peers from discovery service", {
       "cluster-size": sizeMax,
       "found-peers": members.length,
     });
   }
-  throw new StartError("the discovery service ended the watch");
+  throw new StartError("discovery: the watch on the member keys was closed");
 }
 
 function clientOptions(settings: RegistryDiscovery): ClientOptions {

@@ -1,24 +1,24 @@
-// How a member that starts for the first time finds the others when nobody has told it: types only.
+// Settings for discovering the initial cluster when --initial-cluster is not set.
 
-/** Records of the name service name the members. */
+/** Discovery through DNS SRV records. */
 export interface SrvDiscovery {
   readonly kind: "srv";
   readonly domain: string;
-  /** Keeps services of one domain apart; empty for none. */
+  /** Distinguishes clusters in the same domain; empty if unused. */
   readonly suffix: string;
 }
 
-/** Members meet in the keys of a cluster that runs already, below a token of their own. */
+/** Discovery through an existing cluster, in which the new members register under a token. */
 export interface RegistryDiscovery {
   readonly kind: "registry";
   readonly token: string;
   readonly endpoints: readonly string[];
   readonly connectTimeoutMs: number;
   readonly requestTimeoutMs: number;
-  /** Silence after which the registry is asked for a sign of life, and how long that may take. */
+  /** Idle time before a keepalive probe. */
   readonly keepaliveMs: number;
   readonly keepaliveTimeoutMs: number;
-  /** For endpoints that do not say themselves. */
+  /** Applies to endpoints that have no URL scheme. */
   readonly usesTls: boolean;
   readonly skipsVerification: boolean;
   readonly certFile: string;

@@ -1,5 +1,5 @@
-// Members from the name service, by etcd's names: `_etcd-server-ssl._tcp.DOMAIN` for those that speak TLS with each other,
-// `_etcd-server._tcp.DOMAIN` for the others.
+// Discovers peers from etcd's DNS SRV records: `_etcd-server-ssl._tcp.DOMAIN` (TLS) and `_etcd-server._tcp.DOMAIN`
+// (plaintext).
 import { lookup, resolveSrv } from "node:dns/promises";
 import type { MemberConfig } from "../../config.ts";
 import { StartError } from "../../datadir/identity.ts";
@@ -7,9 +7,9 @@ import type { SrvDiscovery } from "./settings.ts";
 
 type Cluster = MemberConfig["initialCluster"];
 
-/** The name service as it is asked here. */
+/** DNS lookups, injected for tests. */
 export interface NameService {
-  /** Rejects with the code `ENOTFOUND` or `ENODATA` where there are none. */
+  /** Resolves SRV records. Rejects with the code `ENOTFOUND` or `ENODATA` if there are none. */
   readonly services: (name: string) => Promise<readonly { readonly name: string; readonly port: number }[]>;
   readonly addresses: (host: string) => Promise<readonly string[]>;
 }
@@ -20,8 +20,9 @@ export const systemNameService: NameService = {
 };
 
 /**
- * The cluster that the records name. This member is the one whose record leads to a URL that it advertises; the others get
- * numbers for names, which nobody needs to agree on.
+ * Builds the initial cluster from SRV records. The local member is the record that resolves to one of its advertised
+ * peer URLs. The other members get numeric placeholder names, which need not match across members.
+ *
  * @throws StartError
  */
 export async function clusterFromRecords(
@@ -33,12 +34,12 @@ export async function clusterFromRecords(
   const names = { https: `_etcd-server-ssl${ending}._tcp.${domain}`, http: `_etcd-server${ending}._tcp.${domain}` };
   const found = [...(await urlsIn(names.https, "https", service)), ...(await urlsIn(names.http, "http", service))];
   if (found.length === 0) {
-    throw new StartError(`${domain} has no SRV records of members, neither ${names.https} nor ${names.http}`);
+    throw new StartError(`no SRV records found in ${domain} for ${names.https} or ${names.http}`);
   }
   const own = new Set((await Promise.all(initialAdvertisePeerUrls.map((url) => placesOf(url, service)))).flat());
   const cluster: { readonly name: string; readonly peerUrls: readonly string[] }[] = [];
   const ownUrls: string[] = [];
-  // Whoever cannot be resolved yet belongs to the cluster all the same: every member must find the same one.
+  // Keep hosts that do not resolve yet: all members must compute the same cluster.
   for (const url of found) {
     const isOwn = (await placesOf(url, service)).some((place) => own.has(place));
     if (isOwn) ownUrls.push(url);
@@ -46,14 +47,14 @@ export async function clusterFromRecords(
   }
   if (ownUrls.length === 0) {
     throw new StartError(
-      `cannot find local etcd member "${name}" in SRV records: none of ${found.join(", ")} leads to ` +
-        `${initialAdvertisePeerUrls.join(", ")}. Give --initial-advertise-peer-urls the host and port of its record.`,
+      `cannot find local etcd member "${name}" in SRV records: none of ${found.join(", ")} resolves to ` +
+        `${initialAdvertisePeerUrls.join(", ")}. Set --initial-advertise-peer-urls to the host and port of this member's record.`,
     );
   }
   return [{ name, peerUrls: ownUrls }, ...cluster.map((member) => differently(member, name))];
 }
 
-/** A member may be called "0" itself. */
+/** Avoids a clash between a placeholder name and a local member named, for example, "0". */
 const differently = (member: Cluster[number], name: string): Cluster[number] =>
   member.name === name ? { ...member, name: `${name}-other` } : member;
 
@@ -64,12 +65,12 @@ async function urlsIn(name: string, scheme: string, service: NameService): Promi
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     if (code === "ENOTFOUND" || code === "ENODATA") return [];
-    // Half of the records would be another cluster.
-    throw new StartError(`cannot look up ${name}: ${(cause as Error).message}`, { cause });
+    // Do not continue with partial records, which would describe a different cluster.
+    throw new StartError(`failed to resolve ${name}: ${(cause as Error).message}`, { cause });
   }
 }
 
-/** Scheme, address and port that a URL leads to, and what it says itself. */
+/** Returns comparable forms (scheme, host, port) of a URL: one for its host and one for each resolved address. */
 async function placesOf(url: string, { addresses }: NameService): Promise<readonly string[]> {
   const { protocol, hostname, port } = new URL(url);
   const host = hostname.replace(/^\[|\]$/g, "");

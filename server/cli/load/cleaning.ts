@@ -1,10 +1,10 @@
-// What a check does before and after: it writes only where there is nothing yet, and takes away what it wrote.
+// Setup and cleanup for `check`: verifies that the prefix is empty, and deletes the written keys afterwards.
 import { type Client, methods } from "../../../sdk/index.ts";
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { goQuote } from "../printers/go-text.ts";
 
-/** Deleting millions of keys, compacting and defragmenting take as long as they take. */
+/** Long timeout for deleting millions of keys, compacting and defragmenting. */
 const patientCall = { timeout: 600_000 } as const;
 
 export async function expectNoKeys(client: Client, prefix: Uint8Array): Promise<void> {
@@ -14,7 +14,7 @@ export async function expectNoKeys(client: Client, prefix: Uint8Array): Promise<
   throw new CommandError(text, exitStatus.invalidInput);
 }
 
-/** Deletes the keys, and as the flags say compacts the history and defragments every endpoint. */
+/** Deletes the keys, then compacts (--auto-compact) and defragments every endpoint (--auto-defrag). */
 export async function cleanUp(context: CommandContext, client: Client, prefix: Uint8Array): Promise<void> {
   const { header } = await client.kv.delete({ prefix }, patientCall);
   const { revision } = header;
@@ -32,18 +32,18 @@ export async function cleanUp(context: CommandContext, client: Client, prefix: U
   }
 }
 
-/** `s`, `m`, `l` and `xl`, or in words. */
+/** Returns the workload selected by --load: `s`, `m`, `l`, `xl` or their long names. */
 export function readLoad<Load>(
   context: CommandContext,
   loads: { readonly [size in "s" | "m" | "l" | "xl"]: Load },
 ): Load {
-  const given = context.flags.text("load");
+  const given = context.flags.string("load");
   const sizes = { s: "s", small: "s", m: "m", medium: "m", l: "l", large: "l", xl: "xl", xLarge: "xl" } as const;
   if (!Object.hasOwn(sizes, given)) throw new CommandError(`unknown load option ${given}`, exitStatus.unsupported);
   return loads[sizes[given as keyof typeof sizes]];
 }
 
-/** Prints what went wrong; true when something did. */
+/** Prints the error counts. Returns true if there were any errors. */
 export async function tellErrors(context: CommandContext, errors: ReadonlyMap<string, number>): Promise<boolean> {
   if (errors.size === 0) return false;
   await context.out.write("FAIL: too many errors\n");

@@ -1,15 +1,15 @@
-// What is worth knowing of many answers, without keeping each: how many a second, the slowest, how much they differ.
+// Streaming request statistics in constant memory: throughput, maximum latency and standard deviation.
 
 const errorTextsMax = 20;
 
 export class Latencies {
-  /** Time that all of it took. */
+  /** Duration of the whole run. */
   elapsedMs = 0;
-  /** Failures by their text. */
+  /** Failure counts by error message. */
   readonly errors = new Map<string, number>();
   #count = 0;
   #meanMs = 0;
-  /** Sum of squared distances from the mean, kept up to date as Welford's method does. */
+  /** Sum of squared deviations from the mean (Welford's algorithm). */
   #squares = 0;
   #slowestMs = 0;
 

@@ -1,33 +1,34 @@
-// Writes many keys at a given pace or as fast as a number of callers can, and tells how long the answers took.
+// Load generator for `check`: writes keys at a fixed or unlimited rate and records the latencies.
+
 import { randomBytes } from "node:crypto";
 import { bytes, type Client } from "../../../sdk/index.ts";
-import { pause } from "../client/pause.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
 import { Latencies } from "./latencies.ts";
 
 export interface LoadOptions {
   readonly client: Client;
   readonly prefix: Uint8Array;
-  /** What follows the prefix, and the value. */
+  /** Key length, excluding the prefix. */
   readonly keyBytes: number;
   readonly valueBytes: number;
-  /** Writes under way at once. */
+  /** Maximum number of writes in flight. */
   readonly callers: number;
-  /** Writes to begin in a second; undefined for as many as the callers can. */
+  /** Target write rate; unlimited if undefined. */
   readonly perSecond?: number;
-  /** When no further write begins: after so many, or after so long. */
+  /** The run stops starting writes after `writes` writes or `durationMs`, whichever comes first. */
   readonly writes?: number;
   readonly durationMs?: number;
   readonly signal: AbortSignal;
-  /** Called now and then. */
+  /** Called after each write. */
   readonly onProgress: (writes: number, elapsedMs: number) => void;
 }
 
 const pacedEveryMs = 5;
 const uniqueBytes = 12;
-/** How slow an answer is, is what is asked here: none is given up early. */
+/** Long timeout, so that slow writes are measured instead of failing. */
 const patientMs = 60_000;
 
-/** Resolves when every write that was begun is answered. Writes that fail are counted, not thrown. */
+/** Resolves when all started writes have completed. Failed writes are counted, not thrown. */
 export async function runLoad(options: LoadOptions): Promise<Latencies> {
   const { perSecond = Number.POSITIVE_INFINITY, writes = Number.POSITIVE_INFINITY, callers, signal } = options;
   const { durationMs = Number.POSITIVE_INFINITY, onProgress } = options;
@@ -51,7 +52,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
     }
     onProgress(latencies.count, elapsedMs());
   };
-  /** How many may have begun by now. What the callers could not take in time is not made up for in one go. */
+  /** Token bucket: the number of writes allowed so far. Bursts are capped at the concurrency. */
   let allowed = 0;
   let allowedAtMs = 0;
   const isDue = (): boolean => {
@@ -68,7 +69,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
       if (isDue()) {
         begun += 1;
         await write();
-      } else await pause(pacedEveryMs);
+      } else await sleep(pacedEveryMs);
     }
   };
   await Promise.all(Array.from({ length: callers }, call));

@@ -1,5 +1,5 @@
-// Reads a range of any size in key order. Compactions and interruptions do not end it: what is left is then read at a
-// newer revision, and each key says at which one it was read.
+// Scans a range of any size in key order. After a compaction or a transient error, the scan resumes at a newer
+// revision.
 import { bytes, type Client, ClientError } from "../../../sdk/index.ts";
 import { type Persistence, persist } from "./retry.ts";
 
@@ -10,11 +10,11 @@ export interface ScannedKey {
 
 export interface ByteRange {
   readonly from: Uint8Array;
-  /** The first key that does not belong to it; undefined for no end. */
+  /** Exclusive upper bound; undefined for no bound. */
   readonly to: Uint8Array | undefined;
 }
 
-/** Calls `onRevision` with the first key of each stretch and the revision at which it is read. */
+/** Calls `onRevision` with the start key and the read revision each time the scan starts or resumes. */
 export async function* longScan(
   client: Client,
   { from, to }: ByteRange,

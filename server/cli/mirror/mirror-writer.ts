@@ -1,15 +1,16 @@
-// Writes to a mirror's destination: in the source's order, joined into transactions, again and again until they are done.
-// A transaction holds whole revisions where they fit, so that the destination goes through states that the source had.
+// Writes changes to the mirror's destination in source order, batched into transactions and retried until they succeed.
+// A source revision is not split across transactions unless it is too large, so the destination only passes through
+// states that the source had.
 import { type Client, methods, type wire } from "../../../sdk/index.ts";
 import { type Persistence, persist } from "./retry.ts";
 
-/** A key that was written, or deleted where there is no value. */
+/** A put, or a delete if `value` is undefined. */
 export interface Change {
   readonly key: Uint8Array;
   readonly value: Uint8Array | undefined;
 }
 
-/** Together with what is joined, this stays well below what a member takes in one request. */
+/** Maximum batch size, well below the default request size limit. */
 const joinedBytesMax = 512 * 1024;
 const none = new Uint8Array(0);
 
@@ -19,7 +20,7 @@ export class MirrorWriter {
   readonly #options: Persistence;
   readonly #waiting = new Map<string, Change>();
   #waitingBytes = 0;
-  /** Changes that the destination has. */
+  /** Number of changes committed at the destination. */
   #written = 0;
 
   constructor(client: Client, operationsMax: number, options: Persistence) {
@@ -32,12 +33,12 @@ export class MirrorWriter {
     return this.#written;
   }
 
-  /** Adds changes that belong together. They may wait until {@link flush}. */
+  /** Adds the changes of one revision. They may be buffered until {@link flush}. */
   async add(changes: readonly Change[]): Promise<void> {
     const sizeBytes = changes.reduce((sum, { key, value = none }) => sum + key.length + value.length, 0);
     const isFull =
       this.#waiting.size + changes.length > this.#operationsMax || this.#waitingBytes + sizeBytes > joinedBytesMax;
-    // One transaction cannot write a key twice.
+    // A transaction cannot write the same key twice.
     if (isFull || changes.some(({ key }) => this.#waiting.has(nameOf(key)))) await this.flush();
     for (const change of changes) {
       const changeBytes = change.key.length + (change.value?.length ?? 0);
@@ -48,7 +49,7 @@ export class MirrorWriter {
     }
   }
 
-  /** Resolves when the destination has all of it. */
+  /** Commits all buffered changes. */
   async flush(): Promise<void> {
     if (this.#waiting.size === 0) return;
     const request: wire.TxnRequest = {

@@ -1,5 +1,5 @@
-// Keeps a copy of a range of keys in another cluster. The watch begins before the range is copied, so that nothing that
-// happens meanwhile is missed; a change that the copy shows already is left out, so that no key ever goes back.
+// Replicates a key prefix to another cluster. The watch starts before the initial copy, so no event is missed. Events
+// that the copy already includes are skipped, so a key never reverts to an older value.
 import { bytes, type Client, ClientError, prefixEnd, type WatchEvent } from "../../../sdk/index.ts";
 import { CommandError } from "../client/command-error.ts";
 import { type ByteRange, longScan, type ScannedKey } from "./long-scan.ts";
@@ -9,14 +9,14 @@ import type { Persistence } from "./retry.ts";
 export interface MirrorOptions {
   readonly source: Client;
   readonly destination: Client;
-  /** Which keys are copied, and what stands in front of them there instead. */
+  /** Prefix of the source keys. It is replaced by `destinationPrefix` at the destination. */
   readonly prefix: Uint8Array;
   readonly destinationPrefix: Uint8Array;
-  /** Copy nothing, go on with what happened from this revision on. 0: copy first. */
+  /** Revision to start watching from, skipping the initial copy. 0 copies all keys first. */
   readonly startRevision: bigint;
-  /** Operations that the destination takes in one transaction. */
+  /** Maximum number of operations per transaction at the destination. */
   readonly operationsMax: number;
-  /** Delete keys below the destination's prefix that the source does not have. */
+  /** Whether to delete keys under the destination prefix that do not exist in the source. */
   readonly deletesOthers: boolean;
   readonly signal: AbortSignal;
   readonly say: (text: string) => void;
@@ -27,30 +27,30 @@ export class Mirror {
   readonly #writer: MirrorWriter;
   readonly #atSource: Persistence;
   readonly #atDestination: Persistence;
-  /** The revision at which the keys from `from` on were copied, in key order. */
+  /** The segments of the initial copy in key order: each start key with the revision it was read at. */
   readonly #stretches: { readonly from: Uint8Array; readonly revision: bigint }[] = [];
   #revision: bigint;
 
   constructor(options: MirrorOptions) {
     const { signal, say } = options;
     this.#options = options;
-    this.#atSource = { name: "the source", signal, say };
-    this.#atDestination = { name: "the destination", signal, say };
+    this.#atSource = { name: "source", signal, say };
+    this.#atDestination = { name: "destination", signal, say };
     this.#writer = new MirrorWriter(options.destination, options.operationsMax, this.#atDestination);
     this.#revision = options.startRevision - 1n;
   }
 
-  /** Keys written and deleted at the destination. */
+  /** Number of keys written or deleted at the destination. */
   get written(): number {
     return this.#writer.written;
   }
 
-  /** The destination has everything up to this revision of the source; undefined while the first copy is made. */
+  /** The last source revision that is fully replicated; undefined during the initial copy. */
   get revision(): bigint | undefined {
     return this.#revision > 0n ? this.#revision : undefined;
   }
 
-  /** Goes on until the signal aborts. Rejects with what cannot be waited out. */
+  /** Runs until the signal aborts. Rejects on a non-retryable error. */
   async run(): Promise<void> {
     const { source, prefix, startRevision, signal, say } = this.#options;
     await using watch = source.watch(prefix.length === 0 ? { all: true } : { prefix }, {
@@ -62,12 +62,13 @@ export class Mirror {
     await watch.ready;
     if (startRevision === 0n) {
       await this.#copy();
-      say(`copied the keys as of revision ${this.#revision} (${this.written} written); following what happens`);
+      say(`initial copy complete at revision ${this.#revision} (${this.written} written); watching for changes`);
     }
     for await (const { kind, revision, events, isFullState } of watch) {
-      // Without a base to compare with, nobody knows what was deleted.
+      // The watch has no earlier state to diff against, so compacted deletes cannot be recovered.
       if (kind === "resync" && isFullState) throw compacted(startRevision);
-      // Skip changes that the initial copy contains. A resync counts by its own revision: a restore lowers those of keys.
+      // Skip changes that the initial copy contains. For a resync, compare the batch revision, because a restore can
+      // lower the mod revisions of keys.
       const pending = events.filter(
         (event) => (kind === "resync" ? revision : event.modRevision) > this.#copiedAt(event.keyBytes),
       );
@@ -77,7 +78,7 @@ export class Mirror {
     }
   }
 
-  /** Makes the destination's keys those of the source. What is the same already is not written again. */
+  /** Copies the source keys to the destination, skipping keys whose value is already equal. */
   async #copy(): Promise<void> {
     const { source, destination, prefix, destinationPrefix, deletesOthers } = this.#options;
     const wanted = longScan(source, rangeOf(prefix), this.#atSource, (from, revision) =>
@@ -104,7 +105,7 @@ export class Mirror {
     this.#revision = this.#stretches[0]!.revision;
   }
 
-  /** Who may only write there is not kept from it: then everything is written. */
+  /** Treats the destination as empty if the user has write permission only, so that every key is written. */
   async #nextPresent(present: AsyncGenerator<ScannedKey, void, undefined>): Promise<ScannedKey | undefined> {
     try {
       return (await present.next()).value ?? undefined;
@@ -143,7 +144,7 @@ export class Mirror {
   }
 }
 
-/** A range's first key cannot be empty; one zero byte is the least that there is. */
+/** A range cannot start at the empty key; a single zero byte is the smallest key. */
 function rangeOf(prefix: Uint8Array): ByteRange {
   if (prefix.length === 0) return { from: new Uint8Array(1), to: undefined };
   const end = prefixEnd(prefix);
@@ -152,6 +153,6 @@ function rangeOf(prefix: Uint8Array): ByteRange {
 
 const compacted = (revision: bigint): CommandError =>
   new CommandError(
-    `what happened from revision ${revision} on has been compacted: without --rev everything is copied anew, and with ` +
-      "--delete also keys go that the source has no more",
+    `revision ${revision} has been compacted: omit --rev to copy all keys again, and add ` +
+      "--delete to remove keys that no longer exist in the source",
   );

@@ -1,19 +1,19 @@
-// What a mirror does while one of its clusters does not answer: it tries again until it does, and says so once.
+// Retries the mirror's calls with backoff while a cluster is unavailable, and logs each outage once.
+
 import { ClientError } from "../../../sdk/index.ts";
-import { pause } from "../client/pause.ts";
+import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
 
 export interface Persistence {
-  /** `the source` or `the destination`. */
+  /** `source` or `destination`, for log messages. */
   readonly name: string;
   readonly signal: AbortSignal;
-  /** Tells people. */
   readonly say: (text: string) => void;
 }
 
-const pauseMsFirst = 100;
-const pauseMsMax = 5_000;
+const backoff: Backoff = { initialMs: 100, maxMs: 5_000 };
 
-/** Whether a call may be made again and succeed. A mirror's writes may be repeated: they say what a key is, not what changes. */
+/** Writes with an unknown outcome are retryable too, because the mirror's puts and deletes are idempotent. */
 const isPassing = (error: unknown): boolean =>
   error instanceof ClientError &&
   (error.retryable ||
@@ -21,18 +21,18 @@ const isPassing = (error: unknown): boolean =>
     error.code === "UNAVAILABLE" ||
     error.code === "DEADLINE_EXCEEDED");
 
-/** Makes a call until it succeeds. Rejects when it fails for good, or when the signal aborts. */
+/** Retries `call` until it succeeds. Rejects on a non-retryable error or when the signal aborts. */
 export async function persist<Result>(call: () => Promise<Result>, options: Persistence): Promise<Result> {
   const { name, signal, say } = options;
   for (let attempt = 0; ; attempt++) {
     try {
       const result = await call();
-      if (attempt > 0) say(`${name} answers again`);
+      if (attempt > 0) say(`${name} is available again`);
       return result;
     } catch (error) {
       if (signal.aborted || !isPassing(error)) throw error;
-      if (attempt === 0) say(`${name} does not answer, trying again until it does: ${(error as Error).message}`);
-      await pause(Math.min(pauseMsMax, pauseMsFirst * 2 ** attempt), signal);
+      if (attempt === 0) say(`${name} is unavailable, retrying: ${(error as Error).message}`);
+      await sleep(backoffMs(backoff, attempt + 1), signal);
       signal.throwIfAborted();
     }
   }

@@ -1,9 +1,9 @@
-// What commands print: a member's answers in etcd's own messages, and what commands make of several of them.
+// The results that commands print: etcd response messages, and values derived from them.
 import type { InstanceInspection, ServiceSummary } from "../../../recipes/index.ts";
 import type { Method, wire } from "../../../sdk/index.ts";
 import type { Explanation, Finding } from "../../diagnostics/index.ts";
 
-/** An answer that says no more than that it was done. */
+/** A response that contains only a header. */
 export interface Done {
   readonly header?: wire.ResponseHeader | undefined;
 }
@@ -25,7 +25,7 @@ export interface EndpointHealth {
   readonly error: string;
 }
 
-/** What `-w table` and the others know how to show, by kind. */
+/** A command result, tagged with its kind. */
 export type Answer =
   | { readonly kind: "get"; readonly response: wire.RangeResponse; readonly isValueOnly: boolean }
   | { readonly kind: "put"; readonly response: wire.PutResponse }
@@ -38,7 +38,7 @@ export type Answer =
   | { readonly kind: "lease-time-to-live"; readonly response: wire.LeaseTimeToLiveResponse; readonly withKeys: boolean }
   | { readonly kind: "lease-list"; readonly response: wire.LeaseLeasesResponse }
   | { readonly kind: "member-list"; readonly response: wire.MemberListResponse }
-  /** `text`: what etcdctl says in the simple form. */
+  /** `text` is etcdctl's output in the simple format. */
   | { readonly kind: "member-add"; readonly response: wire.MemberAddResponse; readonly text: string }
   | { readonly kind: "member-change"; readonly response: wire.MemberListResponse; readonly text: string }
   | { readonly kind: "endpoint-status"; readonly list: readonly EndpointStatus[] }
@@ -78,7 +78,7 @@ export type Answer =
 export type AnswerKind = Answer["kind"];
 export type AnswerOf<Kind extends AnswerKind> = Extract<Answer, { readonly kind: Kind }>;
 
-/** How one form of output shows each kind; a kind that is missing cannot be shown in it. */
+/** The renderers of one output format, by kind. The format does not support kinds that are absent. */
 export type Views = {
   readonly [Kind in AnswerKind]?: (answer: AnswerOf<Kind>, isHex: boolean) => string | Uint8Array;
 };

@@ -1,4 +1,4 @@
-// `-w fields`: one `"Name" : value` a line, strings quoted as Go does.
+// `-w fields`: one `"Name" : value` pair per line, with Go-quoted strings.
 import type { wire, wireKv } from "../../../sdk/index.ts";
 import type { Views } from "./answer.ts";
 import { goDuration, goQuote } from "./go-text.ts";
@@ -6,7 +6,7 @@ import { alarmName } from "./simple.ts";
 
 type Value = Uint8Array | string | number | bigint | boolean;
 
-/** Bytes and text are quoted, all else is printed plainly. */
+/** Quotes bytes and strings; prints other values as they are. */
 const field = (name: string, value: Value): string =>
   `"${name}" : ${typeof value === "string" || value instanceof Uint8Array ? goQuote(value) : value}\n`;
 

@@ -1,7 +1,7 @@
-// Findings as people read them: one line each, and below it what to type.
+// Formats findings for a terminal: one line per finding, followed by its suggested command.
 import type { Finding, Level } from "../../diagnostics/index.ts";
 
-/** A sign for each level, so that nothing hangs on colours alone. */
+/** A symbol for each level, so that the output does not depend on color. */
 const signs: { readonly [level in Level]: string } = { problem: "✖", warning: "!", note: "·", good: "✔" };
 const colours: { readonly [level in Level]: number } = { problem: 31, warning: 33, note: 2, good: 32 };
 const adviceColour = 36;
@@ -16,7 +16,7 @@ export function findingsText(findings: readonly Finding[], isColoured = false): 
     .join("");
 }
 
-/** Names and values come from anybody: nothing in them may move the cursor or break a line. */
+/** Escapes control characters: key names and values are untrusted and must not move the cursor or break the line. */
 const printable = (text: string): string =>
   text.replace(
     /[\p{Cc}\p{Cf}\u2028\u2029]/gu,

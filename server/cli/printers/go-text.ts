@@ -1,4 +1,4 @@
-// Text as Go prints it, where etcdctl's output shows it: quoted strings, hexadecimal bytes, JSON, sizes, durations.
+// Go's formatting of quoted strings, hex bytes, JSON, sizes and durations, as needed to match etcdctl's output.
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -16,7 +16,7 @@ const shortEscapes: { readonly [character: string]: string } = {
 
 const printable = /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u;
 
-/** Bytes in double quotes: printable characters as they are, all else escaped, bytes that are not UTF-8 as `\xff`. */
+/** Equivalent of Go's `%q`: escapes non-printable characters, and writes invalid UTF-8 bytes as `\xff`. */
 export function goQuote(content: Uint8Array | string): string {
   const bytes = typeof content === "string" ? Buffer.from(content) : content;
   let quoted = '"';
@@ -42,7 +42,7 @@ function escaped(character: string): string {
   return code < 0x10000 ? `\\u${code.toString(16).padStart(4, "0")}` : `\\U${code.toString(16).padStart(8, "0")}`;
 }
 
-/** Bytes that the UTF-8 character at `at` takes; 0 when there is none. */
+/** Returns the byte length of the UTF-8 character at `at`, or 0 if the sequence is invalid. */
 function characterLength(bytes: Uint8Array, at: number): number {
   const first = bytes[at]!;
   if (first < 0x80) return 1;
@@ -52,17 +52,17 @@ function characterLength(bytes: Uint8Array, at: number): number {
     decoder.decode(bytes.subarray(at, at + length));
     return length;
   } catch {
-    // Not a character: overlong, a surrogate, or broken off.
+    // Overlong, surrogate or truncated sequence.
     return 0;
   }
 }
 
 const hexByte = (byte: number): string => byte.toString(16).padStart(2, "0");
 
-/** `\x61\x62` for ab. */
+/** Formats "ab" as `\x61\x62`. */
 export const hexBytes = (bytes: Uint8Array): string => [...bytes].map((byte) => `\\x${hexByte(byte)}`).join("");
 
-/** What can stand in JSON here. An object's fields are printed in their order. */
+/** A value that {@link goJson} can encode. Object fields are written in insertion order. */
 export type GoJson =
   | string
   | number
@@ -73,7 +73,7 @@ export type GoJson =
   | readonly GoJson[]
   | { readonly [name: string]: GoJson | undefined };
 
-/** JSON as Go's encoder writes it: 64-bit numbers in full, bytes in base 64, `<`, `>` and `&` escaped. */
+/** Encodes like Go's `encoding/json`: exact 64-bit integers, base64 for bytes, and `<`, `>` and `&` escaped. */
 export function goJson(value: GoJson): string {
   if (value === null || typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") {
     return String(value);
@@ -95,7 +95,7 @@ const goJsonText = (text: string): string =>
 
 const sizeUnits = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
 
-/** `25 kB`, `1.5 MB`: thousands, one digit after the point below ten. */
+/** Formats a size in SI units, with one decimal below 10: `25 kB`, `1.5 MB`. */
 export function goSize(bytes: number): string {
   if (bytes < 10) return `${bytes} B`;
   let exponent = 0;
@@ -104,7 +104,7 @@ export function goSize(bytes: number): string {
   return `${value < 10 ? value.toFixed(1) : value.toFixed(0)} ${sizeUnits[exponent]}`;
 }
 
-/** `1.234567ms`, `902.586µs`, `5.001s`, `1m0.5s`. */
+/** Formats like Go's `Duration.String`: `1.234567ms`, `902.586µs`, `5.001s`, `1m0.5s`. */
 export function goDuration(nanoseconds: number): string {
   if (nanoseconds < 1000) return nanoseconds === 0 ? "0s" : `${nanoseconds}ns`;
   if (nanoseconds < 1e6) return `${trimmed(nanoseconds / 1e3, 3)}µs`;
@@ -117,6 +117,6 @@ export function goDuration(nanoseconds: number): string {
 
 const trimmed = (value: number, digits: number): string => value.toFixed(digits).replace(/\.?0+$/, "");
 
-/** A lease's id as etcdctl shows it: 16 hexadecimal digits. */
+/** Formats a lease ID as 16 hexadecimal digits, like etcdctl. */
 export const leaseId = (id: bigint): string =>
   id < 0n ? `-${(-id).toString(16).padStart(15, "0")}` : id.toString(16).padStart(16, "0");

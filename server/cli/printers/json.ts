@@ -1,4 +1,4 @@
-// `-w json`: a member's answer with the names that etcd's messages have. As in Go, what is zero or empty is left out.
+// `-w json`: responses with the field names of etcd's Go structs. Zero values are omitted, as with `omitempty`.
 import { formatLeaseId, type wire, type wireKv } from "../../../sdk/index.ts";
 import type { Views } from "./answer.ts";
 import { type GoJson, goDuration, goJson } from "./go-text.ts";
@@ -14,7 +14,7 @@ const isEmpty = (value: GoJson | undefined): boolean =>
   value === 0n ||
   ((value instanceof Uint8Array || Array.isArray(value)) && value.length === 0);
 
-/** Without the fields that are zero or empty. */
+/** Drops fields that are zero or empty. */
 const compact = (fields: Fields): Fields =>
   Object.fromEntries(Object.entries(fields).filter(([, value]) => !isEmpty(value)));
 
@@ -98,7 +98,7 @@ const member = ({ ID, name, peerURLs, clientURLs, isLearner }: wire.Member): Fie
 
 const hexId = (id: bigint): string => id.toString(16);
 
-/** With --hex, ids are text. That the last name ends in capitals here is etcdctl's own slip, which readers rely on. */
+/** With --hex, IDs are strings. The spelling `clientURLS` matches etcdctl, and scripts depend on it. */
 const membersInHex = (response: wire.MemberListResponse): Fields => ({
   header: compact({
     cluster_id: hexId(response.header?.clusterId ?? 0n),

@@ -1,11 +1,11 @@
-// The keys that a role may read and write, as `role get` lists them.
+// Formats the permissions of a role.
 import { prefixEnd, type wire } from "../../../sdk/index.ts";
 
 type Permission = wire.AuthRoleGetResponse["perm"][number];
 
 const [read, write, readWrite] = [0, 1, 2];
 
-/** The form of `role get` and `user get --detail`. */
+/** Returns the output of `role get` and `user get --detail` for one role. */
 export function permissionText(role: string, permissions: readonly Permission[]): Uint8Array {
   const of = (kinds: readonly number[]): Buffer[] =>
     permissions.filter(({ permType }) => kinds.includes(permType)).map(rangeText);

@@ -1,19 +1,19 @@
-// Chooses the form of the output.
+// Selects the printer for an output format.
 import { CommandError, exitStatus } from "../client/command-error.ts";
 import type { Answer, AnswerKind, Views } from "./answer.ts";
 import { fieldsViews } from "./fields.ts";
 import { jsonViews } from "./json.ts";
 import { protobufViews } from "./protobuf.ts";
 import { simpleViews } from "./simple.ts";
-import { tableViews } from "./table.ts";
 
 const formats = {
-  simple: simpleViews,
-  json: jsonViews,
-  table: tableViews,
-  fields: fieldsViews,
-  protobuf: protobufViews,
-} as const satisfies { readonly [format: string]: Views };
+  simple: () => simpleViews,
+  json: () => jsonViews,
+  // Imported on demand, because it needs string-width.
+  table: async () => (await import("./table.ts")).tableViews,
+  fields: () => fieldsViews,
+  protobuf: () => protobufViews,
+} as const satisfies { readonly [format: string]: () => Views | Promise<Views> };
 
 export type Format = keyof typeof formats;
 
@@ -22,12 +22,12 @@ export interface Printer {
   print(answer: Answer): string | Uint8Array;
 }
 
-/** @throws CommandError for a form that there is not; `print` throws for a kind that the form cannot show. */
-export function createPrinter(format: string, isHex: boolean): Printer {
+/** @throws CommandError for an unknown format. `print` throws it for a kind that the format does not support. */
+export async function createPrinter(format: string, isHex: boolean): Promise<Printer> {
   if (!Object.hasOwn(formats, format)) throw new CommandError("unsupported output format", exitStatus.unsupported);
   const known = format as Format;
   const views: { readonly [Kind in AnswerKind]?: (answer: never, isHex: boolean) => string | Uint8Array } =
-    formats[known];
+    await formats[known]();
   return {
     format: known,
     print(answer) {

@@ -1,4 +1,4 @@
-// `-w protobuf`: a member's answer as the bytes of its message. (etcdctl prints no more than the header of a lease's.)
+// `-w protobuf`: the encoded response message. For lease commands, etcdctl prints only the header.
 import { methods } from "../../../sdk/index.ts";
 import type { Views } from "./answer.ts";
 

@@ -1,4 +1,4 @@
-// `-w simple`: for people and for shell scripts.
+// `-w simple`: the default plain-text format.
 import type { wire, wireKv } from "../../../sdk/index.ts";
 import type { AnswerOf, EndpointHealth, Views } from "./answer.ts";
 import { goDuration, goSize, hexBytes, leaseId } from "./go-text.ts";
@@ -9,7 +9,7 @@ const lineEnd = Buffer.from("\n");
 const join = (parts: readonly (string | Uint8Array)[]): Uint8Array =>
   Buffer.concat(parts.map((part) => (typeof part === "string" ? Buffer.from(part) : part)));
 
-/** Bytes as they are, or as hexadecimal, and the end of a line. */
+/** Returns the raw or hex-encoded bytes followed by a newline. */
 const line = (bytes: Uint8Array, isHex: boolean): Uint8Array =>
   isHex ? Buffer.from(`${hexBytes(bytes)}\n`) : Buffer.concat([bytes, lineEnd]);
 
@@ -116,7 +116,7 @@ export const simpleViews: Views = {
 const alarmNames = ["NONE", "NOSPACE", "CORRUPT"];
 export const alarmName = (alarm: number): string => alarmNames[alarm] ?? String(alarm);
 
-/** The columns of `endpoint status`, in the simple form and in the table. */
+/** The columns of `endpoint status`, shared by the simple and table formats. */
 export const statusCells = ({ endpoint, status }: { endpoint: string; status: wire.StatusResponse }): string[] => [
   endpoint,
   (status.header?.memberId ?? 0n).toString(16),

@@ -1,4 +1,5 @@
-// `-w table`: boxes around cells, as etcdctl draws them. Headings in the middle, cells to the right.
+// `-w table`: etcdctl's table layout, with centered headings and right-aligned cells.
+import stringWidth from "string-width";
 import type { Views } from "./answer.ts";
 import { goDuration } from "./go-text.ts";
 import { snapshotCells, statusCells } from "./simple.ts";
@@ -72,25 +73,24 @@ export const tableViews: Views = {
 
 function drawTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {
   const widths = headings.map((heading, column) =>
-    Math.max(...[heading, ...rows.map((row) => row[column]!)].map(widthOf)),
+    Math.max(...[heading, ...rows.map((row) => row[column]!)].map((cell) => stringWidth(cell))),
   );
   const rule = (left: string, middle: string, right: string): string =>
     `${left}${widths.map((width) => "─".repeat(width + 2)).join(middle)}${right}\n`;
   const row = (cells: readonly string[], place: (cell: string, width: number) => string): string =>
     `│${cells.map((cell, column) => ` ${place(cell, widths[column]!)} `).join("│")}│\n`;
-  const body = rows.map((cells) => row(cells, toTheRight)).join("");
+  const body = rows.map((cells) => row(cells, alignRight)).join("");
   const head = row(
     headings.map((heading) => heading.toUpperCase()),
-    inTheMiddle,
+    alignCenter,
   );
   return `${rule("┌", "┬", "┐")}${head}${rows.length === 0 ? "" : rule("├", "┼", "┤")}${body}${rule("└", "┴", "┘")}`;
 }
 
-const widthOf = (text: string): number => [...text].length;
-const toTheRight = (text: string, width: number): string => " ".repeat(width - widthOf(text)) + text;
+const alignRight = (text: string, width: number): string => " ".repeat(width - stringWidth(text)) + text;
 
-function inTheMiddle(text: string, width: number): string {
-  const room = width - widthOf(text);
-  const left = Math.floor(room / 2);
-  return " ".repeat(left) + text + " ".repeat(room - left);
+function alignCenter(text: string, width: number): string {
+  const padding = width - stringWidth(text);
+  const left = Math.floor(padding / 2);
+  return " ".repeat(left) + text + " ".repeat(padding - left);
 }

@@ -1,5 +1,4 @@
-// What a member says when it serves, and in which form: JSON for machines, a few words for somebody who started it by
-// hand and wants to know what to type next.
+// Startup output of a member: log format selection, the settings and ready log lines, and the welcome banner.
 import type { MemberConfig } from "../../config.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { LogFormat } from "../../lib/system-logger.ts";
@@ -7,17 +6,19 @@ import type { Member } from "../../server.ts";
 import { programName } from "../program-name.ts";
 import type { LogSettings, WriteLine } from "./log-output.ts";
 
-/** JSON unless somebody asked for something else, or sits in front of it. */
+/**
+ * Returns --log-format if set. Otherwise: human-readable when logging only to a terminal, and JSON in all other cases.
+ */
 export function chooseFormat({ format, outputs }: LogSettings, isTerminal: boolean): LogFormat {
   if (format !== undefined) return format;
   return isTerminal && outputs.join() === "stderr" ? "friendly" : "json";
 }
 
-/** People are shown what they must know; `--log-level=debug` shows them everything. */
+/** The human-readable format raises the default level from info to warn. `--log-level=debug` shows everything. */
 export const leastLevel = ({ level }: LogSettings, format: LogFormat): LogSettings["level"] =>
   format === "friendly" && level === "info" ? "warn" : level;
 
-/** The settings that a member starts with, under the names of their flags. */
+/** Returns the member's main settings as log fields, keyed by flag name. */
 export function settingsOf(member: MemberConfig): { readonly [flag: string]: unknown } {
   return {
     name: member.name,
@@ -50,7 +51,7 @@ export interface Voice {
   readonly write: WriteLine;
 }
 
-/** Says that the member serves. The one line that others wait for is the same in every form. */
+/** Reports that the member is ready. Tools wait for "ready to serve client requests", so every format includes it. */
 export function announce(member: Member, { name, dataDir }: MemberConfig, { logger, format, write }: Voice): void {
   logger.log("info", "ready to serve client requests", {
     name,
@@ -63,7 +64,7 @@ export function announce(member: Member, { name, dataDir }: MemberConfig, { logg
     pid: process.pid,
   });
   if (format === "friendly") write(welcome({ name, dataDir, ...member }, programName()));
-  // Whoever types `npm start` is a person, wherever the output goes; the log is on standard error.
+  // `npm start` is interactive even if its output is piped. The banner goes to stdout, apart from the log.
   else if (process.env["npm_lifecycle_event"] === "start") {
     process.stdout.write(welcome({ name, dataDir, ...member }, programName()));
   }
@@ -76,7 +77,7 @@ interface Welcomed {
   readonly metricsUrls: readonly string[];
 }
 
-/** Where it listens, and what to type next. `program`: how the user calls it. */
+/** Returns the welcome banner, with the listen URLs and example commands that start with `program`. */
 export function welcome({ name, dataDir, clientUrls, metricsUrls }: Welcomed, program: string): string {
   const [url = ""] = clientUrls;
   const isUsual = /^http:\/\/(localhost|127\.0\.0\.1):2379\/?$/.test(url);

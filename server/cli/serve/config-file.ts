@@ -1,9 +1,10 @@
-// etcd's YAML file as settings: the same names as the flags, except that TLS, discovery and socket options sit in maps
-// of their own, and durations may be whole nanoseconds. An unknown key is a warning: etcd's own sample has some.
+// Parses etcd's YAML configuration file. Keys are the flag names, except that TLS, discovery and socket options are
+// nested, and durations may be integers in nanoseconds. Unknown keys are only warnings, because etcd's sample file
+// contains some.
 import { readFileSync } from "node:fs";
 import { isMap, isScalar, isSeq, type Node, parseDocument, type YAMLMap } from "yaml";
+import { nearestName } from "../nearest-name.ts";
 import { flagsByName } from "./flags-table.ts";
-import { nearestName } from "./parse-flags.ts";
 import type { Problem, Setting, Settings } from "./setting.ts";
 
 const tlsKeys = ["cert-file", "key-file", "client-cert-file", "client-key-file", "client-cert-auth"];
@@ -17,7 +18,7 @@ const tlsOf = (prefix: string, allowed: string): [string, string][] => [
 ];
 const same = (prefix: string, keys: readonly string[]): [string, string][] => keys.map((key) => [key, prefix + key]);
 
-/** Flags that sit in maps: dotted path in the file to the flag's name. */
+/** Maps the dotted paths of nested keys to flag names. */
 const nested: ReadonlyMap<string, string> = new Map([
   ...tlsOf("", "client-cert").map(([key, flag]): [string, string] => [`client-transport-security.${key}`, flag]),
   ...tlsOf("peer-", "peer-cert").map(([key, flag]): [string, string] => [`peer-transport-security.${key}`, flag]),
@@ -53,7 +54,7 @@ export function readConfigFile(path: string, label: string): Settings {
     text = readFileSync(path, "utf8");
   } catch (error) {
     const found = `${path}: ${(error as Error).message}`;
-    const problem = { label, found, expected: "a YAML file that can be read", type: `${label}=FILE` };
+    const problem = { label, found, expected: "a readable YAML file", type: `${label}=FILE` };
     return { settings: [], problems: [problem], warnings: [] };
   }
   return parseConfig(text, path);
@@ -70,7 +71,7 @@ export function parseConfig(text: string, path: string): Settings {
   const root = document.contents;
   if (problems.length > 0 || root === null) return { settings, problems, warnings };
   if (!isMap(root)) {
-    problems.push({ label: path, found: "no keys", expected: "keys with values", type: "name: default" });
+    problems.push({ label: path, found: "a scalar or a sequence", expected: "a YAML mapping", type: "name: default" });
     return { settings, problems, warnings };
   }
   const visit = (map: YAMLMap, above: string): void => {
@@ -87,19 +88,27 @@ export function parseConfig(text: string, path: string): Settings {
       const flag = flagsByName.get(nested.get(at) ?? (above === "" ? key : ""));
       if (flag === undefined || flag.isCommandLineOnly || notInFile.has(flag.name)) {
         const near = notInFile.has(at) ? undefined : nearestName(key, namesBelow(above));
-        warnings.push(`${label} is no setting of a file and is ignored${near === undefined ? "" : `; ${near} is one`}`);
+        warnings.push(
+          `ignoring unknown configuration key ${label}${near === undefined ? "" : `; did you mean ${near}?`}`,
+        );
         continue;
       }
       const found = textOf(value, flag.type === "duration");
       if (found !== undefined) settings.push({ flag, text: found, source: "file", label });
-      else problems.push({ label, found: "keys below it", expected: "a value or a list", type: `${key}: ...` });
+      else
+        problems.push({
+          label,
+          found: "a nested structure",
+          expected: "a scalar or a list of scalars",
+          type: `${key}: ...`,
+        });
     }
   };
   visit(root, "");
   return { settings, problems, warnings };
 }
 
-/** A value as it would be typed on the command line, not as YAML understands it: `1e3` and `007` stay what they are. */
+/** Returns a value's source text in command-line form, so that YAML does not convert `1e3` or `007` to a number. */
 function textOf(value: Node, isDuration: boolean): string | undefined {
   if (isSeq(value)) {
     const parts = value.items.map((item) => (isScalar(item) ? (item.source ?? String(item.value)) : undefined));
@@ -110,7 +119,7 @@ function textOf(value: Node, isDuration: boolean): string | undefined {
   return isDuration && typeof value.value === "number" ? `${text}ns` : text;
 }
 
-/** The keys that a map of the file may have; `above` is its path with a dot at the end, empty for the whole file. */
+/** Returns the valid keys under `above`, a path with a trailing dot or the empty string for the top level. */
 function namesBelow(above: string): readonly string[] {
   if (above === "") return [...flagsByName.keys()].filter((name) => !notInFile.has(name));
   return [...nested.keys()].filter((path) => path.startsWith(above)).map((path) => path.slice(above.length));

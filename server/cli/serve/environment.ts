@@ -1,12 +1,13 @@
-// Flags from environment variables: QUORATE_ or ETCD_, and the flag's name in capitals with _ for -. A container image
-// sets its defaults as QUORATE_DEFAULT_ variables, which rank below every other source.
+// Reads flags from environment variables: `--data-dir` is QUORATE_DATA_DIR or ETCD_DATA_DIR. Container images set their
+// defaults with QUORATE_DEFAULT_ variables, which have the lowest precedence.
+
+import { nearestName } from "../nearest-name.ts";
 import { flagsByName } from "./flags-table.ts";
-import { nearestName } from "./parse-flags.ts";
 import type { Setting, Settings, Source } from "./setting.ts";
 
 export type Environment = { readonly [name: string]: string | undefined };
 
-// Variables that mean something else than a flag.
+// Known variables that do not correspond to a flag.
 const others = new Set([
   "QUORATE_API_VERSION",
   "ETCD_UNSUPPORTED_ARCH",
@@ -15,7 +16,7 @@ const others = new Set([
   "ETCDCTL_API",
 ]);
 
-/** A variable belongs to the first prefix that it starts with. */
+/** Order matters: the first matching prefix wins. */
 const prefixes: readonly { readonly prefix: string; readonly source: Source }[] = [
   { prefix: "QUORATE_DEFAULT_", source: "image default" },
   { prefix: "QUORATE_", source: "QUORATE_ environment" },
@@ -26,7 +27,7 @@ const prefixOf = (name: string): string | undefined => prefixes.find(({ prefix }
 
 const variableOf = (prefix: string, name: string): string => prefix + name.toUpperCase().replaceAll("-", "_");
 
-/** An empty variable counts as unset. */
+/** Empty variables are treated as unset. */
 export function parseEnvironment(environment: Environment): Settings {
   const settings: Setting[] = [];
   const warnings: string[] = [];
@@ -42,7 +43,9 @@ export function parseEnvironment(environment: Environment): Settings {
       if (flag !== undefined && text !== "") settings.push({ flag, text, source, label });
       else if (flag === undefined && !others.has(label)) {
         const near = nearestName(label, [...flags.keys()]);
-        warnings.push(`environment variable ${label} is no flag${near === undefined ? "" : `; ${near} is one`}`);
+        warnings.push(
+          `unrecognized environment variable ${label}${near === undefined ? "" : `; did you mean ${near}?`}`,
+        );
       }
     }
   }

@@ -1,4 +1,4 @@
-// Reads the text of a flag as its type says. The syntax is Go's, because scripts and files that start etcd use it.
+// Parses flag values. The syntax is Go's, for compatibility with existing etcd scripts and configuration files.
 import type { Flag, FlagType } from "./flag.ts";
 
 const trueTexts = ["1", "t", "T", "TRUE", "true", "True"];
@@ -27,7 +27,7 @@ const unitMs: { readonly [unit: string]: number } = {
   h: 3_600_000,
 };
 
-/** Milliseconds of a duration such as `1h30m`, `1.5s`, `100ms` or `0`. */
+/** Parses a Go duration such as `1h30m`, `1.5s`, `100ms` or `0` into milliseconds. */
 export function parseDurationMs(text: string): number | undefined {
   const sign = text.startsWith("-") ? -1 : 1;
   const body = text.replace(/^[+-]/, "");
@@ -53,15 +53,15 @@ interface Reading {
 }
 
 const readings: { readonly [T in FlagType]: Reading } = {
-  text: { parse: (text) => text, expected: "text", example: "..." },
+  string: { parse: (text) => text, expected: "a string", example: "..." },
   boolean: { parse: parseBoolean, expected: "true or false", example: "true" },
-  integer: { parse: parseInteger, expected: "a whole number", example: "100" },
+  integer: { parse: parseInteger, expected: "an integer", example: "100" },
   duration: { parse: parseDurationMs, expected: "a duration such as 500ms, 5s or 1h30m", example: "5s" },
-  urls: { parse: parseList, expected: "URLs with commas between", example: "http://127.0.0.1:2379" },
-  list: { parse: parseList, expected: "words with commas between", example: "a,b" },
+  urls: { parse: parseList, expected: "comma-separated URLs", example: "http://127.0.0.1:2379" },
+  list: { parse: parseList, expected: "a comma-separated list", example: "a,b" },
 };
 
-/** Why `text` is no value for the flag: what is expected, and an example; `undefined` when it is one. */
+/** Returns the expected form and an example if `text` is invalid for the flag, and `undefined` if it is valid. */
 export function faultOf(flag: Flag, text: string): { readonly expected: string; readonly example: string } | undefined {
   const { choices } = flag;
   if (choices !== undefined && !choices.includes(text)) {
@@ -70,16 +70,19 @@ export function faultOf(flag: Flag, text: string): { readonly expected: string; 
   }
   const { parse, expected, example } = readings[flag.type];
   if (parse(text) !== undefined) return undefined;
-  return { expected, example: flag.default === "" ? example : flag.default };
+  return flag.invalidHint ?? { expected, example: flag.default === "" ? example : flag.default };
 }
 
-/** Whether `text` says the same as the flag's default. Both are values of the flag. */
+/** Whether `text`, which must be valid for the flag, equals the flag's default after parsing. */
 export function isDefault(flag: Flag, text: string): boolean {
   const { parse } = readings[flag.type];
   return JSON.stringify(parse(text)) === JSON.stringify(parse(flag.default));
 }
 
-/** Reads `host:port`, `[::1]:port` or `:port`; without a default the port must be there. `undefined` for anything else. */
+/**
+ * Parses `host:port`, `[::1]:port` or `:port`. The port is required unless `defaultPort` is given. Returns `undefined`
+ * if invalid.
+ */
 export function readHostPort(
   text: string,
   defaultPort?: number,

@@ -1,40 +1,38 @@
-// What one flag of a member is: its name, how its text is read, and what it does here. flags-table.ts lists them all.
+// Types and constructors for server flag declarations. The flags themselves are in flags-table.ts.
 
 /**
- * How the text of a flag is read.
- * - `text`: as it is; `boolean`: `true` or `false`; `integer`: a whole number;
- * - `duration`: `1m30s`, `100ms` (the file has whole nanoseconds instead);
- * - `urls`: comma-separated URLs; `list`: comma-separated words.
+ * Value syntax of a flag. A `duration` is a Go duration such as `1m30s`, or nanoseconds in the configuration file.
+ * `urls` and `list` are comma-separated.
  */
-export type FlagType = "text" | "boolean" | "integer" | "duration" | "urls" | "list";
+export type FlagType = "string" | "boolean" | "integer" | "duration" | "urls" | "list";
 
 /**
- * What a flag does in a member.
- * - `used`: what it says;
- * - `no-effect`: it is accepted, and there is nothing here that it could change. Set to something else than its default
- *   it is mentioned in the log, with `reason`;
- * - `not-offered`: it promises something that is not there. Set to something else than its default it is refused, with
- *   `reason`, because starting without it would be a lie;
- * - `renamed`: an older spelling of `target`; for a feature gate, `gate` names it;
- * - `ignored`: accepted by etcd without any meaning, and here too.
+ * How Quorate treats a flag.
+ * - `used`: implemented.
+ * - `no-effect`: accepted for compatibility. A non-default value logs a warning with `reason`.
+ * - `unsupported`: a non-default value is rejected with `reason`, because ignoring it would start a different kind of member.
+ * - `renamed`: a deprecated alias of `target`, or of the feature gate `gate`.
+ * - `ignored`: obsolete; etcd ignores it too.
  */
 export type FlagEffect =
   | { readonly kind: "used" }
   | { readonly kind: "no-effect"; readonly reason: string }
-  | { readonly kind: "not-offered"; readonly reason: string }
+  | { readonly kind: "unsupported"; readonly reason: string }
   | { readonly kind: "renamed"; readonly target: string; readonly gate?: string }
   | { readonly kind: "ignored" };
 
 export interface Flag {
   readonly name: string;
   readonly type: FlagType;
-  /** As it would be typed. */
+  /** The default in command-line syntax. */
   readonly default: string;
   readonly effect: FlagEffect;
   readonly help: string;
-  /** The only texts it takes, where there are few. */
+  /** The allowed values, if they are a fixed set. */
   readonly choices?: readonly string[];
-  /** Cannot come from an environment variable or from the file. */
+  /** The error hint for an invalid value, if the hint for its type is too vague. */
+  readonly invalidHint?: { readonly expected: string; readonly example: string };
+  /** The flag cannot be set by an environment variable or in the configuration file. */
   readonly isCommandLineOnly?: true;
 }
 
@@ -43,9 +41,9 @@ export interface FlagGroup {
   readonly flags: readonly Flag[];
 }
 
-type More = Pick<Flag, "choices" | "isCommandLineOnly">;
+type More = Pick<Flag, "choices" | "invalidHint" | "isCommandLineOnly">;
 
-/** Makes a flag that does what it says. */
+/** Declares an implemented flag. */
 export const used = (name: string, type: FlagType, preset: string, help: string, more: More = {}): Flag => ({
   name,
   type,
@@ -55,7 +53,7 @@ export const used = (name: string, type: FlagType, preset: string, help: string,
   ...more,
 });
 
-/** Makes a flag that has nothing to change here. */
+/** Declares a flag that is accepted for compatibility but has no effect. */
 export const noEffect = (
   name: string,
   type: FlagType,
@@ -65,30 +63,30 @@ export const noEffect = (
   more: More = {},
 ): Flag => ({ name, type, default: preset, effect: { kind: "no-effect", reason }, help, ...more });
 
-/** Makes a flag for something that is not there. */
-export const notOffered = (
+/** Declares a flag whose feature is not supported. */
+export const unsupported = (
   name: string,
   type: FlagType,
   preset: string,
   help: string,
   reason: string,
   more: More = {},
-): Flag => ({ name, type, default: preset, effect: { kind: "not-offered", reason }, help, ...more });
+): Flag => ({ name, type, default: preset, effect: { kind: "unsupported", reason }, help, ...more });
 
-/** Makes an older spelling of another flag. */
+/** Declares a deprecated alias of another flag or of a feature gate. */
 export const renamed = (name: string, type: FlagType, target: string, gate?: string): Flag => ({
   name,
   type,
   default: "",
   effect: { kind: "renamed", target, ...(gate === undefined ? {} : { gate }) },
-  help: gate === undefined ? `Older spelling of --${target}.` : `Older spelling of --${target}=${gate}=true.`,
+  help: gate === undefined ? `Deprecated alias of --${target}.` : `Deprecated alias of --${target}=${gate}=true.`,
 });
 
-/** Makes a flag that etcd takes and drops. */
+/** Declares a flag that etcd accepts and ignores. */
 export const ignored = (name: string): Flag => ({
   name,
-  type: "text",
+  type: "string",
   default: "",
   effect: { kind: "ignored" },
-  help: "Accepted and ignored, as etcd does.",
+  help: "Ignored, as in etcd.",
 });

@@ -1,262 +1,483 @@
-// Every flag of a member: all of etcd's, 3.5 to its main branch, with etcd 3.6's defaults, and what each does here. Data
-// only. Reading them is parse-flags.ts, what follows from them resolve-config.ts.
-import { type Flag, type FlagGroup, ignored, noEffect, notOffered, renamed, used } from "./flag.ts";
+// Declares every server flag: those of etcd from 3.5 to its main branch, with etcd 3.6's defaults, and Quorate's own.
+// parse-flags.ts parses them, and resolve-config.ts turns them into a configuration.
+import { type Flag, type FlagGroup, ignored, noEffect, renamed, unsupported, used } from "./flag.ts";
 
-const noOwnCalls = "a member makes no calls to its own client port";
-const noFallback = "a member that does not find its cluster does not start";
-const noOldDiscovery =
-  "the old discovery service is not spoken; --discovery-endpoints and --discovery-token are the new one";
-const ownTiming = "raft and its connections here have their own timing";
-const notYet = "this version does not offer it yet";
-const ownStore = "the store here is LMDB, which needs no such setting";
-const noFiles = "there are no such files here: applied log segments are used again";
-const noMemoryLock = "Node.js cannot lock memory; have the system swap none of it (MemorySwapMax=0 in a systemd unit)";
+const noOwnCalls = "a member never connects to its own client port";
+const noFallback = "a member always exits if discovery fails";
+const noOldDiscovery = "v2 discovery is not supported; use --discovery-endpoints and --discovery-token";
+const ownTiming = "Raft and the peer transport manage this timing internally";
+const notYet = "periodic downgrade checks are not implemented";
+const ownStore = "the storage backend is LMDB, not bbolt";
+const noFiles = "WAL segments are recycled, and no snapshot files are retained";
+const noMemoryLock =
+  "Node.js cannot lock memory; disable swap for the process instead (MemorySwapMax=0 in a systemd unit)";
 
 export const flagGroups: readonly FlagGroup[] = [
   {
     title: "Member and storage",
     flags: [
-      used("name", "text", "default", "Name of this member."),
-      used("data-dir", "text", "<name>.quorate", "Folder that everything is kept in."),
-      used("wal-dir", "text", "", "Folder for the log, for a disk of its own; else it is below --data-dir."),
+      used("name", "string", "default", "Human-readable name of this member."),
+      used("data-dir", "string", "<name>.quorate", "Path to the data directory."),
+      used("wal-dir", "string", "", "Path to a dedicated WAL directory. By default the WAL is inside --data-dir."),
       noEffect(
         "snapshot-count",
         "integer",
         "10000",
-        "Entries between two snapshots.",
-        "the store flushes by its own rule",
+        "Number of committed entries between snapshots.",
+        "the store is flushed by size and time instead",
       ),
-      used("snapshot-catchup-entries", "integer", "5000", "Entries kept for members that fall behind."),
-      noEffect("max-snapshots", "integer", "5", "Snapshot files kept.", noFiles),
-      noEffect("max-wals", "integer", "5", "Log files kept.", noFiles),
-      used("heartbeat-interval", "integer", "100", "Time between heartbeats, in milliseconds."),
-      used("election-timeout", "integer", "1000", "Milliseconds without a leader until an election."),
-      noEffect("initial-election-tick-advance", "boolean", "true", "Hurry the first election.", ownTiming),
-      used("listen-client-urls", "urls", "http://localhost:2379", "Where to listen for clients."),
-      used("listen-peer-urls", "urls", "http://localhost:2380", "Where to listen for other members."),
+      used("snapshot-catchup-entries", "integer", "5000", "Number of log entries retained for slow followers."),
+      noEffect("max-snapshots", "integer", "5", "Maximum number of snapshot files to retain.", noFiles),
+      noEffect("max-wals", "integer", "5", "Maximum number of WAL files to retain.", noFiles),
+      used("heartbeat-interval", "integer", "100", "Heartbeat interval in milliseconds."),
+      used("election-timeout", "integer", "1000", "Election timeout in milliseconds."),
+      noEffect(
+        "initial-election-tick-advance",
+        "boolean",
+        "true",
+        "Fast-forward election ticks at startup.",
+        ownTiming,
+      ),
+      used(
+        "listen-client-urls",
+        "urls",
+        "http://localhost:2379",
+        "Comma-separated URLs to listen on for client traffic.",
+      ),
+      used("listen-peer-urls", "urls", "http://localhost:2380", "Comma-separated URLs to listen on for peer traffic."),
       used(
         "listen-client-http-urls",
         "urls",
         "",
-        "Where to serve HTTP to clients; the client URLs then serve gRPC alone.",
+        "Comma-separated URLs for HTTP client traffic. If set, --listen-client-urls serves only gRPC.",
       ),
-      used("listen-metrics-urls", "urls", "", "Where else to answer /metrics and the health checks."),
-      noEffect("memory-mlock", "boolean", "false", "Keep all memory out of swap.", noMemoryLock),
+      used("listen-metrics-urls", "urls", "", "Additional URLs that serve /metrics and the health endpoints."),
+      noEffect("memory-mlock", "boolean", "false", "Lock the process memory to prevent swapping.", noMemoryLock),
       used(
         "memory-budget-bytes",
         "integer",
         "0",
-        "Memory to stay within; 0 means 3/4 of the cgroup limit, or half of the RAM.",
+        "Memory budget in bytes, at least 134217728 (128 MiB). 0 uses 3/4 of the cgroup limit, or half of the RAM.",
+        {
+          invalidHint: {
+            expected: "a number of bytes without a unit, at least 134217728 (128 MiB)",
+            example: "536870912",
+          },
+        },
       ),
-      used("quota-backend-bytes", "integer", "0", "Size the store may reach; 0 means 2 GiB, below 0 no limit."),
-      noEffect("backend-bbolt-freelist-type", "text", "map", "How bbolt keeps free pages.", ownStore, {
+      used(
+        "quota-backend-bytes",
+        "integer",
+        "0",
+        "Storage quota in bytes. 0 uses 2 GiB; a negative value disables the quota.",
+        { invalidHint: { expected: "a number of bytes without a unit", example: "2147483648" } },
+      ),
+      noEffect("backend-bbolt-freelist-type", "string", "map", "Freelist type of bbolt.", ownStore, {
         choices: ["map", "array"],
       }),
-      noEffect("backend-batch-interval", "duration", "0s", "Time between commits of the store.", ownStore),
-      noEffect("backend-batch-limit", "integer", "0", "Writes per commit of the store.", ownStore),
+      noEffect("backend-batch-interval", "duration", "0s", "Maximum time between backend commits.", ownStore),
+      noEffect("backend-batch-limit", "integer", "0", "Maximum number of operations per backend commit.", ownStore),
       used(
         "bootstrap-defrag-threshold-megabytes",
         "integer",
         "0",
-        "Defragment the store before serving when so much of its file is free; 0 for never.",
+        "Defragment at startup if at least this many megabytes can be freed. 0 disables it.",
       ),
-      noEffect("unsafe-no-fsync", "boolean", "false", "Answer before data is safe.", "data is always made safe first"),
-      used("force-new-cluster", "boolean", "false", "Make a cluster of one from this member; the others are lost."),
+      noEffect(
+        "unsafe-no-fsync",
+        "boolean",
+        "false",
+        "Disable fsync.",
+        "writes are always fsynced before they are acknowledged",
+      ),
+      used(
+        "force-new-cluster",
+        "boolean",
+        "false",
+        "Start a new one-member cluster from this member's data, removing all other members.",
+      ),
     ],
   },
   {
     title: "Requests and transport",
     flags: [
-      used("max-txn-ops", "integer", "128", "Operations that each list of a txn may have."),
-      used("max-request-bytes", "integer", "1572864", "Largest request, in bytes; at most 32 MiB."),
-      used("max-concurrent-streams", "integer", "4294967295", "Calls at once on a connection; 10000 at most."),
-      used("grpc-keepalive-min-time", "duration", "5s", "Shortest time between a client's pings."),
-      used("grpc-keepalive-interval", "duration", "2h0m0s", "Time without a word from a client until it is pinged."),
-      used("grpc-keepalive-timeout", "duration", "20s", "Time a client has to answer a ping."),
-      used("socket-reuse-port", "boolean", "false", "Share ports with other processes; needs Node.js 22.12."),
-      noEffect("socket-reuse-address", "boolean", "false", "Bind addresses just freed.", "that is always so here"),
-      noEffect("raft-read-timeout", "duration", "5s", "Time a peer has to send.", ownTiming),
-      noEffect("raft-write-timeout", "duration", "5s", "Time a peer has to receive.", ownTiming),
-      used("enable-grpc-gateway", "boolean", "true", "Serve JSON over HTTP."),
-      used("enable-v2", "boolean", "true", "Serve etcd's first API too, `/v2/keys`."),
-      used("cors", "list", "*", "Origins that browsers may call from."),
-      used("host-whitelist", "list", "*", "Host names that HTTP requests may carry, without TLS."),
+      used("max-txn-ops", "integer", "128", "Maximum number of operations in a transaction."),
+      used("max-request-bytes", "integer", "1572864", "Maximum client request size in bytes, up to 32 MiB.", {
+        invalidHint: { expected: "a number of bytes without a unit", example: "1572864" },
+      }),
+      used(
+        "max-concurrent-streams",
+        "integer",
+        "4294967295",
+        "Maximum number of concurrent streams per client connection, capped at 10000.",
+      ),
+      used("grpc-keepalive-min-time", "duration", "5s", "Minimum interval allowed between a client's pings."),
+      used("grpc-keepalive-interval", "duration", "2h0m0s", "Idle time after which the server pings a client."),
+      used(
+        "grpc-keepalive-timeout",
+        "duration",
+        "20s",
+        "Time to wait for a ping response before closing the connection.",
+      ),
+      used("socket-reuse-port", "boolean", "false", "Set SO_REUSEPORT on listeners. Requires Node.js 22.12 or later."),
+      noEffect(
+        "socket-reuse-address",
+        "boolean",
+        "false",
+        "Set SO_REUSEADDR on listeners.",
+        "Node.js always sets SO_REUSEADDR",
+      ),
+      noEffect("raft-read-timeout", "duration", "5s", "Read timeout of peer connections.", ownTiming),
+      noEffect("raft-write-timeout", "duration", "5s", "Write timeout of peer connections.", ownTiming),
+      used("enable-grpc-gateway", "boolean", "true", "Serve the v3 API as JSON over HTTP."),
+      used("enable-v2", "boolean", "true", "Serve the v2 keys API at /v2/keys."),
+      used("cors", "list", "*", "Comma-separated origins allowed by CORS."),
+      used("host-whitelist", "list", "*", "Host header values accepted in plaintext HTTP requests."),
     ],
   },
   {
     title: "Clustering",
     flags: [
-      used("advertise-client-urls", "urls", "http://localhost:2379", "Client URLs that others are told of."),
-      used("initial-advertise-peer-urls", "urls", "http://localhost:2380", "Peer URLs that others are told of."),
-      used("initial-cluster", "list", "<name>=<initial-advertise-peer-urls>", "First members: name=url,name=url,..."),
-      used("initial-cluster-state", "text", "new", "Start a cluster, or join one that runs.", {
+      used(
+        "advertise-client-urls",
+        "urls",
+        "http://localhost:2379",
+        "Client URLs to advertise to the cluster and to clients.",
+      ),
+      used(
+        "initial-advertise-peer-urls",
+        "urls",
+        "http://localhost:2380",
+        "Peer URLs to advertise to the other members.",
+      ),
+      used(
+        "initial-cluster",
+        "list",
+        "<name>=<initial-advertise-peer-urls>",
+        "Initial cluster members, as name=url,name=url,...",
+      ),
+      used("initial-cluster-state", "string", "new", "Whether to bootstrap a new cluster or join an existing one.", {
         choices: ["new", "existing"],
       }),
       used(
         "initial-cluster-token",
-        "text",
+        "string",
         "etcd-cluster",
-        "Word that keeps clusters apart; part of the cluster's id.",
+        "Token that distinguishes clusters at bootstrap. The cluster ID is derived from it.",
       ),
-      used("strict-reconfig-check", "boolean", "true", "Refuse changes that could lose the quorum."),
-      used("pre-vote", "boolean", "true", "Ask whether an election can be won before starting one."),
-      used("max-learners", "integer", "1", "Members without a vote that there may be."),
+      used("strict-reconfig-check", "boolean", "true", "Reject membership changes that would cause quorum loss."),
+      used(
+        "pre-vote",
+        "boolean",
+        "true",
+        "Enable Raft pre-vote, so that a partitioned member cannot disrupt the leader.",
+      ),
+      used("max-learners", "integer", "1", "Maximum number of learners in the cluster."),
       used(
         "max-feature-version",
         "integer",
         "0",
         "Highest cluster feature version to accept, to keep a rollback possible; 0 means no limit.",
       ),
-      used("discovery-srv", "text", "", "DNS domain whose SRV records name the members."),
-      used("discovery-srv-name", "text", "", "Suffix of the DNS service name."),
-      noEffect("discovery-fallback", "text", "exit", "What to do when discovery fails.", noFallback, {
+      used("discovery-srv", "string", "", "Domain whose SRV records are used to discover peers at bootstrap."),
+      used("discovery-srv-name", "string", "", "Suffix of the SRV service name."),
+      noEffect("discovery-fallback", "string", "exit", "Behavior when discovery fails.", noFallback, {
         choices: ["exit", "proxy"],
       }),
-      used("discovery-token", "text", "", "Token under which the members of a new cluster meet in the registry."),
-      used("discovery-endpoints", "list", "", "A cluster that runs, as the registry."),
-      used("discovery-dial-timeout", "duration", "2s", "Time to connect to it."),
-      used("discovery-request-timeout", "duration", "5s", "Time for a request to it."),
-      used("discovery-keepalive-time", "duration", "2s", "Time between pings to it."),
-      used("discovery-keepalive-timeout", "duration", "6s", "Time it has to answer a ping."),
-      used("discovery-insecure-transport", "boolean", "true", "Talk to it without TLS unless its URLs are https."),
-      used("discovery-insecure-skip-tls-verify", "boolean", "false", "Trust any certificate of it."),
-      used("discovery-cert", "text", "", "Certificate to show it."),
-      used("discovery-key", "text", "", "Key of that certificate."),
-      used("discovery-cacert", "text", "", "Authority of its certificate."),
-      used("discovery-user", "text", "", "User there: name or name:password."),
-      used("discovery-password", "text", "", "Password of that user."),
-      notOffered("discovery", "text", "", "URL of the old discovery service.", noOldDiscovery),
-      noEffect("discovery-proxy", "text", "", "HTTP proxy to it.", noOldDiscovery),
+      used(
+        "discovery-token",
+        "string",
+        "",
+        "Token under which the members of the new cluster register in the discovery service.",
+      ),
+      used(
+        "discovery-endpoints",
+        "list",
+        "",
+        "Comma-separated client URLs of an existing cluster, used to discover peers at bootstrap.",
+      ),
+      used("discovery-dial-timeout", "duration", "2s", "Dial timeout for the discovery service."),
+      used("discovery-request-timeout", "duration", "5s", "Request timeout for the discovery service."),
+      used(
+        "discovery-keepalive-time",
+        "duration",
+        "2s",
+        "Idle time before a keepalive probe to the discovery service.",
+      ),
+      used("discovery-keepalive-timeout", "duration", "6s", "Keepalive timeout for the discovery service."),
+      used(
+        "discovery-insecure-transport",
+        "boolean",
+        "true",
+        "Use plaintext for discovery endpoints that have no URL scheme.",
+      ),
+      used(
+        "discovery-insecure-skip-tls-verify",
+        "boolean",
+        "false",
+        "Skip verification of the discovery service's certificate.",
+      ),
+      used("discovery-cert", "string", "", "Client certificate file for the discovery service."),
+      used("discovery-key", "string", "", "Private key file for --discovery-cert."),
+      used("discovery-cacert", "string", "", "CA bundle for verifying the discovery service's certificate."),
+      used("discovery-user", "string", "", "Username or username:password for the discovery service."),
+      used("discovery-password", "string", "", "Password for --discovery-user."),
+      unsupported("discovery", "string", "", "URL of a v2 discovery service.", noOldDiscovery),
+      noEffect("discovery-proxy", "string", "", "HTTP proxy for the v2 discovery service.", noOldDiscovery),
     ],
   },
   {
-    title: "Compaction, checks, features",
+    title: "Compaction, corruption checks and features",
     flags: [
-      used("auto-compaction-mode", "text", "periodic", "How --auto-compaction-retention is read.", {
-        choices: ["periodic", "revision"],
-      }),
+      used(
+        "auto-compaction-mode",
+        "string",
+        "periodic",
+        "Whether --auto-compaction-retention is a time or a number of revisions.",
+        {
+          choices: ["periodic", "revision"],
+        },
+      ),
       used(
         "auto-compaction-retention",
-        "text",
+        "string",
         "0",
-        "History to keep when compacting by itself: hours (8), a time (90m), or revisions in revision mode; 0 for all.",
+        "History retained by auto-compaction: hours (8) or a duration (90m), or revisions in revision mode. 0 disables it.",
       ),
-      noEffect("compaction-batch-limit", "integer", "0", "Revisions removed in one go.", "it is done in small steps"),
-      noEffect("compaction-sleep-interval", "duration", "0s", "Pause between two.", "it is done in small steps"),
-      used("corrupt-check-time", "duration", "1h0m0s", "Time between comparisons of members' data; 0s for none."),
-      used("compact-hash-check-time", "duration", "1m0s", "Time between comparisons of what members compacted."),
+      noEffect(
+        "compaction-batch-limit",
+        "integer",
+        "0",
+        "Maximum number of revisions deleted per compaction batch.",
+        "compaction always runs incrementally",
+      ),
+      noEffect(
+        "compaction-sleep-interval",
+        "duration",
+        "0s",
+        "Delay between compaction batches.",
+        "compaction always runs incrementally",
+      ),
+      used(
+        "corrupt-check-time",
+        "duration",
+        "1h0m0s",
+        "Interval between corruption checks, which compare the members' hashes. 0s disables them.",
+      ),
+      used(
+        "compact-hash-check-time",
+        "duration",
+        "1m0s",
+        "Interval between comparisons of the members' compaction hashes.",
+      ),
       used(
         "watch-progress-notify-interval",
         "duration",
         "0s",
-        "Time between progress notes of idle watches; 0 means 10m.",
+        "Interval between progress notifications on idle watches. 0 uses 10m.",
       ),
-      noEffect("downgrade-check-time", "duration", "5s", "Time between checks for a downgrade.", notYet),
-      used("feature-gates", "list", "", "Features to switch: Name=true,Name=false,..."),
-      noEffect("v2-deprecation", "text", "write-only", "Phase of the old API.", "the old API needs no switch here", {
-        choices: ["not-yet", "write-only", "write-only-drop-data", "gone"],
-      }),
+      noEffect("downgrade-check-time", "duration", "5s", "Interval between downgrade status checks.", notYet),
+      used("feature-gates", "list", "", "Feature gates to enable or disable, as Name=true,Name=false,..."),
+      noEffect(
+        "v2-deprecation",
+        "string",
+        "write-only",
+        "Deprecation stage of the v2 store.",
+        "there is no separate v2 store",
+        {
+          choices: ["not-yet", "write-only", "write-only-drop-data", "gone"],
+        },
+      ),
     ],
   },
   {
     title: "TLS and authentication",
     flags: [
-      used("cert-file", "text", "", "Certificate for clients to see."),
-      used("key-file", "text", "", "Key of that certificate."),
-      used("client-cert-auth", "boolean", "false", "Ask clients for certificates."),
-      noEffect("client-cert-file", "text", "", "Certificate for calls this member makes.", noOwnCalls),
-      noEffect("client-key-file", "text", "", "Key of that certificate.", noOwnCalls),
-      used("client-crl-file", "text", "", "Client certificates taken back."),
-      used("client-cert-allowed-hostname", "list", "", "Names that client certificates may have."),
-      used("trusted-ca-file", "text", "", "Authority of client certificates."),
-      used("auto-tls", "boolean", "false", "Make a certificate for clients."),
-      used("peer-cert-file", "text", "", "Certificate for members to see."),
-      used("peer-key-file", "text", "", "Key of that certificate."),
-      used("peer-client-cert-auth", "boolean", "false", "Ask members for certificates."),
-      used("peer-client-cert-file", "text", "", "Certificate for calls to members."),
-      used("peer-client-key-file", "text", "", "Key of that certificate."),
-      used("peer-trusted-ca-file", "text", "", "Authority of members' certificates."),
-      used("peer-cert-allowed-cn", "list", "", "Common names that members may have."),
-      used("peer-cert-allowed-hostname", "list", "", "Names that members' certificates may have."),
-      used("peer-auto-tls", "boolean", "false", "Make a certificate for members."),
-      used("peer-crl-file", "text", "", "Members' certificates taken back."),
+      used("cert-file", "string", "", "Server certificate file for client connections."),
+      used("key-file", "string", "", "Private key file for --cert-file."),
+      used(
+        "client-cert-auth",
+        "boolean",
+        "false",
+        "Require clients to present a certificate signed by --trusted-ca-file.",
+      ),
+      noEffect(
+        "client-cert-file",
+        "string",
+        "",
+        "Client certificate file for connections to this member's client port.",
+        noOwnCalls,
+      ),
+      noEffect("client-key-file", "string", "", "Private key file for --client-cert-file.", noOwnCalls),
+      used("client-crl-file", "string", "", "Certificate revocation list (CRL) file for client certificates."),
+      used("client-cert-allowed-hostname", "list", "", "Hostnames allowed in client certificates."),
+      used("trusted-ca-file", "string", "", "CA bundle for verifying client certificates."),
+      used("auto-tls", "boolean", "false", "Generate a self-signed certificate for client connections."),
+      used("peer-cert-file", "string", "", "Server certificate file for peer connections."),
+      used("peer-key-file", "string", "", "Private key file for --peer-cert-file."),
+      used(
+        "peer-client-cert-auth",
+        "boolean",
+        "false",
+        "Require peers to present a certificate signed by --peer-trusted-ca-file.",
+      ),
+      used(
+        "peer-client-cert-file",
+        "string",
+        "",
+        "Client certificate file for outgoing peer connections. Defaults to --peer-cert-file.",
+      ),
+      used("peer-client-key-file", "string", "", "Private key file for --peer-client-cert-file."),
+      used("peer-trusted-ca-file", "string", "", "CA bundle for verifying peer certificates."),
+      used("peer-cert-allowed-cn", "list", "", "Common Names allowed in peer certificates."),
+      used("peer-cert-allowed-hostname", "list", "", "Hostnames allowed in peer certificates."),
+      used("peer-auto-tls", "boolean", "false", "Generate a self-signed certificate for peer connections."),
+      used("peer-crl-file", "string", "", "Certificate revocation list (CRL) file for peer certificates."),
       used(
         "peer-skip-client-san-verification",
         "boolean",
         "false",
-        "Let members call from elsewhere than their certificates say.",
+        "Do not check a peer's source address against the SANs of its certificate.",
       ),
-      used("self-signed-cert-validity", "integer", "1", "Years that certificates made by the member are good for."),
-      used("cipher-suites", "list", "", "TLS cipher suites."),
-      used("tls-min-version", "text", "TLS1.2", "Oldest TLS version.", { choices: ["TLS1.2", "TLS1.3"] }),
-      used("tls-max-version", "text", "", "Newest TLS version.", { choices: ["", "TLS1.2", "TLS1.3"] }),
-      used("auth-token", "text", "simple", "Kind of auth tokens."),
-      used("auth-token-ttl", "integer", "300", "Life of an unused token, in seconds."),
-      used("bcrypt-cost", "integer", "10", "Cost of a password check."),
+      used("self-signed-cert-validity", "integer", "1", "Validity of generated self-signed certificates, in years."),
+      used("cipher-suites", "list", "", "Comma-separated TLS cipher suites to allow."),
+      used("tls-min-version", "string", "TLS1.2", "Minimum TLS version.", { choices: ["TLS1.2", "TLS1.3"] }),
+      used("tls-max-version", "string", "", "Maximum TLS version.", { choices: ["", "TLS1.2", "TLS1.3"] }),
+      used("auth-token", "string", "simple", "Auth token type: simple, or jwt followed by its options."),
+      used("auth-token-ttl", "integer", "300", "Idle time in seconds after which a simple token expires."),
+      used("bcrypt-cost", "integer", "10", "bcrypt cost factor for password hashes, from 4 to 31."),
     ],
   },
   {
-    title: "Logs, metrics, tracing",
+    title: "Logging, metrics and tracing",
     flags: [
-      used("logger", "text", "zap", "Only zap, which stands for lines like etcd's.", { choices: ["zap"] }),
-      used("log-outputs", "list", "default", "Where the log goes: default (stderr), stderr, stdout or files."),
-      used("log-level", "text", "info", "Least level that is logged.", {
+      used("logger", "string", "zap", "Logger type. Only zap (etcd's log format) is supported.", { choices: ["zap"] }),
+      used(
+        "log-outputs",
+        "list",
+        "default",
+        "Comma-separated log outputs: default (stderr), stderr, stdout or file paths.",
+      ),
+      used("log-level", "string", "info", "Minimum log level.", {
         choices: ["debug", "info", "warn", "error", "panic", "fatal"],
       }),
-      used("log-format", "text", "json", "json or console. On a terminal, without this flag, lines are for people.", {
-        choices: ["json", "console"],
-      }),
+      used(
+        "log-format",
+        "string",
+        "json",
+        "Log format. If unset, a terminal gets human-readable output instead of JSON.",
+        {
+          choices: ["json", "console"],
+        },
+      ),
       used(
         "enable-log-rotation",
         "boolean",
         "false",
-        "Begin a new log file when one is full; needs one file as output.",
+        "Rotate the log file by size. Requires a single file in --log-outputs.",
       ),
       used(
         "log-rotation-config-json",
-        "text",
+        "string",
         '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
-        "When a log file is full (megabytes) and which old ones are kept (days, number).",
+        "Log rotation settings: maxsize in megabytes, maxage in days, maxbackups, localtime and compress.",
       ),
-      used("warning-unary-request-duration", "duration", "300ms", "Log requests that take this long."),
-      used("warning-apply-duration", "duration", "100ms", "Log commands that take this long to apply."),
-      noEffect("metrics", "text", "basic", "How much is measured.", "there is one set of metrics", {
-        choices: ["basic", "extensive"],
-      }),
-      used("enable-pprof", "boolean", "false", "Serve profiles of this process at /debug/pprof/, for pprof."),
-      noEffect("enable-distributed-tracing", "boolean", "false", "Send traces.", "there is no tracing here"),
-      noEffect("distributed-tracing-address", "text", "localhost:4317", "Where to.", "there is no tracing here"),
-      noEffect("distributed-tracing-service-name", "text", "etcd", "Under which name.", "there is no tracing here"),
-      noEffect("distributed-tracing-instance-id", "text", "", "Under which id.", "there is no tracing here"),
-      noEffect("distributed-tracing-sampling-rate", "integer", "0", "How many.", "there is no tracing here"),
+      used(
+        "warning-unary-request-duration",
+        "duration",
+        "300ms",
+        "Log a warning for unary requests that take longer than this.",
+      ),
+      used(
+        "warning-apply-duration",
+        "duration",
+        "100ms",
+        "Log a warning for entries that take longer than this to apply.",
+      ),
+      noEffect(
+        "metrics",
+        "string",
+        "basic",
+        "Level of detail of the exported metrics.",
+        "all metrics are always exported",
+        {
+          choices: ["basic", "extensive"],
+        },
+      ),
+      used("enable-pprof", "boolean", "false", "Serve pprof profiles at /debug/pprof/."),
+      noEffect(
+        "enable-distributed-tracing",
+        "boolean",
+        "false",
+        "Enable OpenTelemetry tracing.",
+        "server-side tracing is not implemented",
+      ),
+      noEffect(
+        "distributed-tracing-address",
+        "string",
+        "localhost:4317",
+        "Address of the trace collector.",
+        "server-side tracing is not implemented",
+      ),
+      noEffect(
+        "distributed-tracing-service-name",
+        "string",
+        "etcd",
+        "Service name reported in traces.",
+        "server-side tracing is not implemented",
+      ),
+      noEffect(
+        "distributed-tracing-instance-id",
+        "string",
+        "",
+        "Instance ID reported in traces.",
+        "server-side tracing is not implemented",
+      ),
+      noEffect(
+        "distributed-tracing-sampling-rate",
+        "integer",
+        "0",
+        "Number of spans sampled per million.",
+        "server-side tracing is not implemented",
+      ),
     ],
   },
   {
-    title: "Beside the member",
+    title: "Sidecars",
     flags: [
-      used("console", "boolean", "false", "Run the console, too: the cluster in a browser."),
-      used("console-addr", "text", "127.0.0.1:2390", "Where the console listens."),
-      used("console-write", "boolean", "false", "Run a console that can change something."),
-      used("registry-dns-addr", "text", "", "Answer for registered services by DNS, there: 127.0.0.1:8600."),
-      used("registry-http-addr", "text", "", "Answer Consul's clients and Prometheus, there: 127.0.0.1:8500."),
-      used("registry-domain", "text", "quorate", "What the names of services end in."),
+      used("console", "boolean", "false", "Run the web console alongside the member."),
+      used("console-addr", "string", "127.0.0.1:2390", "Listen address of the web console."),
+      used("console-write", "boolean", "false", "Run the web console with write access. Implies --console."),
+      used(
+        "registry-dns-addr",
+        "string",
+        "",
+        "Address on which to serve the service registry over DNS, such as 127.0.0.1:8600.",
+      ),
+      used(
+        "registry-http-addr",
+        "string",
+        "",
+        "Address on which to serve the Consul API and Prometheus service discovery, such as 127.0.0.1:8500.",
+      ),
+      used("registry-domain", "string", "quorate", "DNS domain of registered services."),
     ],
   },
   {
     title: "Other",
     flags: [
-      used("config-file", "text", "", "YAML file with the same settings."),
+      used("config-file", "string", "", "Path to a YAML configuration file in etcd's format."),
       used("version", "boolean", "false", "Print the version and exit.", { isCommandLineOnly: true }),
-      used("help", "boolean", "false", "Print this and exit.", { isCommandLineOnly: true }),
+      used("help", "boolean", "false", "Print this help and exit.", { isCommandLineOnly: true }),
     ],
   },
 ];
 
 const gates = "feature-gates";
-const noV2 = "`/v2/keys` always lies on the v3 store here";
-const noProxy = "`quorate grpc-proxy start` and `quorate gateway start` are proxies";
+const noV2 = "/v2/keys is always backed by the v3 store";
+const noProxy = "the v2 proxy is not supported; use `quorate grpc-proxy start` or `quorate gateway start`";
 
-/** Spellings of etcd 3.5 and 3.6 that later ones dropped. */
+/** Flags of etcd 3.5 and 3.6 that later versions removed. */
 export const olderFlags: readonly Flag[] = [
   renamed("experimental-bootstrap-defrag-threshold-megabytes", "integer", "bootstrap-defrag-threshold-megabytes"),
   renamed("experimental-compact-hash-check-enabled", "boolean", gates, "CompactHashCheck"),
@@ -264,10 +485,10 @@ export const olderFlags: readonly Flag[] = [
   renamed("experimental-compaction-batch-limit", "integer", "compaction-batch-limit"),
   renamed("experimental-compaction-sleep-interval", "duration", "compaction-sleep-interval"),
   renamed("experimental-corrupt-check-time", "duration", "corrupt-check-time"),
-  renamed("experimental-distributed-tracing-address", "text", "distributed-tracing-address"),
-  renamed("experimental-distributed-tracing-instance-id", "text", "distributed-tracing-instance-id"),
+  renamed("experimental-distributed-tracing-address", "string", "distributed-tracing-address"),
+  renamed("experimental-distributed-tracing-instance-id", "string", "distributed-tracing-instance-id"),
   renamed("experimental-distributed-tracing-sampling-rate", "integer", "distributed-tracing-sampling-rate"),
-  renamed("experimental-distributed-tracing-service-name", "text", "distributed-tracing-service-name"),
+  renamed("experimental-distributed-tracing-service-name", "string", "distributed-tracing-service-name"),
   renamed("experimental-downgrade-check-time", "duration", "downgrade-check-time"),
   renamed("experimental-enable-distributed-tracing", "boolean", "enable-distributed-tracing"),
   renamed("experimental-enable-lease-checkpoint", "boolean", gates, "LeaseCheckpoint"),
@@ -281,16 +502,18 @@ export const olderFlags: readonly Flag[] = [
   renamed("experimental-warning-apply-duration", "duration", "warning-apply-duration"),
   renamed("experimental-warning-unary-request-duration", "duration", "warning-unary-request-duration"),
   renamed("experimental-watch-progress-notify-interval", "duration", "watch-progress-notify-interval"),
-  noEffect("experimental-enable-v2v3", "text", "", "Serve the old API.", noV2),
-  notOffered("proxy", "text", "off", "Be a proxy, and no member.", noProxy, { choices: ["off", "readonly", "on"] }),
-  noEffect("proxy-failure-wait", "integer", "5000", "Of the old proxy.", noProxy),
-  noEffect("proxy-refresh-interval", "integer", "30000", "Of the old proxy.", noProxy),
-  noEffect("proxy-dial-timeout", "integer", "1000", "Of the old proxy.", noProxy),
-  noEffect("proxy-write-timeout", "integer", "5000", "Of the old proxy.", noProxy),
-  noEffect("proxy-read-timeout", "integer", "0", "Of the old proxy.", noProxy),
+  noEffect("experimental-enable-v2v3", "string", "", "Serve the v2 API from the v3 store.", noV2),
+  unsupported("proxy", "string", "off", "Run as a v2 proxy instead of a member.", noProxy, {
+    choices: ["off", "readonly", "on"],
+  }),
+  noEffect("proxy-failure-wait", "integer", "5000", "Timing of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-refresh-interval", "integer", "30000", "Timing of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-dial-timeout", "integer", "1000", "Timing of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-write-timeout", "integer", "5000", "Timing of the v2 proxy, in milliseconds.", noProxy),
+  noEffect("proxy-read-timeout", "integer", "0", "Timing of the v2 proxy, in milliseconds.", noProxy),
 ];
 
-/** Names that etcd takes for old times' sake and drops. */
+/** Obsolete flags that etcd accepts and ignores. */
 export const ignoredFlags: readonly Flag[] = [
   "cluster-active-size",
   "cluster-remove-delay",
@@ -309,17 +532,16 @@ export const ignoredFlags: readonly Flag[] = [
   "test.outputdir",
 ].map(ignored);
 
-/** Every flag by its name. */
 export const flagsByName: ReadonlyMap<string, Flag> = new Map(
   [...flagGroups.flatMap(({ flags }) => flags), ...olderFlags, ...ignoredFlags].map((flag) => [flag.name, flag]),
 );
 
-/** A feature that can be switched, with what etcd says of it. */
+/** One of etcd's feature gates, with its default and stage. */
 export interface FeatureGate {
   readonly name: string;
   readonly default: boolean;
   readonly stage: "alpha" | "beta";
-  /** It does what its name says. The others change nothing here. */
+  /** Set if the gate is implemented. The other gates have no effect. */
   readonly isUsed?: true;
 }
 

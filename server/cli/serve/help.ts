@@ -1,46 +1,37 @@
-// `quorate --help` and `quorate serve --help`: the commands, every flag of a member in groups with its default, and what
-// the others do.
+// Renders `quorate --help` and `quorate serve --help`.
 import type { Argv } from "yargs";
-import { commands } from "../client/commands-table.ts";
-import { createHelpParser } from "../help-parser.ts";
+import { loadCommands } from "../client/command-description.ts";
+import { commandTable } from "../client/commands-table.ts";
+import { addFlagHelp, createYargs } from "../yargs.ts";
 import type { Flag } from "./flag.ts";
 import { featureGates, flagGroups, olderFlags } from "./flags-table.ts";
 
-/** Help for the member alone, or for the whole program, which is a member when it is called without a command. */
-export async function serveHelp(isWhole: boolean): Promise<string> {
-  const parser = createHelpParser(
-    isWhole ? "quorate [serve] [flags]\nquorate <command> [flags]" : "quorate [serve] [flags]\n\nRuns a member.",
+/** Returns the help for the server flags, preceded by a list of the client commands if `withCommands` is set. */
+export async function serveHelp(withCommands: boolean): Promise<string> {
+  const parser = createYargs().usage(
+    `quorate [serve] [flags]\n${withCommands ? "quorate <command> [flags]" : "\nRuns a cluster member."}`,
   );
-  if (isWhole) addCommands(parser);
+  if (withCommands) await addCommands(parser);
   for (const { title, flags } of flagGroups) {
-    for (const flag of flags.filter(({ effect }) => effect.kind === "used")) addFlag(parser, flag, `${title}:`);
+    addFlagHelp(parser, flags.filter(({ effect }) => effect.kind === "used").map(withChoices), `${title}:`);
   }
   return `${await parser.epilog(epilog()).getHelp()}\n`;
 }
 
-function addCommands(parser: Argv): void {
-  parser.command("serve", "Runs a member; so does no command at all");
-  const first = (name: string): string => name.split(" ")[0]!;
-  for (const { name, summary } of commands) {
-    const family = commands.filter((command) => first(command.name) === first(name));
-    if (family.length === 1) parser.command(name, summary);
-    else if (family[0]!.name === name) {
-      parser.command(
-        `${first(name)} ...`,
-        family.map((command) => command.name.slice(first(name).length + 1)).join(", "),
-      );
-    }
+async function addCommands(parser: Argv): Promise<void> {
+  parser.command("serve", "Runs a cluster member (the default command)");
+  for (const word of commandTable.keys()) {
+    const family = await loadCommands(commandTable, word);
+    if (family.length === 1) parser.command(family[0]!.name, family[0]!.summary);
+    else parser.command(`${word} ...`, family.map(({ name }) => name.slice(word.length + 1)).join(", "));
   }
-  parser.command("help <command>", "Shows what a command takes");
+  parser.command("help <command>", "Shows help for a command");
 }
 
-function addFlag(parser: Argv, { name, type, default: preset, help, choices }: Flag, group: string): void {
-  const isTold = preset !== "" && !(type === "boolean" && preset === "false");
-  parser.option(name, {
-    group,
-    describe: choices === undefined || choices.length === 1 ? help : `${help} (${choices.join(", ")})`,
-    ...(isTold ? { default: preset, defaultDescription: preset } : {}),
-  });
+/** Appends the allowed values to a flag's help text. */
+export function withChoices(flag: Flag): Flag {
+  const choices = flag.choices?.filter((choice) => choice !== "") ?? [];
+  return choices.length < 2 ? flag : { ...flag, help: `${flag.help} One of: ${choices.join(", ")}.` };
 }
 
 function epilog(): string {
@@ -50,21 +41,25 @@ function epilog(): string {
       .filter(({ effect }) => effect.kind === kind)
       .map(({ name }) => `--${name}`)
       .join(" ");
-  return `A setting comes from, first to last: the command line, a variable QUORATE_DATA_DIR (for --data-dir), a variable \
-ETCD_DATA_DIR, the file of --config-file (etcd's YAML), a variable QUORATE_DEFAULT_DATA_DIR (for container images), \
-the default. A setting that another one overrides is logged as a warning. With etcd, a file shuts out flags and variables. \
-A flag that is given twice counts the last time.
+  const gates = (isUsed: boolean): string =>
+    featureGates
+      .filter((gate) => (gate.isUsed ?? false) === isUsed)
+      .map(({ name }) => name)
+      .join(", ");
+  return `Precedence, highest first, with --data-dir as the example: the command line, QUORATE_DATA_DIR, ETCD_DATA_DIR, \
+--config-file, QUORATE_DEFAULT_DATA_DIR (for container images), the default. Unlike in etcd, a configuration file does not \
+disable flags and environment variables. An overridden setting is logged as a warning. If a flag is repeated, the last value wins.
 
-The log is JSON, one line each, on standard error; on a terminal, without --log-format, it is for people.
+Logs are written to stderr as JSON lines, or in a human-readable format if stderr is a terminal and --log-format is not set.
 
-Accepted without anything here that they could change: ${names("no-effect")}
+Accepted for etcd compatibility, without effect: ${names("no-effect")}
 
-Refused unless left at the default, since what they promise is not here: ${names("not-offered")}
+Not supported, and rejected unless set to the default: ${names("unsupported")}
 
-Older spellings: ${names("renamed")}
+Deprecated aliases: ${names("renamed")}
 
-Features of --feature-gates, all without effect: ${featureGates.map(({ name }) => name).join(", ")}
+Feature gates: ${gates(true)}. Accepted without effect: ${gates(false)}.
 
-Exit status: 0 after --help and --version, 1 when the member failed, 2 for wrong flags. A signal ends it as that \
-signal does (143 for SIGTERM, 130 for SIGINT); process 1 exits with 0.`;
+Exit status: 0 after --help and --version, 1 if the member fails, 2 for an invalid configuration, 143 after SIGTERM and 130 \
+after SIGINT (0 when running as PID 1).`;
 }

@@ -1,7 +1,7 @@
-// The members of a new cluster, from the form that --initial-cluster has: `name=url` for each URL.
+// Parses the `name=url` pairs of --initial-cluster.
 import type { MemberConfig } from "../../config.ts";
 
-/** A part without `=` has an empty name. */
+/** Groups the URLs by member name. A part without `=` gets an empty name. */
 export function clusterOf(parts: readonly string[]): MemberConfig["initialCluster"] {
   const urlsByName = new Map<string, string[]>();
   for (const part of parts) {

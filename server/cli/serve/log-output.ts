@@ -1,5 +1,5 @@
-// Where log lines go: standard error, standard output, files. Writing to a file is synchronous: a line that was logged
-// before a crash is there afterwards. A full file is put aside under a name with its time, when rotation is on.
+// Log outputs: stderr, stdout and files, with optional size-based rotation. File writes are synchronous, so lines
+// logged before a crash are not lost.
 import {
   closeSync,
   createReadStream,
@@ -21,28 +21,28 @@ import type { LogLevel } from "../../lib/logger.ts";
 
 export interface LogSettings {
   readonly level: LogLevel;
-  /** `undefined`: lines for people on a terminal, JSON everywhere else. */
+  /** `undefined` selects human-readable output on a terminal and JSON otherwise. */
   readonly format: "json" | "console" | undefined;
-  /** `stderr`, `stdout` or paths. */
+  /** `stderr`, `stdout` or file paths. */
   readonly outputs: readonly string[];
   readonly rotation: LogRotation | undefined;
 }
 
 export interface LogRotation {
   readonly sizeBytesMax: number;
-  /** Days that old files are kept; 0 for ever. */
+  /** Days to retain rotated files; 0 for no limit. */
   readonly ageDaysMax: number;
-  /** Old files that are kept; 0 for all. */
+  /** Number of rotated files to retain; 0 for no limit. */
   readonly backupsMax: number;
-  /** Whether the time in the names of old files is local. */
+  /** Whether the timestamps in rotated file names use local time instead of UTC. */
   readonly isLocalTime: boolean;
-  /** Whether old files are gzipped. */
+  /** Whether rotated files are gzipped. */
   readonly compresses: boolean;
 }
 
 export type WriteLine = (line: string) => void;
 
-/** Opens every output. @throws Error with a plain message when a file cannot be written. */
+/** Opens all outputs. @throws Error if a file cannot be opened for writing. */
 export function openLogOutputs({ outputs, rotation }: LogSettings): WriteLine {
   const writers = outputs.map((output): WriteLine => {
     if (output === "stderr" || output === "stdout") return standardStream(output);
@@ -57,18 +57,18 @@ const ignoreError = (): void => undefined;
 
 function standardStream(name: "stderr" | "stdout"): WriteLine {
   const stream = process[name];
-  // Nobody reads any more. There is nowhere left to say so, and a member does not stop for that.
+  // Ignore errors such as EPIPE: they cannot be reported anywhere and must not stop the member.
   if (!stream.listeners("error").includes(ignoreError)) stream.on("error", ignoreError);
   return (line) => {
     stream.write(line);
   };
 }
 
-/** Logging never throws: a log that cannot be written must not stop the member. Failures go to standard error. */
+/** The returned writer never throws, because a log failure must not stop the member. It reports failures on stderr. */
 function logFile(path: string, rotation: LogRotation | undefined): WriteLine {
   const writeStderr = standardStream("stderr");
   const report: Report = (action, error) => writeStderr(`failed to ${action}: ${(error as Error).message}\n`);
-  // Always open: a closed descriptor's number is reused for sockets and data files.
+  // Never left closed: the number would be reused for a socket or a data file, and log lines would be written there.
   let descriptor = openSync(path, "a");
   let sizeBytes = fstatSync(descriptor).size;
   let hasRotationFailed = false;
@@ -89,7 +89,7 @@ function logFile(path: string, rotation: LogRotation | undefined): WriteLine {
     try {
       if (rotation !== undefined && sizeBytes > 0 && sizeBytes + bytes.length > rotation.sizeBytesMax) rotate(rotation);
     } catch (error) {
-      // The open file keeps growing, and the next line retries.
+      // Keep writing to the current file. The next line retries the rotation.
       if (!hasRotationFailed) report(`rotate ${path}`, error);
       hasRotationFailed = true;
     }
@@ -147,7 +147,7 @@ function removeOldBackups(path: string, rotation: LogRotation, report: Report): 
   }
 }
 
-/** Behind the back of whoever logs. What cannot be compressed stays as it is. */
+/** Compresses a rotated file in the background. On failure the uncompressed file is kept. */
 async function compress(path: string): Promise<void> {
   const unfinished = `${path}.gz.tmp`;
   try {
@@ -156,12 +156,12 @@ async function compress(path: string): Promise<void> {
     unlinkSync(path);
   } catch (error) {
     rmSync(unfinished, { force: true });
-    // Rotation may have removed it meanwhile.
+    // A later rotation may have removed the file.
     if (existsSync(path)) throw error;
   }
 }
 
-/** Times whose order as text is their order in time. */
+/** Formats a timestamp that is safe in file names and sorts chronologically. */
 function timeForName(date: Date, isLocalTime: boolean): string {
   const shifted = isLocalTime ? new Date(date.getTime() - date.getTimezoneOffset() * 60_000) : date;
   return shifted.toISOString().replaceAll(":", "-").replace("Z", "");

@@ -1,5 +1,5 @@
-// Tells systemd that the member serves (Type=notify). Its socket is a Unix datagram socket, which Node.js does not
-// have, so systemd's own small program is asked to do it; the unit then needs NotifyAccess=all.
+// Sends the readiness notification to systemd (Type=notify). Node.js has no Unix datagram sockets, so this runs
+// `systemd-notify`, and the unit needs NotifyAccess=all.
 import { execFile } from "node:child_process";
 import type { Logger } from "../../lib/logger.ts";
 
@@ -8,7 +8,7 @@ export function notifyReady(logger: Logger): void {
   if (socket === "") return;
   execFile("systemd-notify", ["--ready", `--pid=${process.pid}`], (error) => {
     if (error === null) return;
-    logger.log("warn", "systemd was not told that this member is ready: systemd-notify failed or is not installed", {
+    logger.log("warn", "failed to notify systemd of readiness; check that systemd-notify is installed", {
       error: error.message,
       "notify-socket": socket,
     });

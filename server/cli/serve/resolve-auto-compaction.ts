@@ -1,4 +1,4 @@
-// What --auto-compaction-mode and --auto-compaction-retention mean together.
+// Resolves --auto-compaction-mode and --auto-compaction-retention.
 import type { AutoCompaction } from "../../replica/maintenance/auto-compactor.ts";
 import { parseDurationMs, parseInteger } from "./flag-value.ts";
 import type { Problem } from "./setting.ts";
@@ -8,19 +8,19 @@ const hourMs = 60 * 60 * 1000;
 const retentionName = "auto-compaction-retention";
 
 /**
- * As etcd reads it: a plain number is hours, or revisions in revision mode. There etcd also takes a time, for as many
- * revisions as it has nanoseconds; that is reported here.
+ * As in etcd, a plain number means hours, or revisions in revision mode. In revision mode etcd also accepts a duration
+ * and uses its nanoseconds as the revision count; Quorate rejects that.
  */
 export function resolveAutoCompaction(table: SettingsTable, problems: Problem[]): AutoCompaction | undefined {
-  const text = table.text(retentionName);
-  const isRevisions = table.text("auto-compaction-mode") === "revision";
+  const text = table.string(retentionName);
+  const isRevisions = table.string("auto-compaction-mode") === "revision";
   const count = parseInteger(text);
   const amount = isRevisions || count !== undefined ? count : parseDurationMs(text);
   if (amount === undefined || amount < 0) {
     const label = table.setting(retentionName)?.label ?? `--${retentionName}`;
     const expected = isRevisions
-      ? "a number of revisions, or 0 to keep all"
-      : "a number of hours, a time such as 90m, or 0 to keep all";
+      ? "a number of revisions, or 0 to disable auto-compaction"
+      : "a number of hours, a duration such as 90m, or 0 to disable auto-compaction";
     problems.push({ label, found: `"${text}"`, expected, type: typedAs(label, isRevisions ? "10000" : "8") });
     return undefined;
   }

@@ -1,5 +1,5 @@
-// From everything that was set to what a member is started with. All rules that join several flags are here; every
-// breach is reported, not only the first.
+// Builds the member configuration from flags, environment variables and the configuration file. Validates rules that
+// span several flags, and collects all errors instead of stopping at the first.
 
 import { isIP } from "node:net";
 import { totalmem } from "node:os";
@@ -27,10 +27,9 @@ import { plaintextImageDefaults, tlsWarnings } from "./tls-warnings.ts";
 
 export interface ServeConfig {
   readonly member: MemberConfig;
-  /** How to find the other members first; `member.initialCluster` has this one alone then. */
+  /** Set if peers must be discovered first. `member.initialCluster` then contains only the local member. */
   readonly discovery: Discovery | undefined;
   readonly log: LogSettings;
-  /** What runs beside the member. */
   readonly companions: readonly Companion[];
   readonly warnings: readonly string[];
 }
@@ -41,12 +40,12 @@ export type Resolved =
   | { readonly kind: "config"; readonly config: ServeConfig };
 
 const electionTimeoutMsMax = 50_000;
-/** A larger entry fits neither a frame between members nor a piece of a snapshot: they would never get over it. */
+/** A larger entry would fit in neither a peer frame nor a snapshot chunk, and would block replication permanently. */
 const requestBytesMost = 32 * 1024 * 1024;
 const watchProgressMsDefault = 600_000;
 const watchProgressMsMin = 100;
 
-/** Reads everything and decides. Looks at the file that `--config-file` names and at nothing else. */
+/** Parses and validates all settings. The only I/O is reading --config-file. */
 export async function resolveConfig(args: readonly string[], environment: Environment): Promise<Resolved> {
   const flags = parseFlags(args);
   const asked = flags.settings.filter(({ text }) => text === "true").map(({ flag }) => flag.name);
@@ -81,7 +80,7 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
   };
 }
 
-/** The registry's token keeps clusters apart as --initial-cluster-token does. */
+/** With a discovery service, the discovery token replaces --initial-cluster-token. */
 const memberOf = (member: MemberConfig, discovery: Discovery | undefined): MemberConfig =>
   discovery?.kind === "registry" ? { ...member, initialClusterToken: discovery.token } : member;
 
@@ -89,7 +88,7 @@ async function fileSettings(parts: readonly Settings[]): Promise<Settings> {
   const { table } = mergeSettings(parts.flatMap(({ settings }) => settings));
   const setting = table.setting("config-file");
   if (setting === undefined || setting.text === "") return { settings: [], problems: [], warnings: [] };
-  // Only now: reading YAML takes time that a start without a file need not spend.
+  // Imported lazily, so that a start without a configuration file does not load the YAML parser.
   const { readConfigFile } = await import("./config-file.ts");
   return readConfigFile(setting.text, setting.label);
 }
@@ -103,11 +102,11 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
   const problems: Problem[] = [];
   const labelOf = (name: string): string => table.setting(name)?.label ?? `--${name}`;
   const expect = (isGood: boolean, name: string, expected: string, example: string): void => {
-    const found = `"${table.text(name)}"`;
+    const found = `"${table.string(name)}"`;
     if (!isGood) problems.push({ label: labelOf(name), found, expected, type: typedAs(labelOf(name), example) });
   };
 
-  const name = table.text("name");
+  const name = table.string("name");
   const peerUrls = table.list("initial-advertise-peer-urls");
   const initialCluster =
     table.setting("initial-cluster") === undefined ? [{ name, peerUrls }] : clusterOf(table.list("initial-cluster"));
@@ -118,7 +117,7 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
   expect(heartbeatIntervalMs > 0, "heartbeat-interval", "at least 1 millisecond", "100");
   if (electionTimeoutMs < 5 * heartbeatIntervalMs) {
     const least = 5 * heartbeatIntervalMs;
-    expect(false, "election-timeout", `at least five times --heartbeat-interval, which is ${least}`, `${least}`);
+    expect(false, "election-timeout", `at least ${least} (five times --heartbeat-interval)`, `${least}`);
   }
   expect(electionTimeoutMs <= electionTimeoutMsMax, "election-timeout", `at most ${electionTimeoutMsMax}`, "1000");
   const maxFeatureVersion = table.integer("max-feature-version");
@@ -142,22 +141,22 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
   expect(isBudgetValid, "memory-budget-bytes", `0, or at least ${minMemoryBudgetBytes} (128 MiB)`, "536870912");
   expect(table.integer("auth-token-ttl") > 0, "auth-token-ttl", "at least 1 second", "300");
   const cost = table.integer("bcrypt-cost");
-  expect(cost >= 4 && cost <= 31, "bcrypt-cost", "4 to 31, where each step doubles the time", "10");
-  expect(name !== "" && !/[=,]/.test(name), "name", 'a name without "=" and ","', "a");
+  expect(cost >= 4 && cost <= 31, "bcrypt-cost", "an integer from 4 to 31", "10");
+  expect(name !== "" && !/[=,]/.test(name), "name", 'a non-empty name without "=" or ","', "a");
   if (table.setting("initial-cluster") !== undefined) checkCluster(table, initialCluster, problems);
   if (table.setting("listen-client-urls") !== undefined && table.setting("advertise-client-urls") === undefined) {
     problems.push({
       label: "--advertise-client-urls",
-      found: `nothing, while ${labelOf("listen-client-urls")} is set`,
-      expected: "the URLs by which clients reach this member, since they cannot be told from where it listens",
-      type: `--advertise-client-urls=${table.text("listen-client-urls")}`,
+      found: `not set, but ${labelOf("listen-client-urls")} is set`,
+      expected: "the URLs that clients use to reach this member",
+      type: `--advertise-client-urls=${table.string("listen-client-urls")}`,
     });
   }
   const progressMs = table.durationMs("watch-progress-notify-interval");
   const member: MemberConfig = {
     name,
     dataDir: table.setting("data-dir")?.text ?? `${name}.quorate`,
-    walDir: table.text("wal-dir") === "" ? undefined : table.text("wal-dir"),
+    walDir: table.string("wal-dir") === "" ? undefined : table.string("wal-dir"),
     listenClientUrls: table.list("listen-client-urls"),
     listenClientHttpUrls: table.list("listen-client-http-urls"),
     advertiseClientUrls: table.list("advertise-client-urls"),
@@ -165,8 +164,8 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
     listenPeerUrls: table.list("listen-peer-urls"),
     initialAdvertisePeerUrls: peerUrls,
     initialCluster,
-    initialClusterState: table.text("initial-cluster-state") === "existing" ? "existing" : "new",
-    initialClusterToken: table.text("initial-cluster-token"),
+    initialClusterState: table.string("initial-cluster-state") === "existing" ? "existing" : "new",
+    initialClusterToken: table.string("initial-cluster-token"),
     forceNewCluster: table.boolean("force-new-cluster"),
     strictReconfigCheck: table.boolean("strict-reconfig-check"),
     authToken: resolveAuthToken(table, problems),
@@ -206,26 +205,26 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
   return { member, problems };
 }
 
-/** etcd's reading: 0 is the default, below it there is no limit, for which a member's config has 0. */
+/** Converts etcd's convention (0: default, negative: unlimited) to MemberConfig's (0: unlimited). */
 function quotaOf(flag: number): number {
   if (flag === 0) return defaultQuotaBytes;
   return Math.max(0, flag);
 }
 
-/** The API version to report: test suites may ask for another one through the environment. */
+/** Returns the etcd API version to report. Test suites can override it with QUORATE_API_VERSION. */
 export function apiVersionOf(environment: Environment, problems: Problem[] = []): string {
   const label = "QUORATE_API_VERSION";
   const text = environment[label] ?? "";
   if (text === "") return defaultApiVersion;
   if (!/^\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$/.test(text)) {
-    problems.push({ label, found: `"${text}"`, expected: "a version", type: `${label}=${defaultApiVersion}` });
+    problems.push({ label, found: `"${text}"`, expected: "a semantic version", type: `${label}=${defaultApiVersion}` });
   }
   return text;
 }
 
 function checkCluster(table: SettingsTable, cluster: MemberConfig["initialCluster"], problems: Problem[]): void {
   const { label = "--initial-cluster", text = "" } = table.setting("initial-cluster") ?? {};
-  const name = table.text("name");
+  const name = table.string("name");
   const advertised = table.list("initial-advertise-peer-urls");
   const type = typedAs(label, advertised.map((url) => `${name}=${url}`).join(","));
   const report = (found: string, expected: string): void => {
@@ -233,8 +232,8 @@ function checkCluster(table: SettingsTable, cluster: MemberConfig["initialCluste
   };
   const own = cluster.find((member) => member.name === name);
   if (cluster.length === 0 || cluster.some((member) => member.name === "")) {
-    report(`"${text}"`, "name=url for each member, with commas between");
-  } else if (own === undefined) report(`no member named "${name}"`, "this member, by its --name, among the others");
+    report(`"${text}"`, "comma-separated name=url pairs");
+  } else if (own === undefined) report(`no member named "${name}"`, "an entry for this member's --name");
   else if ([...own.peerUrls].sort().join() !== [...advertised].sort().join()) {
     const expected = `the URLs of --initial-advertise-peer-urls, ${advertised.join(",")}`;
     report(`${own.peerUrls.join(",")} for this member`, expected);
@@ -246,7 +245,7 @@ const optionalFlags = ["listen-client-http-urls", "listen-metrics-urls"];
 const advertiseFlags = ["advertise-client-urls", "initial-advertise-peer-urls"];
 
 function checkUrls(table: SettingsTable, problems: Problem[]): void {
-  // Port 0 takes a free one each time.
+  // Port 0 selects a free port, so it never conflicts.
   const isTaken = (name: string, url: string): boolean =>
     name === "listen-client-http-urls" && !url.endsWith(":0") && table.list("listen-client-urls").includes(url);
   for (const name of [...listenFlags, ...advertiseFlags]) {
@@ -262,7 +261,7 @@ function checkUrls(table: SettingsTable, problems: Problem[]): void {
       const expected = listenFlags.includes(name) ? faultOfListenUrl(url) : faultOfUrl(url);
       if (expected !== undefined) problems.push({ label, found: url, expected, type });
       else if (isTaken(name, url)) {
-        const apart = "a URL that is not among --listen-client-urls, which serve gRPC alone then";
+        const apart = "a URL that is not also in --listen-client-urls";
         problems.push({ label, found: url, expected: apart, type: typedAs(label, "http://127.0.0.1:2381") });
       }
     }
@@ -272,14 +271,14 @@ function checkUrls(table: SettingsTable, problems: Problem[]): void {
 function faultOfUrl(url: string): string | undefined {
   try {
     const { isTls, target } = parseListenUrl(url);
-    // Others may be told of https when something in front of this member speaks it.
+    // An advertised https URL is valid without local TLS settings, because a proxy may terminate TLS.
     return target.kind === "tcp" && target.host === "" && !isTls ? "a URL with a host" : undefined;
   } catch (error) {
     return expectedBy(error);
   }
 }
 
-/** etcd's rule: names may mean several addresses, so only `localhost` is taken. */
+/** As in etcd, `localhost` is the only hostname allowed, because a name can resolve to several addresses. */
 function faultOfListenUrl(url: string): string | undefined {
   try {
     const { target } = parseListenUrl(url);
@@ -290,5 +289,5 @@ function faultOfListenUrl(url: string): string | undefined {
   }
 }
 
-/** What was found stands beside it already. */
+/** Extracts the expectation from a URL parse error. The problem report shows the value separately. */
 const expectedBy = (error: unknown): string => (error as Error).message.replace(/^expected |, found .*$/g, "");

@@ -1,11 +1,11 @@
-// The flags about clients' connections: pings in both directions, calls at once, ports that are shared.
+// Resolves the flags for client connections: keepalive, concurrent streams and port reuse.
 import type { MemberConfig } from "../../config.ts";
 import { defaultKeepalive } from "../../transport/http2/keepalive.ts";
 import { defaultLimits } from "../../transport/limits.ts";
 import { canReusePorts } from "../../transport/listen-url.ts";
 import type { SettingsTable } from "./settings-table.ts";
 
-/** What grpc-go expects between two pings of a client when nobody has said anything else. */
+/** grpc-go's default minimum interval between client pings. */
 const pingIntervalMsOfGrpc = 300_000;
 
 type ConnectionSettings = Pick<MemberConfig, "keepalive" | "maxConcurrentStreams" | "reusePort">;
@@ -14,14 +14,16 @@ export function resolveConnections(table: SettingsTable, warnings: string[]): Co
   const minMs = table.durationMs("grpc-keepalive-min-time");
   const intervalMs = table.durationMs("grpc-keepalive-interval");
   const timeoutMs = table.durationMs("grpc-keepalive-timeout");
-  // As etcd: one of the two that is 0 leaves both to grpc-go, whose defaults are etcd's.
+  // As in etcd, if either value is 0, both fall back to the defaults.
   const hasOwnPings = intervalMs > 0 && timeoutMs > 0;
   const { serverPingAfterMs, serverPingTimeoutMs } = defaultKeepalive;
   const streams = table.integer("max-concurrent-streams");
   const wantsPorts = table.boolean("socket-reuse-port");
   if (wantsPorts && !canReusePorts()) {
     const label = table.setting("socket-reuse-port")?.label ?? "--socket-reuse-port";
-    warnings.push(`${label}=true changes nothing: Node.js shares ports from 22.12 on, and this is ${process.version}`);
+    warnings.push(
+      `${label}=true has no effect: SO_REUSEPORT requires Node.js 22.12 or later, running ${process.version}`,
+    );
   }
   return {
     keepalive: {

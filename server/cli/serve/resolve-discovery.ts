@@ -1,14 +1,14 @@
-// The flags by which a member finds the others when --initial-cluster does not name them.
+// Resolves the flags for discovering peers at bootstrap.
 import type { Discovery } from "../discovery/settings.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
 
-/** Undefined when the cluster is given, or the member alone. */
+/** Returns undefined if no discovery method is configured. */
 export function resolveDiscovery(table: SettingsTable, problems: Problem[]): Discovery | undefined {
   const endpoints = table.list("discovery-endpoints");
-  const [domain, token] = [table.text("discovery-srv"), table.text("discovery-token")];
+  const [domain, token] = [table.string("discovery-srv"), table.string("discovery-token")];
   const ways = [
-    ...(table.text("initial-cluster") === "" || table.setting("initial-cluster") === undefined
+    ...(table.string("initial-cluster") === "" || table.setting("initial-cluster") === undefined
       ? []
       : ["initial-cluster"]),
     ...(endpoints.length === 0 ? [] : ["discovery-endpoints"]),
@@ -17,26 +17,26 @@ export function resolveDiscovery(table: SettingsTable, problems: Problem[]): Dis
   const labelOf = (name: string): string => table.setting(name)?.label ?? `--${name}`;
   if (ways.length > 1) {
     const label = ways.map(labelOf).join(" and ");
-    const expected = "one way to find the members: initial-cluster, discovery-endpoints or discovery-srv";
-    problems.push({ label, found: "several", expected, type: "only one of them" });
+    const expected = "only one of --initial-cluster, --discovery-endpoints and --discovery-srv";
+    problems.push({ label, found: "conflicting bootstrap flags", expected, type: "removing all but one of them" });
   }
   if ((endpoints.length === 0) !== (token === "")) {
     const missing = token === "" ? "discovery-token" : "discovery-endpoints";
     const present = token === "" ? "discovery-endpoints" : "discovery-token";
     const type = typedAs(`--${missing}`, token === "" ? "$(uuidgen)" : "http://127.0.0.1:2379");
-    const found = `nothing, while ${labelOf(present)} is set`;
-    problems.push({ label: `--${missing}`, found, expected: "endpoints and token together", type });
+    const found = `not set, but ${labelOf(present)} is set`;
+    problems.push({ label: `--${missing}`, found, expected: "both --discovery-endpoints and --discovery-token", type });
   }
-  if (domain !== "") return { kind: "srv", domain, suffix: table.text("discovery-srv-name") };
+  if (domain !== "") return { kind: "srv", domain, suffix: table.string("discovery-srv-name") };
   if (endpoints.length === 0) return undefined;
-  const [certFile, keyFile, caFile] = ["discovery-cert", "discovery-key", "discovery-cacert"].map(table.text);
+  const [certFile, keyFile, caFile] = ["discovery-cert", "discovery-key", "discovery-cacert"].map(table.string);
   if ((certFile === "") !== (keyFile === "")) {
     const missing = certFile === "" ? "--discovery-cert" : "--discovery-key";
-    const expected = "certificate and key together";
-    problems.push({ label: missing, found: "nothing", expected, type: `${missing}=FILE` });
+    const expected = "both a certificate and a key";
+    problems.push({ label: missing, found: "not set", expected, type: `${missing}=FILE` });
   }
-  // As for etcdctl: a password may stand behind the name, or by itself.
-  const [user = "", ...rest] = table.text("discovery-user").split(":");
+  // As in etcdctl, the password is given either as `user:password` or in its own flag.
+  const [user = "", ...rest] = table.string("discovery-user").split(":");
   return {
     kind: "registry",
     token,
@@ -51,6 +51,6 @@ export function resolveDiscovery(table: SettingsTable, problems: Problem[]): Dis
     keyFile: keyFile ?? "",
     caFile: caFile ?? "",
     user,
-    password: table.text("discovery-password") === "" ? rest.join(":") : table.text("discovery-password"),
+    password: table.string("discovery-password") === "" ? rest.join(":") : table.string("discovery-password"),
   };
 }

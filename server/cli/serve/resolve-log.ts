@@ -1,4 +1,4 @@
-// The log's flags: outputs, level, format and rotation.
+// Resolves the logging flags: outputs, level, format and rotation.
 import type { LogLevel } from "../../lib/logger.ts";
 import type { LogRotation, LogSettings } from "./log-output.ts";
 import type { Problem } from "./setting.ts";
@@ -9,14 +9,14 @@ const rotationKeys = ["maxsize", "maxage", "maxbackups", "localtime", "compress"
 
 export function resolveLog(table: SettingsTable): { readonly log: LogSettings; readonly problems: readonly Problem[] } {
   const problems: Problem[] = [];
-  // systemd puts standard error into its journal.
+  // systemd forwards stderr to the journal.
   const stderrNames = ["default", "systemd/journal"];
   const outputs = table.list("log-outputs").map((output) => (stderrNames.includes(output) ? "stderr" : output));
   const { label = "--log-outputs" } = table.setting("log-outputs") ?? {};
   if (outputs.length === 0) {
-    problems.push({ label, found: "no output", expected: "at least one", type: typedAs(label, "default") });
+    problems.push({ label, found: "no output", expected: "at least one output", type: typedAs(label, "default") });
   }
-  const level = table.text("log-level");
+  const level = table.string("log-level");
   const formatSetting = table.setting("log-format");
   return {
     log: {
@@ -38,8 +38,8 @@ function resolveRotation(
   if (outputs.length !== 1 || files.length !== 1) {
     problems.push({
       label: table.setting("enable-log-rotation")?.label ?? "--enable-log-rotation",
-      found: `the outputs ${outputs.join(", ")}`,
-      expected: "one file as the only output",
+      found: `log outputs ${outputs.join(", ")}`,
+      expected: "a single file in --log-outputs",
       type: "--log-outputs=quorate.log",
     });
   }
@@ -50,22 +50,22 @@ function resolveRotation(
   };
   let config: unknown;
   try {
-    config = JSON.parse(table.text(name));
+    config = JSON.parse(table.string(name));
   } catch (error) {
     return fail((error as Error).message, "a JSON object");
   }
   if (typeof config !== "object" || config === null || Array.isArray(config)) {
-    return fail(table.text(name), "a JSON object");
+    return fail(table.string(name), "a JSON object");
   }
   const values = config as { readonly [key: string]: unknown };
   const numberOf = (key: (typeof rotationKeys)[number]): number => {
     const value = values[key] ?? 0;
     if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) return value;
-    fail(`${key}: ${JSON.stringify(value)}`, "a whole number from 0 on");
+    fail(`${key}: ${JSON.stringify(value)}`, "a non-negative integer");
     return 0;
   };
   for (const key of Object.keys(values)) {
-    if (!rotationKeys.some((known) => known === key)) fail(`the key ${key}`, `only ${rotationKeys.join(", ")}`);
+    if (!rotationKeys.some((known) => known === key)) fail(`unknown key ${key}`, `one of ${rotationKeys.join(", ")}`);
   }
   const megabytes = numberOf("maxsize");
   return {

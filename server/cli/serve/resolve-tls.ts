@@ -1,24 +1,23 @@
-// The TLS flags of one side of a member, client port or peer port, to what it is started with. Whether the files are
-// there and fit is found out when they are read.
+// Resolves the TLS flags of the client or peer listeners. The files are validated later, when they are loaded.
 import type { AutoTls, TlsConfig } from "../../config.ts";
 import type { Problem } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 
 export type TlsSide = "client" | "peer";
 
-/** Undefined when no certificate is named: the side then speaks TLS with nobody. */
+/** Returns undefined if this side has neither a certificate nor auto-TLS, and therefore uses plaintext. */
 export function resolveTls(table: SettingsTable, side: TlsSide, problems: Problem[]): TlsConfig | AutoTls | undefined {
   const prefix = side === "peer" ? "peer-" : "";
   const flag = (name: string): string => `${prefix}${name}`;
-  const certFile = table.text(flag("cert-file"));
-  const keyFile = table.text(flag("key-file"));
+  const certFile = table.string(flag("cert-file"));
+  const keyFile = table.string(flag("key-file"));
   checkUrls(table, side, certFile !== "" || table.boolean(flag("auto-tls")), problems);
   const versions = versionsOf(table);
   if (certFile === "" && keyFile === "") {
     if (!table.boolean(flag("auto-tls"))) return undefined;
     const validYears = Math.max(1, table.integer("self-signed-cert-validity"));
-    // etcd forgets `--client-cert-auth` and its kin here, and lets everybody in: what was asked for must hold. Between
-    // members it cannot: certificates that they made themselves come from no authority.
+    // Unlike etcd, which accepts every client under auto-TLS, enforce `--client-cert-auth` and the related flags. Peers
+    // cannot be verified, because their self-signed certificates have no common CA.
     const trust = side === "client" ? trustOf(table, side) : {};
     return { validYears, ...versions, ...trust };
   }
@@ -27,15 +26,15 @@ export function resolveTls(table: SettingsTable, side: TlsSide, problems: Proble
     const present = flag(certFile === "" ? "key-file" : "cert-file");
     problems.push({
       label: `--${missing}`,
-      found: `nothing, while --${present} is set`,
-      expected: "certificate and key together",
+      found: `not set, but --${present} is set`,
+      expected: "both a certificate and a key",
       type: `--${missing}=FILE`,
     });
   }
   return { certFile, keyFile, ...versions, ...trustOf(table, side), ...callerOf(table, side) };
 }
 
-/** A URL that promises TLS needs something to keep the promise with. */
+/** Reports https and unixs listen URLs that have no certificate. */
 function checkUrls(table: SettingsTable, side: TlsSide, hasTls: boolean, problems: Problem[]): void {
   const names =
     side === "peer" ? ["listen-peer-urls"] : ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
@@ -49,7 +48,7 @@ function checkUrls(table: SettingsTable, side: TlsSide, hasTls: boolean, problem
         expected:
           name === "listen-metrics-urls"
             ? "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
-            : "a certificate and a key for TLS",
+            : "a TLS certificate and key for this URL",
         type: `--${prefix}cert-file=FILE --${prefix}key-file=FILE, or --${prefix}auto-tls`,
       });
     }
@@ -57,10 +56,10 @@ function checkUrls(table: SettingsTable, side: TlsSide, hasTls: boolean, problem
 }
 
 function versionsOf(table: SettingsTable): Pick<TlsConfig, "minVersion" | "maxVersion" | "cipherSuites"> {
-  const maxVersion = table.text("tls-max-version");
+  const maxVersion = table.string("tls-max-version");
   const cipherSuites = table.list("cipher-suites");
   return {
-    minVersion: table.text("tls-min-version"),
+    minVersion: table.string("tls-min-version"),
     ...(maxVersion === "" ? {} : { maxVersion }),
     ...(cipherSuites.length === 0 ? {} : { cipherSuites }),
   };
@@ -71,8 +70,8 @@ function trustOf(
   side: TlsSide,
 ): Pick<TlsConfig, "trustedCaFile" | "clientCertAuth" | "crlFile" | "allowedCommonNames" | "allowedHostnames"> {
   const isPeer = side === "peer";
-  const trustedCaFile = table.text(isPeer ? "peer-trusted-ca-file" : "trusted-ca-file");
-  const crlFile = table.text(isPeer ? "peer-crl-file" : "client-crl-file");
+  const trustedCaFile = table.string(isPeer ? "peer-trusted-ca-file" : "trusted-ca-file");
+  const crlFile = table.string(isPeer ? "peer-crl-file" : "client-crl-file");
   const allowedCommonNames = isPeer ? table.list("peer-cert-allowed-cn") : [];
   const allowedHostnames = table.list(isPeer ? "peer-cert-allowed-hostname" : "client-cert-allowed-hostname");
   return {
@@ -84,10 +83,10 @@ function trustOf(
   };
 }
 
-/** What a member shows when it calls others, if that is not what it shows when it is called. */
+/** Returns the separate client certificate for outgoing peer connections, if one is configured. */
 function callerOf(table: SettingsTable, side: TlsSide): Pick<TlsConfig, "clientCertFile" | "clientKeyFile"> {
   if (side !== "peer") return {};
-  const clientCertFile = table.text("peer-client-cert-file");
-  const clientKeyFile = table.text("peer-client-key-file");
+  const clientCertFile = table.string("peer-client-cert-file");
+  const clientKeyFile = table.string("peer-client-key-file");
   return clientCertFile === "" || clientKeyFile === "" ? {} : { clientCertFile, clientKeyFile };
 }

@@ -1,4 +1,5 @@
-// Runs a member until a signal or a failure ends it. Loads the server only once the settings are known to be good.
+// Runs a member until a signal or a fatal error stops it. The server code is imported only after the settings are
+// validated.
 
 import type { MemberConfig } from "../../config.ts";
 import { type Logger, MutableLogLevel } from "../../lib/logger.ts";
@@ -17,8 +18,8 @@ import { endAtOnce, endBySignal, onStopSignal, switchLevelOnSignal } from "./sig
 import type { explainFailure as ExplainFailure } from "./start-failure.ts";
 
 /**
- * How long an orderly end may take. It takes under 1.5 s unless calls are under way, which have 5 s to finish. What was
- * acknowledged is safe without it.
+ * Time limit for graceful shutdown. Shutdown takes under 1.5 s, plus up to 5 s for in-flight requests. Acknowledged
+ * writes are durable even if it does not complete.
  */
 const stopMsMax = 6400;
 
@@ -26,7 +27,9 @@ const usageStatus = 2;
 const failureStatus = 1;
 
 /**
- * Runs `quorate serve`; `isNamed`: it was called by that name. Resolves with an exit status when there is nothing to run; else the process ends elsewhere.
+ * Runs `quorate serve`. Resolves with an exit status, or with undefined once the member is running.
+ *
+ * @param isNamed Whether the `serve` word was given. If not, --help also lists the client commands.
  */
 export async function serve(args: readonly string[], isNamed: boolean): Promise<number | undefined> {
   const resolved = await resolveConfig(args, process.env);
@@ -52,7 +55,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
   try {
     write = openLogOutputs(config.log);
   } catch (error) {
-    process.stderr.write(`quorate cannot start: the log cannot be written: ${(error as Error).message}\n`);
+    process.stderr.write(`quorate: failed to open the log output: ${(error as Error).message}\n`);
     return failureStatus;
   }
   const format = chooseFormat(config.log, process.stderr.isTTY === true);
@@ -75,10 +78,10 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
     const words = `quorate: ${message}\n${advice === "" ? "" : `${advice}\n`}`;
     if (format === "friendly") write(words);
     else own.log("fatal", `${what}: ${message}`, { ...(advice === "" ? {} : { advice }), error });
-    // Whoever typed the command sees no log that goes to a file.
+    // Also report on stderr when the log goes elsewhere, so that the user sees the failure.
     if (!config.log.outputs.includes("stderr")) process.stderr.write(words);
   };
-  const crash: (error: unknown, what?: string) => never = (error, what = "the member cannot go on") => {
+  const crash: (error: unknown, what?: string) => never = (error, what = "fatal error") => {
     try {
       tell(error, what);
     } finally {
@@ -93,10 +96,11 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
   let companions: Companions | undefined;
   onStopSignal((signal) => {
     own.log("info", "received signal, stopping", { signal });
-    // Not yet serving means that nothing was acknowledged, and whatever is half done on disk is made for that.
+    // A member that is still starting has acknowledged nothing and its startup is crash-safe, so there is nothing to
+    // wait for.
     const stopped = Promise.all([companions?.close(), member?.close()]);
     const onLate = (): void => {
-      own.log("warn", "stopping took too long; what was acknowledged is on disk", { "limit-ms": stopMsMax });
+      own.log("warn", "graceful shutdown timed out; acknowledged writes are durable", { "limit-ms": stopMsMax });
       endBySignal(signal);
     };
     new SystemTimer(stopMsMax, onLate, { keepsProcessAlive: true });
@@ -105,19 +109,19 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
         own.log("info", "stopped", { signal });
         endBySignal(signal);
       },
-      (error: unknown) => crash(error, "stopping failed"),
+      (error: unknown) => crash(error, "failed to shut down"),
     );
   });
 
-  // Loaded before there is anything that can fail: a disk that fails gives no words for it.
+  // Import this before starting the member: after a disk failure the import itself could fail.
   const { explainFailure } = await import("./start-failure.ts");
   explain = explainFailure;
   const { startMember } = await import("../../server.ts");
   const onRemoved = (): void => {
-    own.log("info", "this member was removed from its cluster, stopping");
+    own.log("info", "member was removed from the cluster, stopping");
     (member?.close() ?? Promise.resolve()).then(
       () => process.exit(0),
-      (error: unknown) => crash(error, "stopping failed"),
+      (error: unknown) => crash(error, "failed to shut down"),
     );
   };
   try {
@@ -127,16 +131,16 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
     companions = new Companions(config.companions, member.clientUrls, found, systemClock, logger);
     notifyReady(own);
   } catch (error) {
-    tell(error, "the member could not be started");
+    tell(error, "failed to start member");
     process.exit(failureStatus);
   }
   return undefined;
 }
 
-/** What the member is started with, once the others have been found. */
+/** Returns the member configuration, after running peer discovery if it is configured. */
 async function withCluster({ member, discovery }: ServeConfig, logger: Logger): Promise<MemberConfig> {
   if (discovery === undefined) return member;
-  // Only now: a member that is told its cluster needs no client.
+  // Imported lazily, because discovery depends on the SDK.
   const { discover } = await import("../discovery/discover.ts");
   return discover(member, discovery, logger);
 }

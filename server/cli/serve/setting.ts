@@ -1,7 +1,7 @@
-// A flag that somebody set, where, and to what; and what can be wrong about it.
+// A flag value with its source, and the errors found while validating settings.
 import type { Flag } from "./flag.ts";
 
-/** Where settings come from; an earlier one wins over a later one. */
+/** Sources of settings, from highest to lowest precedence. */
 export const sources = ["command line", "QUORATE_ environment", "ETCD_ environment", "file", "image default"] as const;
 export type Source = (typeof sources)[number];
 
@@ -9,32 +9,32 @@ export interface Setting {
   readonly flag: Flag;
   readonly text: string;
   readonly source: Source;
-  /** How it is written there: `--name`, `QUORATE_NAME`, `name in etcd.conf.yml`. */
+  /** The setting's name in its source: `--name`, `QUORATE_NAME` or `name in etcd.conf.yml`. */
   readonly label: string;
 }
 
-/** Something that keeps the member from starting: enough to put it right without looking anything up. */
+/** A configuration error that prevents the member from starting. */
 export interface Problem {
   readonly label: string;
   readonly found: string;
   readonly expected: string;
-  /** What to type instead. */
+  /** A suggested fix, usually a corrected setting. */
   readonly type: string;
 }
 
-/** What a source yields. Warnings do not keep the member from starting. */
+/** The result of parsing one source. Warnings do not prevent startup. */
 export interface Settings {
   readonly settings: readonly Setting[];
   readonly problems: readonly Problem[];
   readonly warnings: readonly string[];
 }
 
-/** All problems as a text for a person. */
+/** Formats configuration errors for stderr. */
 export function formatProblems(problems: readonly Problem[]): string {
-  const count = problems.length === 1 ? "1 problem" : `${problems.length} problems`;
+  const count = problems.length === 1 ? "1 error" : `${problems.length} errors`;
   const blocks = problems.map(
     ({ label, found, expected, type }) =>
-      `\n  ${label}\n    found:     ${found}\n    expected:  ${expected}\n    type:      ${type}\n`,
+      `\n  ${label}\n    found:     ${found}\n    expected:  ${expected}\n    try:       ${type}\n`,
   );
-  return `quorate cannot start: ${count}.\n${blocks.join("")}\n\`quorate serve --help\` lists every flag.\n`;
+  return `quorate: invalid configuration (${count})\n${blocks.join("")}\nRun 'quorate serve --help' for a list of flags.\n`;
 }

@@ -1,24 +1,25 @@
-// The settings of all sources put together: which one counts for each flag, and what the ones that have no meaning here
-// have to say. One rule decides: command line, then QUORATE_ variables, then ETCD_ variables, then the file, then the
-// image's default, then the built-in one. (etcd differs: there a file shuts out everything else.)
+// Merges the settings of all sources and reports flags that are unsupported or have no effect. Precedence: command
+// line, QUORATE_ variables, ETCD_ variables, configuration file, image defaults, built-in defaults. In etcd, by
+// contrast, a configuration file disables all other sources.
+
+import { nearestName } from "../nearest-name.ts";
 import type { Flag } from "./flag.ts";
 import { faultOf, isDefault, parseBoolean, parseDurationMs, parseInteger, parseList } from "./flag-value.ts";
 import { featureGates, flagsByName } from "./flags-table.ts";
-import { nearestName } from "./parse-flags.ts";
 import { type Problem, type Setting, sources } from "./setting.ts";
 
 const gatesName = "feature-gates";
 
-/** What counts for each flag. Values are read with the type that the flag has. */
+/** Typed access to the effective value of each flag. */
 export interface SettingsTable {
-  /** Where the flag was set, if anywhere. */
+  /** Returns the effective setting, or undefined if the flag is not set. */
   setting(name: string): Setting | undefined;
-  text(name: string): string;
+  string(name: string): string;
   boolean(name: string): boolean;
   integer(name: string): number;
   durationMs(name: string): number;
   list(name: string): readonly string[];
-  /** Whether a feature is switched on, by --feature-gates or by an older flag of its own. */
+  /** Whether a feature gate is enabled, by --feature-gates or by its deprecated flag. */
   gate(name: string): boolean;
 }
 
@@ -28,13 +29,13 @@ export interface MergedSettings {
   readonly warnings: readonly string[];
 }
 
-/** Puts settings together. Values that are none are reported and count as not set. */
+/** Merges settings by precedence. Invalid values are reported and treated as unset. */
 export function mergeSettings(settings: readonly Setting[]): MergedSettings {
   const problems: Problem[] = [];
   const warnings: string[] = [];
   const gates: Setting[] = [];
   const winners = new Map<string, Setting>();
-  // From the weakest source to the strongest, so that later ones replace earlier ones.
+  // Iterate from lowest to highest precedence, so that later settings replace earlier ones.
   for (const source of [...sources].reverse()) {
     for (const setting of settings.filter((candidate) => candidate.source === source)) {
       const problem = checkValue(setting);
@@ -45,7 +46,7 @@ export function mergeSettings(settings: readonly Setting[]): MergedSettings {
   }
   for (const setting of settings) {
     const winner = winners.get(nameOf(setting.flag));
-    // Values are left out: they may be passwords.
+    // Omit the values, which may be passwords.
     if (winner !== undefined && !gates.includes(setting) && overrides(winner, setting)) {
       warnings.push(`${setting.label} is ignored: ${winner.label} overrides it with a different value`);
     }
@@ -63,7 +64,10 @@ export function mergeSettings(settings: readonly Setting[]): MergedSettings {
   return { table: tableOf(winners, gates), problems, warnings };
 }
 
-/** Defaults exist to be overridden, and repeating a flag within one source is deliberate. */
+/**
+ * Whether the override deserves a warning. Overriding an image default or repeating a flag in one source is
+ * intentional.
+ */
 function overrides(winner: Setting, other: Setting): boolean {
   if (other.source === winner.source || other.source === "image default") return false;
   return winner.flag.type === "boolean"
@@ -71,14 +75,14 @@ function overrides(winner: Setting, other: Setting): boolean {
     : winner.text !== other.text;
 }
 
-/** A flag's name without regard to older spellings. */
+/** Returns a flag's canonical name, resolving deprecated aliases. */
 const nameOf = ({ name, effect }: Flag): string => (effect.kind === "renamed" ? effect.target : name);
 
 function tableOf(winners: ReadonlyMap<string, Setting>, gates: readonly Setting[]): SettingsTable {
   const text = (name: string): string => winners.get(name)?.text ?? flagsByName.get(name)!.default;
   return {
     setting: (name) => winners.get(name),
-    text,
+    string: text,
     boolean: (name) => parseBoolean(text(name))!,
     integer: (name) => parseInteger(text(name))!,
     durationMs: (name) => parseDurationMs(text(name))!,
@@ -101,29 +105,29 @@ function checkValue({ flag, text, label }: Setting): Problem | undefined {
   return { label, found: `"${text}"`, expected: fault.expected, type: typedAs(label, fault.example) };
 }
 
-/** `label` set to `value`, in the syntax of where it stands. */
+/** Formats an assignment of `value` in the syntax of the source that `label` belongs to. */
 export function typedAs(label: string, value: string): string {
   const inFile = /^(?:.*\.)?(\S+) in /.exec(label);
   return inFile === null ? `${label}=${value}` : `${inFile[1]}: ${value}`;
 }
 
-/** What there is to say about a flag that does not do what its name promises. */
+/** Returns a warning for a flag that has no effect, or a problem for one that is unsupported. */
 function remarkOn({ flag, text, label }: Setting): Problem | string | undefined {
   const target = flagsByName.get(nameOf(flag))!;
   const { effect } = target;
   if (effect.kind === "ignored") {
-    const meant = target.name === "config" ? "; --config-file names a configuration file" : "";
-    return `${label} means nothing, to etcd and here${meant}`;
+    const meant = target.name === "config" ? "; to load a configuration file, use --config-file" : "";
+    return `${label} is obsolete and ignored${meant}`;
   }
-  if (effect.kind !== "no-effect" && effect.kind !== "not-offered") return undefined;
+  if (effect.kind !== "no-effect" && effect.kind !== "unsupported") return undefined;
   if (isDefault(target, text)) return undefined;
-  if (effect.kind === "no-effect") return `${label}=${text} changes nothing: ${effect.reason}`;
-  const shown = target.default === "" ? "nothing" : target.default;
+  if (effect.kind === "no-effect") return `${label}=${text} has no effect: ${effect.reason}`;
+  const shown = target.default === "" ? "no value" : target.default;
   return {
     label,
     found: `"${text}"`,
     expected: `${shown}: ${effect.reason}`,
-    type: `the ${label.startsWith("-") ? "command line" : "same"} without it`,
+    type: `removing ${label}`,
   };
 }
 
@@ -139,10 +143,10 @@ function checkGates(setting: Setting | undefined): (Problem | string)[] {
       const names = featureGates.map((candidate) => candidate.name);
       const near = nearestName(name, names) ?? names[0];
       const expected = `one of ${[...names, "AllAlpha", "AllBeta"].join(", ")}`;
-      return [{ label, found: `the feature "${name}"`, expected, type: typedAs(label, `${near}=true`) }];
+      return [{ label, found: `unknown feature gate "${name}"`, expected, type: typedAs(label, `${near}=true`) }];
     }
     if (value === undefined) {
-      const expected = "true or false for each feature";
+      const expected = "true or false for each feature gate";
       return [{ label, found: `"${part}"`, expected, type: typedAs(label, `${name}=true`) }];
     }
     return gate !== undefined && gate.default !== value && gate.isUsed !== true
@@ -158,4 +162,4 @@ function remarkOnGate({ flag, text, label }: Setting): readonly string[] {
 }
 
 const gateWarning = (label: string, name: string, value: boolean): string =>
-  `${label}: the feature ${name} is not here, so ${value ? "switching it on" : "switching it off"} changes nothing`;
+  `${label}: feature gate ${name} is not implemented, so ${value ? "enabling" : "disabling"} it has no effect`;

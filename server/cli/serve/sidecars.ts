@@ -1,7 +1,9 @@
-// Programs beside the member that are clients of it: the console, and what answers for services. Each is a process of its own,
-// so that neither its work nor its end touches the member.
+// Supervises the member's sidecars: the console and the service discovery server. Each is a client in its own process,
+// so its load and its crashes do not affect the member.
+
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
+import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { MemberConfig } from "../../config.ts";
 import { canonicalDomain, isDomainName } from "../../discovery/dns/records.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
@@ -11,13 +13,13 @@ import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
 
 export interface Companion {
-  /** The command that it runs. */
+  /** The client command to run. */
   readonly name: "console" | "discovery";
   readonly flags: readonly string[];
 }
 
 const address = { expected: "host:port", isGood: (text: string) => text === "" || readHostPort(text) !== undefined };
-const domain = { expected: "a domain", isGood: (text: string) => isDomainName(canonicalDomain(text)) };
+const domain = { expected: "a domain name", isGood: (text: string) => isDomainName(canonicalDomain(text)) };
 const checks = [
   { name: "console-addr", example: "127.0.0.1:2390", ...address },
   { name: "registry-dns-addr", example: "127.0.0.1:8600", ...address },
@@ -25,7 +27,10 @@ const checks = [
   { name: "registry-domain", example: "quorate", ...domain },
 ] as const;
 
-/** A companion would refuse these again and again, by the name of a flag that nobody has typed. */
+/**
+ * Validates the sidecar flags up front. Otherwise the sidecar would crash-loop with an error about a flag the user
+ * never set.
+ */
 export function checkCompanions(table: SettingsTable): readonly Problem[] {
   return checks.flatMap(({ name, example, expected, isGood }) => {
     const setting = table.setting(name);
@@ -35,15 +40,15 @@ export function checkCompanions(table: SettingsTable): readonly Problem[] {
 }
 
 export function resolveCompanions(table: SettingsTable): readonly Companion[] {
-  const [dns, http] = [table.text("registry-dns-addr"), table.text("registry-http-addr")];
+  const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
   const mayWrite = table.boolean("console-write");
   const console: Companion = {
     name: "console",
-    flags: [`--listen-addr=${table.text("console-addr")}`, `--console-write=${mayWrite}`],
+    flags: [`--listen-addr=${table.string("console-addr")}`, `--console-write=${mayWrite}`],
   };
   const discovery: Companion = {
     name: "discovery",
-    flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.text("registry-domain")}`],
+    flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.string("registry-domain")}`],
   };
   return [
     ...(table.boolean("console") || mayWrite ? [console] : []),
@@ -52,12 +57,11 @@ export function resolveCompanions(table: SettingsTable): readonly Companion[] {
 }
 
 const program = fileURLToPath(new URL("./sidecar-worker.js", import.meta.url));
-const restartMsFirst = 1_000;
-const restartMsMax = 60_000;
-/** Who ran for so long has started well. */
+const restartBackoff: Backoff = { initialMs: 1_000, maxMs: 60_000 };
+/** A sidecar that ran for this long resets its restart backoff. */
 const soundAfterMs = 60_000;
 
-/** Keeps them running for as long as the member does. */
+/** Starts the sidecars and restarts them with backoff until closed. */
 export class Companions {
   readonly #running: readonly Running[];
 
@@ -72,15 +76,16 @@ export class Companions {
     this.#running = companions.map((companion) => new Running(companion, flags, clock, logger));
   }
 
-  /** Resolves when all have ended. */
+  /** Stops all sidecars and waits for them to exit. */
   async close(): Promise<void> {
     await Promise.all(this.#running.map((running) => running.close()));
   }
 }
 
 /**
- * How this machine reaches its own member. That it talks to itself is certain, so the name in the certificate, which is for others,
- * does not matter; where clients must show one, the member's own is shown.
+ * Returns the flags for connecting to the local member. Server verification is skipped, because the connection is local
+ * and the certificate is issued for the advertised names. The member's own certificate serves as the client
+ * certificate.
  */
 function connectionFlags(url: string, { clientTls }: MemberConfig): readonly string[] {
   const endpoint = `--endpoints=${url.replace("//0.0.0.0", "//127.0.0.1").replace("//[::]", "//[::1]")}`;
@@ -97,7 +102,7 @@ class Running {
   readonly #logger: Logger;
   #child: ChildProcess;
   #startedMs = 0;
-  #restartMs = restartMsFirst;
+  #restarts = 0;
   #timer: Timer | undefined;
   #isClosing = false;
 
@@ -122,25 +127,25 @@ class Running {
   #start(): ChildProcess {
     const { name, flags } = this.#companion;
     this.#startedMs = this.#clock.nowMs();
-    // The channel ends with this process, however that ends, and with it the companion.
+    // The IPC channel closes when this process exits for any reason, which stops the sidecar.
     const child = fork(program, [name, ...this.#connection, ...flags], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
     });
     child.unref();
     child.channel?.unref();
     child.once("exit", (status, signal) => this.#onExit(signal ?? status));
-    child.once("error", (error) => this.#logger.log("error", `cannot start the ${name}`, { error }));
+    child.once("error", (error) => this.#logger.log("error", `failed to start ${name} sidecar`, { error }));
     return child;
   }
 
   #onExit(status: number | string | null): void {
     if (this.#isClosing) return;
-    if (this.#clock.nowMs() - this.#startedMs > soundAfterMs) this.#restartMs = restartMsFirst;
+    if (this.#clock.nowMs() - this.#startedMs > soundAfterMs) this.#restarts = 0;
+    const delayMs = Math.round(backoffMs(restartBackoff, ++this.#restarts));
     const { name } = this.#companion;
-    this.#logger.log("warn", `the ${name} ended; it is started again`, { status, "after-ms": this.#restartMs });
-    this.#timer = this.#clock.setTimer(this.#restartMs, () => {
+    this.#logger.log("warn", `${name} sidecar exited; restarting`, { status, "after-ms": delayMs });
+    this.#timer = this.#clock.setTimer(delayMs, () => {
       this.#child = this.#start();
     });
-    this.#restartMs = Math.min(restartMsMax, 2 * this.#restartMs);
   }
 }

@@ -1,12 +1,12 @@
-// SIGTERM and SIGINT: the first asks for an orderly end, a second one ends the process at once. Either way the process
-// ends by the signal itself, so that whoever sent it sees exit status 143 or 130; process 1, which the kernel shields
-// from its own signals, exits with 0.
+// Signal handling for servers. The first SIGTERM or SIGINT starts a graceful shutdown, and a second one exits
+// immediately. The process then re-raises the signal, so its parent sees status 143 or 130. PID 1 cannot be killed by
+// its own signals and exits with 0.
 import type { Logger, MutableLogLevel } from "../../lib/logger.ts";
 
 const signals = ["SIGTERM", "SIGINT"] as const;
 export type StopSignal = (typeof signals)[number];
 
-/** Calls `onStop` at the first signal. Returns how to stop listening. */
+/** Calls `onStop` on the first signal. Returns a function that removes the handlers. */
 export function onStopSignal(onStop: (signal: StopSignal) => void): () => void {
   let isStopping = false;
   const listeners = signals.map((signal) => {
@@ -23,7 +23,7 @@ export function onStopSignal(onStop: (signal: StopSignal) => void): () => void {
   };
 }
 
-/** SIGUSR2 has the log say everything, and a second one as much as before. */
+/** Makes SIGUSR2 toggle between debug logging and the configured level. */
 export function switchLevelOnSignal(logLevel: MutableLogLevel, logger: Logger): void {
   const usual = logLevel.level;
   process.on("SIGUSR2", () => {
@@ -32,21 +32,21 @@ export function switchLevelOnSignal(logLevel: MutableLogLevel, logger: Logger): 
   });
 }
 
-/** Ends the process as the signal by itself would have. */
+/** Terminates the process with the signal's default action. */
 export function endBySignal(signal: StopSignal): never {
   if (process.pid === 1) process.exit(0);
   for (const name of signals) process.removeAllListeners(name);
   process.kill(process.pid, signal);
-  // Not reached where signals work as they should; the status says the same.
+  // Fallback if the signal did not terminate the process: exit with the equivalent status.
   process.exit(signal === "SIGTERM" ? 143 : 130);
 }
 
 /**
- * Ends the process now and for certain, with a status that is not 0: the one of a process that was killed. An orderly
- * exit would wait for threads, and one that writes to a disk that fails may never end.
+ * Kills the process with SIGKILL. `process.exit` waits for worker threads, and a thread blocked on a failing disk may
+ * never finish.
  */
 export function endAtOnce(): never {
   process.kill(process.pid, "SIGKILL");
-  // Process 1 is shielded even from this signal of its own.
+  // PID 1 is immune to its own SIGKILL.
   process.abort();
 }

@@ -1,4 +1,4 @@
-// Why a member did not start, or could not go on, and what its owner can do about it.
+// Translates startup failures and fatal errors into a message and a remedy for the operator.
 
 import type { MemberConfig } from "../../config.ts";
 import { DataDirLockedError } from "../../datadir/dir-lock.ts";
@@ -10,38 +10,38 @@ import { WalError } from "../../wal/wal-error.ts";
 
 export interface StartFailure {
   readonly message: string;
-  /** What to do next; empty when nothing more is known than the message says. */
+  /** The suggested remedy; empty if none is known. */
   readonly advice: string;
 }
 
 const restore =
-  "Nothing was changed or cut away. Restore the data directory from a backup, or move it away and start with an empty one.";
+  "No data was modified or truncated. Restore the data directory from a backup, or move it aside and start with an empty one.";
 
-/** Words for whatever starting or running a member threw. */
+/** Describes any error thrown while starting or running a member. */
 export function explainFailure(error: unknown, config: MemberConfig): StartFailure {
   const message = error instanceof Error ? error.message : String(error);
   const dataDir = config.dataDir;
   if (error instanceof DataDirLockedError) {
-    return { message, advice: "Stop that process, or give this member a folder of its own with --data-dir." };
+    return { message, advice: "Stop that process, or choose another --data-dir." };
   }
   if (error instanceof StartError) return { message, advice: adviceForSystem(error.cause, config) };
   if (error instanceof CorruptRecordError)
-    return { message: `the data in ${dataDir} is damaged: ${message}`, advice: restore };
+    return { message: `the data in ${dataDir} is corrupt: ${message}`, advice: restore };
   if (error instanceof WalError || error instanceof StorageError) {
-    const what = error instanceof WalError ? "log" : "store";
+    const what = error instanceof WalError ? "WAL" : "store";
     if (error.code === "corrupt")
-      return { message: `the ${what} in ${dataDir} is damaged: ${message}`, advice: restore };
+      return { message: `the ${what} in ${dataDir} is corrupt: ${message}`, advice: restore };
     if (error.code === "locked") {
-      return { message, advice: "Stop the process that has it open, or choose another --data-dir." };
+      return { message, advice: "Stop the process that holds the lock, or choose another --data-dir." };
     }
     if (error.code === "no-space")
-      return { message, advice: `Free space on the disk of ${dataDir}, then start again.` };
+      return { message, advice: `Free up disk space for ${dataDir}, then restart the member.` };
     return { message, advice: adviceForSystem(error.cause, config) };
   }
   if (error instanceof InvariantError) {
     return {
-      message: `a rule that must always hold was broken: ${message}`,
-      advice: "This is a fault of Quorate: please report it with this log.",
+      message: `internal invariant violated: ${message}`,
+      advice: "This is a bug in Quorate. Please report it and attach this log.",
     };
   }
   return { message, advice: adviceForSystem(error, config) };
@@ -60,28 +60,28 @@ function adviceForSystem(error: unknown, { dataDir }: MemberConfig): string {
   switch (code) {
     case "EADDRINUSE":
       return (
-        `Another process listens at ${where}. Stop it, or choose other addresses with --listen-client-urls or ` +
-        "--listen-peer-urls, and advertise those."
+        `Another process is listening on ${where}. Stop it, or choose other addresses with --listen-client-urls or ` +
+        "--listen-peer-urls and update the advertised URLs to match."
       );
     case "EADDRNOTAVAIL":
     case "ENOTFOUND":
     case "EAI_AGAIN":
-      return "This machine has no such address: give --listen-client-urls one that it has, or 0.0.0.0 for all.";
+      return "Set the listen URLs (--listen-client-urls, --listen-peer-urls) to an address of this host, or to 0.0.0.0 for all interfaces.";
     case "EACCES":
     case "EPERM":
-      if (port !== undefined) return `Ports below 1024 need privileges: choose a higher one than ${port}.`;
-      return `Give the user that runs this process the right to read and write ${path ?? dataDir}, or choose another --data-dir.`;
+      if (port !== undefined) return `Ports below 1024 require privileges: choose a higher port than ${port}.`;
+      return `Grant the user that runs this process read and write access to ${path ?? dataDir}, or choose another --data-dir.`;
     case "EROFS":
-      return "That file system is read-only: choose another --data-dir.";
+      return "The file system is read-only: choose another --data-dir.";
     case "ENOTDIR":
     case "EEXIST":
-      return `Something that is no folder is in the way: move ${path ?? dataDir} or choose another --data-dir.`;
+      return `A file exists where a directory is expected: move ${path ?? dataDir}, or choose another --data-dir.`;
     case "ENOSPC":
     case "EDQUOT":
-      return `Free space on the disk of ${dataDir}, then start again.`;
+      return `Free up disk space for ${dataDir}, then restart the member.`;
     case "EMFILE":
     case "ENFILE":
-      return "Allow this process more open files (ulimit -n).";
+      return "Raise the open file limit of this process (ulimit -n).";
     default:
       return "";
   }

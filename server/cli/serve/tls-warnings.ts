@@ -1,9 +1,9 @@
-// TLS settings that are valid but do not protect what they seem to: etcd accepts them, so a member starts, and warns.
+// Warns about TLS settings that are valid but ineffective. They are not errors, because etcd accepts them.
 import type { TlsSide } from "./resolve-tls.ts";
 import type { Setting } from "./setting.ts";
 import type { SettingsTable } from "./settings-table.ts";
 
-/** Flag names by purpose. */
+/** The TLS-related flag names of one side (client or peer). */
 interface SideFlags {
   readonly listen: readonly string[];
   readonly advertise: string;
@@ -36,18 +36,18 @@ const sides: { readonly [S in TlsSide]: SideFlags } = {
 
 const isTlsUrl = (url: string): boolean => /^(https|unixs):/.test(url);
 
-/** The labels of those of `names` that are set to something other than "" or false. */
+/** Returns the labels of the flags in `names` that are set to something other than "" or false. */
 function enabled(table: SettingsTable, names: readonly string[]): readonly string[] {
   return names.flatMap((name) => {
     const setting = table.setting(name);
-    const isOn = setting?.flag.type === "boolean" ? table.boolean(name) : table.text(name) !== "";
+    const isOn = setting?.flag.type === "boolean" ? table.boolean(name) : table.string(name) !== "";
     return setting !== undefined && isOn ? [setting.label] : [];
   });
 }
 
 /**
- * The image's plaintext URLs for a side that has TLS settings. They must be dropped: the image listens on all interfaces,
- * so they would expose a member whose operator asked for TLS.
+ * Returns the image's default plaintext URLs for each side that has TLS settings. They must be dropped: the image
+ * listens on all interfaces, so they would expose a member that is meant to use TLS.
  */
 export function plaintextImageDefaults(table: SettingsTable): readonly Setting[] {
   return Object.values(sides).flatMap(({ listen, advertise, certFile, autoTls, require, restrict }) => {
@@ -59,7 +59,7 @@ export function plaintextImageDefaults(table: SettingsTable): readonly Setting[]
   });
 }
 
-/** One line for each group of TLS settings that has no effect, or none on some listener. */
+/** Returns one warning for each group of TLS settings that is ineffective on some or all listeners. */
 export function tlsWarnings(table: SettingsTable): readonly string[] {
   return [...warningsOf(table, "client"), ...warningsOf(table, "peer")];
 }
@@ -83,9 +83,9 @@ function warningsOf(table: SettingsTable, side: TlsSide): readonly string[] {
         `Use https:// in --${flags.listen[0]}`,
     );
   } else if (side === "peer" && certificate.length === 0) {
-    warn([...required, ...restricted], "ignored, because --peer-auto-tls verifies no peer. Use --peer-cert-file");
+    warn([...required, ...restricted], "ignored, because --peer-auto-tls does not verify peers. Use --peer-cert-file");
   } else if (required.length === 0) {
-    warn(restricted, `not enforced, because no certificate is required of callers. Set --${flags.require[1]}`);
+    warn(restricted, `not enforced, because client certificates are not required. Set --${flags.require[1]}`);
   } else if (plaintext.length > 0) {
     warn(
       required,
@@ -96,7 +96,10 @@ function warningsOf(table: SettingsTable, side: TlsSide): readonly string[] {
   if (side === "peer") {
     const outbound = enabled(table, ["peer-client-cert-file", "peer-client-key-file"]);
     if (outbound.length === 1 || certificate.length === 0) {
-      warn(outbound, "unused; it needs --peer-client-cert-file, --peer-client-key-file and --peer-cert-file together");
+      warn(
+        outbound,
+        "unused, because --peer-client-cert-file, --peer-client-key-file and --peer-cert-file must all be set",
+      );
     }
   }
   return warnings;

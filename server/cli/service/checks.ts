@@ -1,4 +1,5 @@
-// The checks that decide whether an instance is listed: each resolves for "use it" and rejects with the reason for "do not".
+// Health checks for `service register` and `service run`. A check resolves if the instance is healthy and rejects with
+// the reason otherwise.
 import { spawn } from "node:child_process";
 import { connect } from "node:net";
 import type { HealthCheck } from "../../../recipes/index.ts";
@@ -15,17 +16,17 @@ const kinds: { readonly [flag: string]: (target: string) => Run } = {
   "check-command": checkCommand,
 };
 
-/** The check that the flags describe; `undefined` for none. */
+/** Returns the health check configured by the --check-* flags, or `undefined` if there is none. */
 export function readCheck(flags: FlagValues): HealthCheck | undefined {
-  const given = Object.keys(kinds).filter((flag) => flags.text(flag) !== "");
+  const given = Object.keys(kinds).filter((flag) => flags.string(flag) !== "");
   const [flag] = given;
   if (flag === undefined) return undefined;
   if (given.length > 1) {
     const names = given.map((name) => `--${name}`).join(" and ");
-    throw badArguments(`${names} exclude each other: type one, or join them in a --check-command`);
+    throw badArguments(`${names} are mutually exclusive: use one, or combine them in a --check-command`);
   }
   return {
-    run: kinds[flag]!(flags.text(flag)),
+    run: kinds[flag]!(flags.string(flag)),
     interval: flags.durationMs("check-interval"),
     timeout: flags.durationMs("check-timeout"),
   };
@@ -34,14 +35,15 @@ export function readCheck(flags: FlagValues): HealthCheck | undefined {
 function checkHttp(text: string): Run {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol)) {
-    throw badArguments(`--check-http: expected a URL, such as http://127.0.0.1:8080/health, found ${text}`);
+    throw badArguments(`invalid --check-http: expected a URL, such as http://127.0.0.1:8080/health, got ${text}`);
   }
   return async ({ signal }) => {
     const response = await fetch(url, { signal, redirect: "manual" }).catch((error: Error) => {
       throw error.cause instanceof Error ? error.cause : error;
     });
     await response.body?.cancel();
-    if (response.status < 200 || response.status >= 400) throw new Error(`${text} answers with ${response.status}`);
+    if (response.status < 200 || response.status >= 400)
+      throw new Error(`${text} returned HTTP status ${response.status}`);
   };
 }
 
@@ -68,13 +70,13 @@ function checkGrpc(text: string): Run {
   };
 }
 
-/** What a command has said last is kept to this length. */
+/** Number of trailing stderr characters kept for the failure message. */
 const reasonMax = 300;
 
 function checkCommand(command: string): Run {
   return ({ signal }) =>
     new Promise((resolve, reject) => {
-      // In a group of its own, so that what it has started ends with it.
+      // Use a new process group, so that a timeout also kills the command's children.
       const child = spawn("/bin/sh", ["-c", command], { stdio: ["ignore", "ignore", "pipe"], detached: true });
       const end = (): void => {
         if (child.pid !== undefined && child.exitCode === null && child.signalCode === null) {

@@ -1,13 +1,13 @@
-// A program that is run for somebody else: in a process group of its own, so that it hears of a signal when it should and not
-// when a terminal sends one to everybody, and under a guard that ends the group if this process dies first.
+// Runs the child program of `service run`. It gets its own process group, so terminal signals reach it only when
+// forwarded. A watchdog shell kills the group if this process dies first.
 import { type ChildProcess, spawn } from "node:child_process";
 import { constants } from "node:os";
 import { CommandError } from "../client/command-error.ts";
 import type { Environment } from "../client/flag-values.ts";
 
 /**
- * Reads the number of the group, then waits for the end of its input, which is the end of the process that started it,
- * however that came. What is left of the group then has 5 s to end by itself.
+ * The watchdog reads the process group ID and waits for EOF on stdin, which occurs however the parent exits. It then
+ * sends SIGTERM to the group, and SIGKILL after 5 s.
  */
 const guardScript = `
 read -r group || exit 0
@@ -21,21 +21,23 @@ kill -s KILL -- "-$group" 2>/dev/null
 `;
 
 export interface Program {
-  /** Resolves with its exit status; 128 and more for a signal, as shells have it. */
+  /** Resolves with the exit status, or 128 plus the signal number, as in a shell. */
   readonly ended: Promise<number>;
-  /** Sends a signal, if it still runs. */
+  /** Sends a signal if the program is still running. */
   signal(name: NodeJS.Signals): void;
 }
 
-/** @throws CommandError if it cannot be started. */
+/** @throws CommandError if the program cannot be started. */
 export async function startProgram(
   [file = "", ...args]: readonly string[],
   environment: Environment,
   warn: (text: string) => void,
 ): Promise<Program> {
-  // Before the program: from its first moment on there is somebody to end it.
+  // Start the watchdog first, so that the program never runs without it.
   const guard = spawn("/bin/sh", ["-c", guardScript], { detached: true, stdio: ["pipe", "ignore", "ignore"] });
-  guard.on("error", ({ message }) => warn(`nothing will end the program if this command is killed: ${message}`));
+  guard.on("error", ({ message }) =>
+    warn(`failed to start the watchdog: ${message}; the program will keep running if this command is killed`),
+  );
   guard.stdin.on("error", () => undefined);
   guard.unref();
   const child = spawn(file, args, { stdio: "inherit", detached: true, env: { ...environment } });
@@ -46,7 +48,7 @@ export async function startProgram(
     await started(child);
   } catch (error) {
     guard.stdin.end();
-    throw new CommandError(`cannot run ${file}: ${(error as Error).message}`);
+    throw new CommandError(`failed to run ${file}: ${(error as Error).message}`);
   }
   guard.stdin.write(`${child.pid}\n`);
   void ended.then(() => guard.stdin.end());

@@ -1,5 +1,5 @@
-// What signals mean to a command that runs a program: the first one that ends programs begins the orderly end, a second one
-// hurries that up, and all others are for the program alone.
+// Signal handling for `service run`. The first termination signal starts the drain, and a second one skips the drain
+// delay. SIGHUP, SIGUSR1 and SIGUSR2 are forwarded to the program.
 import type { Program } from "./program.ts";
 
 const ending = ["SIGTERM", "SIGINT", "SIGQUIT"] as const;
@@ -9,7 +9,7 @@ export class StopOrders implements Disposable {
   readonly #stopping = new AbortController();
   readonly #hurrying = new AbortController();
   readonly #undo: (() => void)[] = [];
-  /** The last one that the program has not heard of. */
+  /** The last termination signal that has not been forwarded yet. */
   #held: NodeJS.Signals | undefined;
   #program: Program | undefined;
 
@@ -17,22 +17,22 @@ export class StopOrders implements Disposable {
     for (const name of ending) this.#on(name, () => this.#onEnding(name));
   }
 
-  /** Aborts with the first. */
+  /** Aborts on the first termination signal. */
   get stop(): AbortSignal {
     return this.#stopping.signal;
   }
 
-  /** Aborts with the second. */
+  /** Aborts on the second termination signal. */
   get hurry(): AbortSignal {
     return this.#hurrying.signal;
   }
 
-  /** The program hears of everything that does not ask for its end. */
+  /** Forwards the non-terminating signals to the program. */
   passOthersTo(program: Program): void {
     for (const name of others) this.#on(name, () => program.signal(name));
   }
 
-  /** The program hears of what was held back, and from now on of everything. */
+  /** Forwards the pending termination signal and all later ones to the program. */
   passAllTo(program: Program): void {
     this.#program = program;
     if (this.#held !== undefined) program.signal(this.#held);

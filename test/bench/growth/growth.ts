@@ -2,9 +2,9 @@
 // server after the other does the same work on the same machine.
 import { parseArgs } from "node:util";
 import { type Client, connect, op } from "../../../sdk/index.ts";
+import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { type ServerUnderTest, type Target, targets } from "../../support/server-under-test.ts";
 import { peakMemoryBytes } from "../lib/process-usage.ts";
-import { Progress } from "../lib/progress.ts";
 import { formatTable } from "../lib/text-table.ts";
 import { numberOf, UsageError } from "../options.ts";
 
@@ -62,7 +62,7 @@ const mebibytes = (bytes: number): string => `${Math.round(bytes / 2 ** 20).toLo
 
 async function grow(target: Target, keys: number, bytes: number): Promise<Growth> {
   await using server = await target.start({ args: ["--quota-backend-bytes", String(quotaBytes)], startTimeoutMs });
-  const progress = new Progress(`writing to ${target.name}`);
+  const progress = new ProgressBar(`writing to ${target.name}`);
   let startMs = performance.now();
   await using client = await connect({ endpoints: server.endpoint, requestTimeout: "5m" });
   await write(client, keys, bytes, progress);
@@ -79,7 +79,7 @@ async function grow(target: Target, keys: number, bytes: number): Promise<Growth
 
 const keyOf = (index: number): string => `growth/${String(index).padStart(10, "0")}`;
 
-async function write(client: Client, keys: number, bytes: number, progress: Progress): Promise<void> {
+async function write(client: Client, keys: number, bytes: number, progress: ProgressBar): Promise<void> {
   const value = "v".repeat(bytes);
   let next = 0;
   const writer = async (): Promise<void> => {

@@ -3,8 +3,8 @@
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { repositoryRoot } from "../../support/paths.ts";
-import { Progress } from "../lib/progress.ts";
 import { formatCount } from "../lib/text-table.ts";
 import { fill } from "../measure.ts";
 import { quorateContender, RunningContender } from "../target.ts";
@@ -18,14 +18,14 @@ export async function findLargeStore(dataFolder: string, keys: number, isFresh: 
   if (isFresh) rmSync(folder, { recursive: true, force: true });
   if (existsSync(folder)) return folder;
   removeOthers(dataFolder, keys);
-  const progress = new Progress(`building a store of ${formatCount(keys)} keys`);
+  const progress = new ProgressBar(`building a store of ${formatCount(keys)} keys`);
   await using running = await RunningContender.start(quorateContender(), { members: 1, dataFolder });
   const startMs = Date.now();
   await fill(running, keys, (done) => {
     const seconds = (Date.now() - startMs) / 1000;
     progress.update(done / keys, `${formatCount(done)} keys, ${formatCount(done / seconds)}/s`);
   });
-  progress.done();
+  progress.clear();
   await running.stop();
   renameSync(running.dataDirs[0]!, folder);
   return folder;

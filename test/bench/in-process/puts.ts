@@ -1,7 +1,7 @@
 // Puts through log and state in process, at several concurrencies.
 import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { Progress } from "../lib/progress.ts";
+import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { untilQuiet } from "../lib/quiet.ts";
 import { type Spread, spreadOf } from "../lib/statistics.ts";
 import { formatCount, formatShort, formatTable } from "../lib/text-table.ts";
@@ -31,7 +31,7 @@ export async function benchPuts(options: {
   readonly quietSeconds: number;
   readonly warmUpSeconds: number;
 }): Promise<readonly PutsRow[]> {
-  const progress = new Progress("puts in process");
+  const progress = new ProgressBar("puts in process");
   const rows: PutsRow[] = [];
   for (const [i, concurrency] of concurrencies.entries()) {
     const results: PutsResult[] = [];
@@ -53,7 +53,7 @@ export async function benchPuts(options: {
       refusal: results.find(({ refusal }) => refusal !== undefined)?.refusal,
     });
   }
-  progress.done();
+  progress.clear();
   return rows;
 }
 

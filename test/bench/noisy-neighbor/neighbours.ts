@@ -1,10 +1,10 @@
 // `npm run bench -- neighbours`: what one client's large request does to everybody else, on our member and on etcd.
 import { mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { findEtcd } from "../../support/server-under-test.ts";
 import { formatMachineFacts, readMachineFacts } from "../lib/machine.ts";
-import { Progress } from "../lib/progress.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { formatCount } from "../lib/text-table.ts";
 import { type Contender, etcdContender, quorateContender } from "../target.ts";
@@ -60,7 +60,7 @@ async function measureAll(
   contenders: readonly Contender[],
   options: NeighbourOptions,
 ): Promise<readonly MeasuredRow[]> {
-  const progress = new Progress("measuring");
+  const progress = new ProgressBar("measuring");
   const total = options.rows.length * contenders.length * options.runs;
   let done = 0;
   const measured: MeasuredRow[] = [];
@@ -73,9 +73,9 @@ async function measureAll(
       }
     }
     measured.push({ row, entries });
-    progress.say(summaryOf({ row, entries }));
+    progress.log(summaryOf({ row, entries }));
   }
-  progress.done();
+  progress.clear();
   return measured;
 }
 

@@ -1,11 +1,12 @@
 // npm run sim -- --seeds N [--seed S] [--workers W]: runs seeds S to S + N - 1 and says what it has seen.
 // With --verbose one seed is run here and tells its story; --mutation plants a bug,
 // --favourite makes one kind of fault frequent.
+
+import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { mutate } from "../mutation/mutate.ts";
 import { parseSimArguments, type SimArguments } from "./arguments.ts";
 import { CampaignCounts, runCampaign } from "./campaign.ts";
 import { ProbeCounts, probes } from "./probes.ts";
-import { ProgressBar } from "./progress-bar.ts";
 
 /** Fewer seeds than this are not expected to come to every rare place. */
 const probedSeedsMin = 500;
@@ -32,7 +33,7 @@ async function tell({ seed, mutation, favourite }: SimArguments): Promise<boolea
 async function campaign(options: SimArguments): Promise<boolean> {
   const { seed: first, seeds, workers, mutation, favourite } = options;
   const total = new CampaignCounts();
-  const bar = new ProgressBar(seeds);
+  const bar = new ProgressBar("simulating", { isTerminalOnly: true });
   const startedMs = Date.now();
   let next = first;
   let failures = 0;
@@ -46,7 +47,7 @@ async function campaign(options: SimArguments): Promise<boolean> {
         bar.clear();
         console.log(`seed ${seed} fails: ${failure}\n  again: ${replayLine(seed, options)}`);
       }
-      bar.show(total.runs, `${total.acknowledgedWrites} writes acknowledged, ${failures} failures`);
+      bar.update(total.runs / seeds, `${total.acknowledgedWrites} writes acknowledged, ${failures} failures`);
     },
   });
   bar.clear();

@@ -1,8 +1,9 @@
 // npm run sim:mutants [-- --seeds N --only part]: plants each bug in turn and counts the seeds until it is found.
 // A bug that no seed finds fails the program: then either the bug is none, or the simulation misses a whole kind.
+
+import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { parseSimArguments } from "./arguments.ts";
 import { runCampaign } from "./campaign.ts";
-import { ProgressBar } from "./progress-bar.ts";
 import { type SimMutant, simMutants } from "./sim-mutants.ts";
 
 interface Hunt {
@@ -16,7 +17,7 @@ const { seeds, seed: first, workers, only } = parseSimArguments(process.argv.sli
 const hunts: Hunt[] = simMutants
   .filter(({ name }) => only.split(",").some((part) => name.includes(part)))
   .map((mutant) => ({ mutant, seed: first - 1, found: undefined, isRunning: false }));
-const bar = new ProgressBar(hunts.length);
+const bar = new ProgressBar("killing mutants", { isTerminalOnly: true });
 const isOpen = (hunt: Hunt): boolean => hunt.found === undefined && hunt.seed < first + seeds - 1;
 
 await runCampaign({
@@ -38,7 +39,8 @@ await runCampaign({
     if (isOpen(hunt)) return;
     bar.clear();
     print(hunt);
-    bar.show(hunts.filter((other) => !isOpen(other)).length, "");
+    const finished = hunts.filter((other) => !isOpen(other)).length;
+    bar.update(finished / hunts.length, `${finished} of ${hunts.length}`);
   },
 });
 bar.clear();

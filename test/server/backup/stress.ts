@@ -9,10 +9,10 @@ import { join } from "node:path";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import { digestOf } from "../../../server/backup/snapshot-file.ts";
 import { CorruptFileError } from "../../../server/bbolt/file-reader.ts";
+import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import type { Clock } from "../../../server/lib/clock.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { Histogram } from "../../bench/lib/histogram.ts";
-import { Progress } from "../../bench/lib/progress.ts";
 import { quorateProgram } from "../../support/paths.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
@@ -61,7 +61,7 @@ function watchMemory(pid: number): () => Memory {
 
 const mebibytes = (bytes: number): string => `${(bytes / 1024 / 1024).toFixed(0)} MiB`;
 
-async function fill(client: Client, keys: number, progress: Progress): Promise<void> {
+async function fill(client: Client, keys: number, progress: ProgressBar): Promise<void> {
   let next = 0;
   const fillOn = async (): Promise<void> => {
     for (;;) {
@@ -80,7 +80,7 @@ async function fill(client: Client, keys: number, progress: Progress): Promise<v
     }
   };
   await Promise.all(Array.from({ length: txnsAtOnce }, fillOn));
-  progress.done();
+  progress.clear();
 }
 
 /** Runs an open-loop load of 1,000 puts per second until `work` settles. */
@@ -169,7 +169,7 @@ async function main(keys: number): Promise<void> {
   await using server = await target.start();
   await using client = await connect(server.endpoint);
   try {
-    await fill(client, keys, new Progress("filling"));
+    await fill(client, keys, new ProgressBar("filling"));
     const path = join(folder, "snapshot");
     const own = { name: "quorate", server, client, saver: [process.execPath, quorateProgram] };
     const { before, most } = await saveUnderWrites(own, path);
