@@ -139,8 +139,20 @@ const rules: readonly Rule[] = [
   },
   { prefix: "server/diagnostics/", may: ["sdk/", "recipes/", "server/lib/", "node:"] },
   { prefix: "server/testing/", may: ["server/", "sdk/index.ts", "node:"] },
-  { prefix: "server/cli/service/grpc-health.ts", may: ["proto/gen/health/", "node:"] },
-  { prefix: "server/cli/", may: ["server/", "sdk/", "recipes/", "package:yargs", "package:yaml", "node:"] },
+  { prefix: "server/cli/service/grpc-health.ts", may: ["proto/gen/health/", "package:nice-grpc"] },
+  {
+    prefix: "server/cli/",
+    may: [
+      "server/",
+      "sdk/",
+      "recipes/",
+      "package:yargs",
+      "package:yaml",
+      "package:string-width",
+      "package:@inquirer/password",
+      "node:",
+    ],
+  },
   {
     prefix: "server/datadir/",
     may: [

@@ -5,7 +5,7 @@ import type { Environment } from "./client/flag-values.ts";
 /** Returns `quorate` for an installed program, or the equivalent npx or node command otherwise. */
 export function programName(): string {
   const script = process.argv[1] ?? "quorate";
-  if (basename(script) === "quorate") return asCalled("quorate", process.env);
+  if (basename(script) === "quorate") return withNpxPrefix("quorate", process.env);
   // Under `npm start` in a checkout, npx resolves the local package.
   if (process.env["npm_lifecycle_event"] === "start" && process.env["npm_package_name"] === "quorate") {
     return "npx quorate";
@@ -17,7 +17,7 @@ export function programName(): string {
 /**
  * Prefixes the `quorate` commands in `text` with `npx` when running under npx, which does not add the program to PATH.
  */
-export const asCalled = (text: string, environment: Environment): string =>
+export const withNpxPrefix = (text: string, environment: Environment): string =>
   environment["npm_command"] === "exec"
     ? text.replace(/(^|&& |\| |type |run |Run ')quorate\b/g, "$1npx quorate")
     : text;

@@ -132,7 +132,7 @@ function respond(
   const strange = strangeHost(request, hostNames);
   if (strange !== undefined) {
     const name = JSON.stringify(strange);
-    end(response, 421, `This console is not known as ${name}. If it should be, start it with --host-name=NAME`);
+    end(response, 421, `This console is not known as ${name}. If it should be, start it with --allowed-hosts=NAME`);
     return;
   }
   const [path = "/"] = (request.url ?? "/").split("?");

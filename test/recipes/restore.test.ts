@@ -235,7 +235,7 @@ for (const target of targets().filter(({ name }) => name === "etcd" || !isEtcdOn
         operationsMax: 128,
         deletesOthers: false,
         signal: stop.signal,
-        say: () => undefined,
+        log: () => undefined,
       });
       const ended = assert.rejects(mirror.run(), { name: "AbortError" });
       const has = (value: string) => async () => (await destination.kv.get("config/color"))?.value === value;

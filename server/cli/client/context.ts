@@ -1,7 +1,7 @@
 // The state of a running command: arguments, flags, output, and clients that are created on demand.
 
 import type { CallOptions, Client, ClientOptions } from "../../../sdk/index.ts";
-import type { Answer } from "../printers/answer.ts";
+import type { Printable } from "../printers/printable.ts";
 import type { Printer } from "../printers/printer.ts";
 import type { CommandTable } from "./command-description.ts";
 import { badArguments } from "./command-error.ts";
@@ -58,7 +58,7 @@ export class CommandContext implements AsyncDisposable {
   }
 
   /** Prints a result in the selected output format. */
-  async print(answer: Answer): Promise<void> {
+  async print(answer: Printable): Promise<void> {
     await this.out.write(this.#printer.print(answer));
   }
 

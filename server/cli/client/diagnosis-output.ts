@@ -1,25 +1,25 @@
 // Output of `doctor` and `explain`: text on a terminal, JSON otherwise. Suggested commands can be run unchanged.
 import type { Finding } from "../../diagnostics/index.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
-import type { Answer } from "../printers/answer.ts";
 import { findingsText } from "../printers/findings.ts";
+import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
-import { asCalled } from "../program-name.ts";
+import { withNpxPrefix } from "../program-name.ts";
 import type { CommandContext } from "./context.ts";
 
 export async function printFindings(
   { flags, io, out }: CommandContext,
   findings: readonly Finding[],
-  answer: Answer,
+  answer: Printable,
 ): Promise<void> {
   const isTerminal = (io.output as Partial<NodeJS.WriteStream>).isTTY === true;
   const format = flags.isSet("write-out") ? flags.string("write-out") : isTerminal ? "simple" : "json";
-  const isColoured = isTerminal && (io.environment["NO_COLOR"] ?? "") === "";
+  const isColored = isTerminal && (io.environment["NO_COLOR"] ?? "") === "";
   if (format !== "simple") return out.write((await createPrinter(format, false)).print(answer));
   const typable = findings.map((finding) =>
-    finding.advice === undefined ? finding : { ...finding, advice: asCalled(finding.advice, io.environment) },
+    finding.advice === undefined ? finding : { ...finding, advice: withNpxPrefix(finding.advice, io.environment) },
   );
-  await out.write(findingsText(typable, isColoured));
+  await out.write(findingsText(typable, isColored));
 }
 
 /** Connection flags whose values are not secret. */

@@ -1,4 +1,5 @@
 // Reads a password from a terminal without echoing it, or as one line from a pipe.
+import { PassThrough } from "node:stream";
 import { badArguments } from "./command-error.ts";
 import type { Io } from "./io.ts";
 import { LineReader } from "./line-reader.ts";
@@ -12,8 +13,11 @@ export async function promptPassword(message: string, { input, errors }: Io): Pr
     return line;
   }
   const { default: password } = await import("@inquirer/password");
+  // The prompt ends its output stream, and stderr must stay open.
+  const output = new PassThrough();
+  output.pipe(errors, { end: false });
   try {
-    return await password({ message, toggleMask: false }, { input, output: errors });
+    return await password({ message, toggleMask: false }, { input, output });
   } catch (error) {
     // Ctrl-C or Ctrl-D.
     if ((error as Error).name === "ExitPromptError") throw badArguments("password prompt canceled");

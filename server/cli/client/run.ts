@@ -1,7 +1,7 @@
 // Runs one client command: parses the command line, runs the command, and maps errors to a message and an exit status.
 import { AuthError, ClientError } from "../../../sdk/index.ts";
 import { createPrinter } from "../printers/printer.ts";
-import { asCalled } from "../program-name.ts";
+import { withNpxPrefix } from "../program-name.ts";
 import type { Command } from "./command.ts";
 import { CommandError, exitStatus, SilentExit } from "./command-error.ts";
 import { commandTable } from "./commands-table.ts";
@@ -26,7 +26,7 @@ export async function runClient(args: readonly string[], io: Io): Promise<number
     return 0;
   } catch (error) {
     await out.flush();
-    return tell(error, io);
+    return report(error, io);
   }
 }
 
@@ -44,15 +44,15 @@ async function runCommand(
   await command.run(context);
 }
 
-function tell(thrown: unknown, { errors, environment }: Io): number {
+function report(thrown: unknown, { errors, environment }: Io): number {
   const error = firstOf(thrown);
   if (error instanceof SilentExit) return error.status;
   if (error instanceof UsageError) {
     const help = ["quorate", ...error.words, "--help"].join(" ");
-    errors.write(`Error: ${error.message}\n${asCalled(`Run '${help}' for usage.`, environment)}\n`);
+    errors.write(`Error: ${error.message}\n${withNpxPrefix(`Run '${help}' for usage.`, environment)}\n`);
     return error.status;
   }
-  errors.write(asCalled(`Error: ${messageOf(error)}\n${adviceFor(error)}`, environment));
+  errors.write(withNpxPrefix(`Error: ${messageOf(error)}\n${adviceFor(error)}`, environment));
   return statusOf(error);
 }
 

@@ -4,7 +4,7 @@ import type { Logger } from "../../lib/logger.ts";
 import { createSystemLogger } from "../../lib/system-logger.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import { notifyReady } from "../serve/notify.ts";
-import { endBySignal, onStopSignal } from "../serve/signals.ts";
+import { exitBySignal, onStopSignal } from "../serve/signals.ts";
 import { CommandError } from "./command-error.ts";
 import type { CommandContext } from "./context.ts";
 
@@ -49,8 +49,8 @@ export async function runService(
   await new Promise<never>((_, reject) => {
     onStopSignal((signal) => {
       logger.child("cli/service").log("info", "received signal, stopping", { signal });
-      new SystemTimer(stopMsMax + lateMs, () => endBySignal(signal), { keepsProcessAlive: true });
-      service.close(stopMsMax).then(() => endBySignal(signal), reject);
+      new SystemTimer(stopMsMax + lateMs, () => exitBySignal(signal), { keepsProcessAlive: true });
+      service.close(stopMsMax).then(() => exitBySignal(signal), reject);
     });
   });
 }

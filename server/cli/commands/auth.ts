@@ -9,7 +9,7 @@ function expectNothing(context: CommandContext, name: string): void {
   if (context.args.length > 0) throw badArguments(`auth ${name} command does not accept any arguments`);
 }
 
-function says(error: unknown, text: string): boolean {
+function hasMessage(error: unknown, text: string): boolean {
   return error instanceof ClientError && error.message.includes(text);
 }
 
@@ -18,7 +18,7 @@ async function makeRoot(client: Client, context: CommandContext): Promise<void> 
   try {
     await client.raw.call(methods.auth.roleAdd, { name: "root" }, context.callOptions);
   } catch (error) {
-    if (!says(error, "role name already exists")) throw error;
+    if (!hasMessage(error, "role name already exists")) throw error;
   }
   await client.raw.call(methods.auth.userGrantRole, { user: "root", role: "root" }, context.callOptions);
 }
@@ -34,7 +34,7 @@ const enable: Command = {
     try {
       await client.raw.call(methods.auth.enable, {}, context.callOptions);
     } catch (error) {
-      if (!says(error, "root user does not have root role")) throw error;
+      if (!hasMessage(error, "root user does not have root role")) throw error;
       await makeRoot(client, context);
       await client.raw.call(methods.auth.enable, {}, context.callOptions);
     }

@@ -7,7 +7,7 @@ import type { CommandContext } from "../client/context.ts";
 import { readMetric } from "../client/metrics-page.ts";
 import { toBytes } from "../client/raw-text.ts";
 import { onStop } from "../client/until-signal.ts";
-import { cleanUp, expectNoKeys, readLoad, tellErrors } from "../load/cleaning.ts";
+import { cleanUp, expectNoKeys, readLoad, reportErrors } from "../load/cleanup.ts";
 import { runLoad } from "../load/load-run.ts";
 
 type Size = "s" | "m" | "l" | "xl";
@@ -69,7 +69,7 @@ const perf: Command = {
     await cleanUp(context, client, prefix);
     if (signal.aborted) throw new SilentExit(exitStatus.error);
 
-    const hasErrors = await tellErrors(context, result.errors);
+    const hasErrors = await reportErrors(context, result.errors);
     const written = Math.floor(result.perSecond) + 1;
     const isPaced = result.perSecond / perSecond > paceShareMin;
     const isQuick = result.slowestMs <= slowestMsMax;
@@ -131,7 +131,7 @@ const datascale: Command = {
     await cleanUp(context, client, prefix);
     if (signal.aborted) throw new SilentExit(exitStatus.error);
     if (after === undefined) await fail(context, "after");
-    if (await tellErrors(context, result.errors)) throw new SilentExit(exitStatus.error);
+    if (await reportErrors(context, result.errors)) throw new SilentExit(exitStatus.error);
     const used = (after! - before!) / 1024 / 1024;
     await context.out.write(`PASS: Approximate system memory used : ${used.toFixed(2)} MB.\n`);
   },

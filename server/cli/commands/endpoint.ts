@@ -5,7 +5,7 @@ import type { Command } from "../client/command.ts";
 import { flag } from "../client/command-description.ts";
 import { CommandError, exitStatus, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
-import type { EndpointHash, EndpointHealth, EndpointStatus } from "../printers/answer.ts";
+import type { EndpointHash, EndpointHealth, EndpointStatus } from "../printers/printable.ts";
 
 /** Returns the configured endpoints or, with --cluster, the client URLs of all members. */
 async function endpointsOf(context: CommandContext): Promise<readonly string[]> {

@@ -88,7 +88,7 @@ export const commands: readonly Command[] = [
 async function run(context: CommandContext): Promise<void> {
   context.expectAtMost(0, "grpc-proxy start takes no arguments");
   const { flags } = context;
-  refuseWhatIsNotOffered(flags);
+  rejectUnsupportedFlags(flags);
   parseHostPort(flags.string("listen-addr"), "--listen-addr");
   const prefix = flags.string("resolver-prefix");
   const ttlSeconds = Number(flags.integer("resolver-ttl"));
@@ -102,7 +102,7 @@ async function run(context: CommandContext): Promise<void> {
   await runService(
     context,
     async (logger) => {
-      refuseNamedCertificate(flags, logger);
+      rejectNamedCertificate(flags, logger);
       const client = await connect({
         ...clientOptionsOf(flags),
         endpoints: withScheme(endpoints, memberTls !== undefined),
@@ -150,7 +150,7 @@ async function run(context: CommandContext): Promise<void> {
   );
 }
 
-function refuseWhatIsNotOffered(flags: FlagValues): void {
+function rejectUnsupportedFlags(flags: FlagValues): void {
   if (flags.string("experimental-leasing-prefix") !== "") {
     throw badArguments(
       "--experimental-leasing-prefix is not supported: linearizable reads are always forwarded to a member",
@@ -162,7 +162,7 @@ function refuseWhatIsNotOffered(flags: FlagValues): void {
 }
 
 /** Members would authenticate every proxied client as the user named by the Common Name of the proxy's certificate. */
-function refuseNamedCertificate(flags: FlagValues, logger: Logger): void {
+function rejectNamedCertificate(flags: FlagValues, logger: Logger): void {
   const file = flags.string("cert");
   if (file === "") return;
   const { commonName } = certificateNames(new X509Certificate(readFileSync(file)).raw);
@@ -222,10 +222,10 @@ function openListenerTls(flags: FlagValues, logger: Logger): TlsContext | undefi
   }
   if (certFile !== "") return new TlsContext({ certFile, keyFile, ...rules }, systemClock, logger);
   if (!flags.boolean("auto-tls")) return undefined;
-  const folder = flags.string("data-dir");
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  const dir = flags.string("data-dir");
+  mkdirSync(dir, { recursive: true, mode: 0o700 });
   const validYears = Math.max(1, Number(flags.integer("self-signed-cert-validity")));
   const url = `https://${flags.string("listen-addr")}`;
-  const files = certificatesOf({ validYears, ...rules }, folder, "client", [url], systemClock);
+  const files = certificatesOf({ validYears, ...rules }, dir, "client", [url], systemClock);
   return files === undefined ? undefined : new TlsContext(files, systemClock, logger);
 }

@@ -65,14 +65,14 @@ async function run(context: CommandContext): Promise<void> {
     operationsMax,
     deletesOthers: flags.boolean("delete"),
     signal: stop.signal,
-    say: (text) => context.warn(text),
+    log: (text) => context.warn(text),
   });
   const done = new AbortController();
   const counting = printCounts(context, mirror, done.signal);
   try {
     await mirror.run();
   } catch (error) {
-    tellHowFar(context, mirror);
+    reportProgress(context, mirror);
     if (!stop.signal.aborted || !isInterruption(error)) throw error;
   } finally {
     done.abort();
@@ -98,7 +98,7 @@ function isOverlapping(one: Uint8Array, other: Uint8Array): boolean {
 const isInterruption = (error: unknown): boolean =>
   (error instanceof ClientError && error.code === "ABORTED") || (error as Error).message === "interrupted";
 
-function tellHowFar(context: CommandContext, { written, revision }: Mirror): void {
+function reportProgress(context: CommandContext, { written, revision }: Mirror): void {
   const keys = `${written} keys written or deleted`;
   if (revision === undefined) context.warn(`${keys}; the initial copy did not complete`);
   else context.warn(`${keys}, up to revision ${revision}; resume with --rev=${revision + 1n}`);

@@ -9,11 +9,11 @@ import { flag } from "../client/command-description.ts";
 import { badArguments, CommandError, SilentExit } from "../client/command-error.ts";
 import type { CommandContext } from "../client/context.ts";
 import { aborted, onStop } from "../client/until-signal.ts";
-import type { Answer } from "../printers/answer.ts";
+import type { Printable } from "../printers/printable.ts";
 import { createPrinter } from "../printers/printer.ts";
 import { readCheck } from "../service/checks.ts";
 import { startProgram } from "../service/program.ts";
-import { StopOrders } from "../service/signals.ts";
+import { SignalForwarder } from "../service/signals.ts";
 
 const registerFlags = [
   flag.string("address", "Address to advertise: host:port or unix:PATH"),
@@ -81,7 +81,7 @@ const advise =
   };
 
 /** Without --write-out, prints a table on a terminal and JSON otherwise. */
-async function print(context: CommandContext, answer: Answer): Promise<void> {
+async function print(context: CommandContext, answer: Printable): Promise<void> {
   if (context.flags.isSet("write-out")) return context.print(answer);
   const isTerminal = (context.io.output as Partial<NodeJS.WriteStream>).isTTY === true;
   const printer = await createPrinter(isTerminal ? "table" : "json", false);
@@ -104,7 +104,7 @@ const register: Command = {
       return advise("readwrite", `${options.service}/`)(error);
     });
     await context.out.write(`${registration.key}\n`);
-    tellStates(context, registration);
+    reportStates(context, registration);
     const over = new AbortController();
     registration.on("state", (state) => {
       if (isFinal(state)) over.abort();
@@ -144,13 +144,13 @@ const run: Command = {
     const drainMs = flags.durationMs("drain-delay");
     // Start the program even if the cluster is unreachable. It is registered once the cluster is available.
     const client = await context.connect(await context.endpoints(), { lazy: true });
-    using orders = new StopOrders();
+    using signals = new SignalForwarder();
     const program = await startProgram(args.slice(1), context.io.environment, (text) => context.warn(text));
-    orders.passOthersTo(program);
+    signals.forwardOthersTo(program);
     const over = new AbortController();
     void program.ended.then(() => over.abort());
 
-    const isOver = AbortSignal.any([over.signal, orders.stop]);
+    const isOver = AbortSignal.any([over.signal, signals.stop]);
     const registration = await registryFor(context, client)
       .register({ ...options, signal: isOver })
       .catch(async (error: unknown) => {
@@ -162,16 +162,16 @@ const run: Command = {
       });
     if (registration !== undefined) {
       context.warn(`${options.service} at ${registration.address} is registered`);
-      tellStates(context, registration);
+      reportStates(context, registration);
     }
     await aborted(isOver);
     if (!over.signal.aborted) {
       if (registration !== undefined) {
-        const signal = AbortSignal.any([over.signal, orders.hurry]);
+        const signal = AbortSignal.any([over.signal, signals.hurry]);
         const result = await registration.drain({ drainDelay: drainMs, signal });
         if (!result.removed) context.warn(result.error.message);
       }
-      orders.passAllTo(program);
+      signals.forwardAllTo(program);
     }
     const status = await program.ended;
     if (registration !== undefined) await leave(context, registration);
@@ -240,14 +240,14 @@ const endings: { readonly [state: string]: string } = {
 
 const isFinal = (state: string): boolean => Object.hasOwn(endings, state);
 
-function tellStates(context: CommandContext, registration: Registration): void {
+function reportStates(context: CommandContext, registration: Registration): void {
   const { service, address } = registration;
-  const tell = (text: string): void => context.warn(`${service} at ${address} ${text}`);
+  const report = (text: string): void => context.warn(`${service} at ${address} ${text}`);
   registration.on("state", (state, previous) => {
-    if (isFinal(state)) tell(endings[state]!);
-    else if (state === "unhealthy") tell(`is deregistered: ${textOf(registration.checkFailure)}`);
-    else if (state === "registered" && previous !== "suspended") tell("is registered again");
-    else if (state === "suspended") tell("is registered, but the cluster is unavailable");
+    if (isFinal(state)) report(endings[state]!);
+    else if (state === "unhealthy") report(`is deregistered: ${textOf(registration.checkFailure)}`);
+    else if (state === "registered" && previous !== "suspended") report("is registered again");
+    else if (state === "suspended") report("is registered, but the cluster is unavailable");
   });
 }
 

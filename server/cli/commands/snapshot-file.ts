@@ -88,10 +88,10 @@ const restore: Command = {
       context.warn(`Restored ${path} at revision ${revision} into ${member.dataDir}.`);
       if (isAuthEnabled) context.warn("Users and roles were restored, and authentication is enabled.");
       if (alarmCount > 0) context.warn("The alarms in the snapshot were not restored.");
-      const folders = `--data-dir ${member.dataDir}${member.walDir === undefined ? "" : ` --wal-dir ${member.walDir}`}`;
+      const dirFlags = `--data-dir ${member.dataDir}${member.walDir === undefined ? "" : ` --wal-dir ${member.walDir}`}`;
       const peerUrls = member.initialAdvertisePeerUrls.join(",");
       context.warn(
-        `Start the member with its listen and advertise URLs: ${programName()} --name ${member.name} ${folders}`,
+        `Start the member with its listen and advertise URLs: ${programName()} --name ${member.name} ${dirFlags}`,
       );
       context.warn(`Its peer URLs are ${peerUrls}; --initial-advertise-peer-urls at startup does not change them.`);
     } catch (cause) {

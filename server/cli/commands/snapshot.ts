@@ -84,8 +84,8 @@ async function copy(
     throw new CommandError("snapshot checksum mismatch: the data was corrupted in transit", exitStatus.io);
 }
 
-async function syncDir(folder: string): Promise<void> {
-  const handle = await open(folder, "r");
+async function syncDir(dir: string): Promise<void> {
+  const handle = await open(dir, "r");
   try {
     await handle.sync();
   } finally {

@@ -57,8 +57,8 @@ export async function clusterFromRegistry(settings: RegistryDiscovery, own: Own,
 }
 
 async function join(client: Client, token: string, own: Own, logger: Logger): Promise<string> {
-  const folder = `/_etcd/registry/${token}`;
-  const sizeKey = `${folder}/_config/size`;
+  const dir = `/_etcd/registry/${token}`;
+  const sizeKey = `${dir}/_config/size`;
   const size = await client.kv.get(sizeKey);
   if (size === undefined) {
     throw new StartError(
@@ -71,13 +71,13 @@ async function join(client: Client, token: string, own: Own, logger: Logger): Pr
   }
   // The ID is deterministic, so a member that restarts before the cluster is complete reuses its key.
   const id = memberIdOf(own.initialAdvertisePeerUrls, token).toString(16);
-  const ownKey = `${folder}/members/${id}`;
+  const ownKey = `${dir}/members/${id}`;
   const text = own.initialAdvertisePeerUrls.map((url) => `${own.name}=${url}`).join(",");
   const registered = new Map<string, Registered>();
   const first = (): readonly Registered[] =>
     [...registered.values()].sort((a, b) => (a.createRevision < b.createRevision ? -1 : 1)).slice(0, sizeMax);
   let isRegistered = false;
-  await using watch = client.watch({ prefix: `${folder}/members/` }, { snapshot: true });
+  await using watch = client.watch({ prefix: `${dir}/members/` }, { snapshot: true });
   for await (const batch of watch) {
     for (const event of batch.events) {
       // The first registration of a key counts; later updates and deletes are ignored.

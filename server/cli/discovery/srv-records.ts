@@ -36,12 +36,12 @@ export async function clusterFromRecords(
   if (found.length === 0) {
     throw new StartError(`no SRV records found in ${domain} for ${names.https} or ${names.http}`);
   }
-  const own = new Set((await Promise.all(initialAdvertisePeerUrls.map((url) => placesOf(url, service)))).flat());
+  const own = new Set((await Promise.all(initialAdvertisePeerUrls.map((url) => addressesOf(url, service)))).flat());
   const cluster: { readonly name: string; readonly peerUrls: readonly string[] }[] = [];
   const ownUrls: string[] = [];
   // Keep hosts that do not resolve yet: all members must compute the same cluster.
   for (const url of found) {
-    const isOwn = (await placesOf(url, service)).some((place) => own.has(place));
+    const isOwn = (await addressesOf(url, service)).some((place) => own.has(place));
     if (isOwn) ownUrls.push(url);
     else cluster.push({ name: `${cluster.length}`, peerUrls: [url] });
   }
@@ -51,11 +51,11 @@ export async function clusterFromRecords(
         `${initialAdvertisePeerUrls.join(", ")}. Set --initial-advertise-peer-urls to the host and port of this member's record.`,
     );
   }
-  return [{ name, peerUrls: ownUrls }, ...cluster.map((member) => differently(member, name))];
+  return [{ name, peerUrls: ownUrls }, ...cluster.map((member) => avoidNameClash(member, name))];
 }
 
 /** Avoids a clash between a placeholder name and a local member named, for example, "0". */
-const differently = (member: Cluster[number], name: string): Cluster[number] =>
+const avoidNameClash = (member: Cluster[number], name: string): Cluster[number] =>
   member.name === name ? { ...member, name: `${name}-other` } : member;
 
 async function urlsIn(name: string, scheme: string, service: NameService): Promise<readonly string[]> {
@@ -71,7 +71,7 @@ async function urlsIn(name: string, scheme: string, service: NameService): Promi
 }
 
 /** Returns comparable forms (scheme, host, port) of a URL: one for its host and one for each resolved address. */
-async function placesOf(url: string, { addresses }: NameService): Promise<readonly string[]> {
+async function addressesOf(url: string, { addresses }: NameService): Promise<readonly string[]> {
   const { protocol, hostname, port } = new URL(url);
   const host = hostname.replace(/^\[|\]$/g, "");
   const found = await addresses(host).catch((): readonly string[] => []);

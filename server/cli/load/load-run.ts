@@ -26,7 +26,7 @@ export interface LoadOptions {
 const pacedEveryMs = 5;
 const uniqueBytes = 12;
 /** Long timeout, so that slow writes are measured instead of failing. */
-const patientMs = 60_000;
+const writeTimeoutMs = 60_000;
 
 /** Resolves when all started writes have completed. Failed writes are counted, not thrown. */
 export async function runLoad(options: LoadOptions): Promise<Latencies> {
@@ -45,7 +45,7 @@ export async function runLoad(options: LoadOptions): Promise<Latencies> {
     key.set(options.prefix);
     key.write(randomBytes(uniqueBytes).toString("hex"), options.prefix.length);
     try {
-      await options.client.kv.put(key, value, { codec: bytes, timeout: patientMs });
+      await options.client.kv.put(key, value, { codec: bytes, timeout: writeTimeoutMs });
       latencies.add(performance.now() - beganMs);
     } catch (error) {
       latencies.fail(error as Error);

@@ -1,7 +1,7 @@
 // Scans a range of any size in key order. After a compaction or a transient error, the scan resumes at a newer
 // revision.
 import { bytes, type Client, ClientError } from "../../../sdk/index.ts";
-import { type Persistence, persist } from "./retry.ts";
+import { type RetryOptions, retry } from "./retry.ts";
 
 export interface ScannedKey {
   readonly key: Uint8Array;
@@ -18,14 +18,14 @@ export interface ByteRange {
 export async function* longScan(
   client: Client,
   { from, to }: ByteRange,
-  options: Persistence,
+  options: RetryOptions,
   onRevision: (from: Uint8Array, revision: bigint) => void = () => undefined,
 ): AsyncGenerator<ScannedKey, void, undefined> {
   const { signal } = options;
   let start = from;
   for (;;) {
     const rest = { from: start, ...(to === undefined ? {} : { to }) };
-    const { revision } = await persist(() => client.kv.list(rest, { codec: bytes, limit: 1, signal }), options);
+    const { revision } = await retry(() => client.kv.list(rest, { codec: bytes, limit: 1, signal }), options);
     onRevision(start, revision);
     const scan = client.kv.scan(rest, { codec: bytes, revision, signal });
     for (;;) {
@@ -33,8 +33,8 @@ export async function* longScan(
       try {
         next = await scan.next();
       } catch (error) {
-        const mayGoOn = error instanceof ClientError && (error.code === "COMPACTED" || error.retryable);
-        if (!mayGoOn || signal.aborted) throw error;
+        const canResume = error instanceof ClientError && (error.code === "COMPACTED" || error.retryable);
+        if (!canResume || signal.aborted) throw error;
         break;
       }
       if (next.done) return;

@@ -2,7 +2,7 @@
 // A source revision is not split across transactions unless it is too large, so the destination only passes through
 // states that the source had.
 import { type Client, methods, type wire } from "../../../sdk/index.ts";
-import { type Persistence, persist } from "./retry.ts";
+import { type RetryOptions, retry } from "./retry.ts";
 
 /** A put, or a delete if `value` is undefined. */
 export interface Change {
@@ -17,13 +17,13 @@ const none = new Uint8Array(0);
 export class MirrorWriter {
   readonly #client: Client;
   readonly #operationsMax: number;
-  readonly #options: Persistence;
+  readonly #options: RetryOptions;
   readonly #waiting = new Map<string, Change>();
   #waitingBytes = 0;
   /** Number of changes committed at the destination. */
   #written = 0;
 
-  constructor(client: Client, operationsMax: number, options: Persistence) {
+  constructor(client: Client, operationsMax: number, options: RetryOptions) {
     this.#client = client;
     this.#operationsMax = operationsMax;
     this.#options = options;
@@ -58,7 +58,7 @@ export class MirrorWriter {
       failure: [],
     };
     const { signal } = this.#options;
-    await persist(() => this.#client.raw.call(methods.kv.txn, request, { signal }), this.#options);
+    await retry(() => this.#client.raw.call(methods.kv.txn, request, { signal }), this.#options);
     this.#written += this.#waiting.size;
     this.#waiting.clear();
     this.#waitingBytes = 0;

@@ -4,7 +4,7 @@ import { bytes, type Client, ClientError, prefixEnd, type WatchEvent } from "../
 import { CommandError } from "../client/command-error.ts";
 import { type ByteRange, longScan, type ScannedKey } from "./long-scan.ts";
 import { type Change, MirrorWriter } from "./mirror-writer.ts";
-import type { Persistence } from "./retry.ts";
+import type { RetryOptions } from "./retry.ts";
 
 export interface MirrorOptions {
   readonly source: Client;
@@ -19,23 +19,23 @@ export interface MirrorOptions {
   /** Whether to delete keys under the destination prefix that do not exist in the source. */
   readonly deletesOthers: boolean;
   readonly signal: AbortSignal;
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
 }
 
 export class Mirror {
   readonly #options: MirrorOptions;
   readonly #writer: MirrorWriter;
-  readonly #atSource: Persistence;
-  readonly #atDestination: Persistence;
+  readonly #atSource: RetryOptions;
+  readonly #atDestination: RetryOptions;
   /** The segments of the initial copy in key order: each start key with the revision it was read at. */
-  readonly #stretches: { readonly from: Uint8Array; readonly revision: bigint }[] = [];
+  readonly #segments: { readonly from: Uint8Array; readonly revision: bigint }[] = [];
   #revision: bigint;
 
   constructor(options: MirrorOptions) {
-    const { signal, say } = options;
+    const { signal, log } = options;
     this.#options = options;
-    this.#atSource = { name: "source", signal, say };
-    this.#atDestination = { name: "destination", signal, say };
+    this.#atSource = { name: "source", signal, log };
+    this.#atDestination = { name: "destination", signal, log };
     this.#writer = new MirrorWriter(options.destination, options.operationsMax, this.#atDestination);
     this.#revision = options.startRevision - 1n;
   }
@@ -52,7 +52,7 @@ export class Mirror {
 
   /** Runs until the signal aborts. Rejects on a non-retryable error. */
   async run(): Promise<void> {
-    const { source, prefix, startRevision, signal, say } = this.#options;
+    const { source, prefix, startRevision, signal, log } = this.#options;
     await using watch = source.watch(prefix.length === 0 ? { all: true } : { prefix }, {
       codec: bytes,
       progress: true,
@@ -62,7 +62,7 @@ export class Mirror {
     await watch.ready;
     if (startRevision === 0n) {
       await this.#copy();
-      say(`initial copy complete at revision ${this.#revision} (${this.written} written); watching for changes`);
+      log(`initial copy complete at revision ${this.#revision} (${this.written} written); watching for changes`);
     }
     for await (const { kind, revision, events, isFullState } of watch) {
       // The watch has no earlier state to diff against, so compacted deletes cannot be recovered.
@@ -82,7 +82,7 @@ export class Mirror {
   async #copy(): Promise<void> {
     const { source, destination, prefix, destinationPrefix, deletesOthers } = this.#options;
     const wanted = longScan(source, rangeOf(prefix), this.#atSource, (from, revision) =>
-      this.#stretches.push({ from, revision }),
+      this.#segments.push({ from, revision }),
     );
     const present = longScan(destination, rangeOf(destinationPrefix), this.#atDestination);
     let found = await this.#nextPresent(present);
@@ -93,7 +93,7 @@ export class Mirror {
       }
     };
     for await (const { key, value } of wanted) {
-      const target = this.#keyThere(key);
+      const target = this.#destinationKey(key);
       await passUntil(target);
       const isThere = found !== undefined && Buffer.compare(found.key, target) === 0;
       if (!isThere || Buffer.compare(found!.value, value) !== 0) await this.#writer.add([{ key: target, value }]);
@@ -102,7 +102,7 @@ export class Mirror {
     if (deletesOthers) await passUntil(undefined);
     await this.#writer.flush();
     await present.return();
-    this.#revision = this.#stretches[0]!.revision;
+    this.#revision = this.#segments[0]!.revision;
   }
 
   /** Treats the destination as empty if the user has write permission only, so that every key is written. */
@@ -127,7 +127,7 @@ export class Mirror {
       }
       revision = event.modRevision;
       changes.push({
-        key: this.#keyThere(event.keyBytes),
+        key: this.#destinationKey(event.keyBytes),
         value: event.type === "delete" ? undefined : event.kv.value,
       });
     }
@@ -135,10 +135,10 @@ export class Mirror {
   }
 
   #copiedAt(key: Uint8Array): bigint {
-    return this.#stretches.findLast(({ from }) => Buffer.compare(from, key) <= 0)?.revision ?? 0n;
+    return this.#segments.findLast(({ from }) => Buffer.compare(from, key) <= 0)?.revision ?? 0n;
   }
 
-  #keyThere(key: Uint8Array): Uint8Array {
+  #destinationKey(key: Uint8Array): Uint8Array {
     const { prefix, destinationPrefix } = this.#options;
     return Buffer.concat([destinationPrefix, key.subarray(prefix.length)]);
   }

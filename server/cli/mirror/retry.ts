@@ -4,17 +4,17 @@ import { ClientError } from "../../../sdk/index.ts";
 import { type Backoff, backoffMs } from "../../../sdk/internal/backoff.ts";
 import { sleep } from "../../../sdk/internal/sleep.ts";
 
-export interface Persistence {
+export interface RetryOptions {
   /** `source` or `destination`, for log messages. */
   readonly name: string;
   readonly signal: AbortSignal;
-  readonly say: (text: string) => void;
+  readonly log: (text: string) => void;
 }
 
 const backoff: Backoff = { initialMs: 100, maxMs: 5_000 };
 
 /** Writes with an unknown outcome are retryable too, because the mirror's puts and deletes are idempotent. */
-const isPassing = (error: unknown): boolean =>
+const isRetryable = (error: unknown): boolean =>
   error instanceof ClientError &&
   (error.retryable ||
     error.outcome === "unknown" ||
@@ -22,16 +22,16 @@ const isPassing = (error: unknown): boolean =>
     error.code === "DEADLINE_EXCEEDED");
 
 /** Retries `call` until it succeeds. Rejects on a non-retryable error or when the signal aborts. */
-export async function persist<Result>(call: () => Promise<Result>, options: Persistence): Promise<Result> {
-  const { name, signal, say } = options;
+export async function retry<Result>(call: () => Promise<Result>, options: RetryOptions): Promise<Result> {
+  const { name, signal, log } = options;
   for (let attempt = 0; ; attempt++) {
     try {
       const result = await call();
-      if (attempt > 0) say(`${name} is available again`);
+      if (attempt > 0) log(`${name} is available again`);
       return result;
     } catch (error) {
-      if (signal.aborted || !isPassing(error)) throw error;
-      if (attempt === 0) say(`${name} is unavailable, retrying: ${(error as Error).message}`);
+      if (signal.aborted || !isRetryable(error)) throw error;
+      if (attempt === 0) log(`${name} is unavailable, retrying: ${(error as Error).message}`);
       await sleep(backoffMs(backoff, attempt + 1), signal);
       signal.throwIfAborted();
     }

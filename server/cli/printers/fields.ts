@@ -1,7 +1,7 @@
 // `-w fields`: one `"Name" : value` pair per line, with Go-quoted strings.
 import type { wire, wireKv } from "../../../sdk/index.ts";
-import type { Views } from "./answer.ts";
 import { goDuration, goQuote } from "./go-text.ts";
+import type { Views } from "./printable.ts";
 import { alarmName } from "./simple.ts";
 
 type Value = Uint8Array | string | number | bigint | boolean;

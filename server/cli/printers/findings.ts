@@ -3,15 +3,15 @@ import type { Finding, Level } from "../../diagnostics/index.ts";
 
 /** A symbol for each level, so that the output does not depend on color. */
 const signs: { readonly [level in Level]: string } = { problem: "✖", warning: "!", note: "·", good: "✔" };
-const colours: { readonly [level in Level]: number } = { problem: 31, warning: 33, note: 2, good: 32 };
-const adviceColour = 36;
+const colors: { readonly [level in Level]: number } = { problem: 31, warning: 33, note: 2, good: 32 };
+const adviceColor = 36;
 
-export function findingsText(findings: readonly Finding[], isColoured = false): string {
-  const paint = (text: string, colour: number): string => (isColoured ? `\u001b[${colour}m${text}\u001b[0m` : text);
+export function findingsText(findings: readonly Finding[], isColored = false): string {
+  const paint = (text: string, color: number): string => (isColored ? `\u001b[${color}m${text}\u001b[0m` : text);
   return findings
     .map(({ level, text, advice }) => {
-      const line = `${paint(signs[level], colours[level])} ${printable(text)}\n`;
-      return advice === undefined ? line : `${line}    ${paint(printable(advice), adviceColour)}\n`;
+      const line = `${paint(signs[level], colors[level])} ${printable(text)}\n`;
+      return advice === undefined ? line : `${line}    ${paint(printable(advice), adviceColor)}\n`;
     })
     .join("");
 }

@@ -1,7 +1,7 @@
 // `-w json`: responses with the field names of etcd's Go structs. Zero values are omitted, as with `omitempty`.
 import { formatLeaseId, type wire, type wireKv } from "../../../sdk/index.ts";
-import type { Views } from "./answer.ts";
 import { type GoJson, goDuration, goJson } from "./go-text.ts";
+import type { Views } from "./printable.ts";
 
 type Fields = { readonly [name: string]: GoJson | undefined };
 

@@ -1,8 +1,8 @@
 // Selects the printer for an output format.
 import { CommandError, exitStatus } from "../client/command-error.ts";
-import type { Answer, AnswerKind, Views } from "./answer.ts";
 import { fieldsViews } from "./fields.ts";
 import { jsonViews } from "./json.ts";
+import type { Printable, PrintableKind, Views } from "./printable.ts";
 import { protobufViews } from "./protobuf.ts";
 import { simpleViews } from "./simple.ts";
 
@@ -19,14 +19,14 @@ export type Format = keyof typeof formats;
 
 export interface Printer {
   readonly format: Format;
-  print(answer: Answer): string | Uint8Array;
+  print(answer: Printable): string | Uint8Array;
 }
 
 /** @throws CommandError for an unknown format. `print` throws it for a kind that the format does not support. */
 export async function createPrinter(format: string, isHex: boolean): Promise<Printer> {
   if (!Object.hasOwn(formats, format)) throw new CommandError("unsupported output format", exitStatus.unsupported);
   const known = format as Format;
-  const views: { readonly [Kind in AnswerKind]?: (answer: never, isHex: boolean) => string | Uint8Array } =
+  const views: { readonly [Kind in PrintableKind]?: (answer: never, isHex: boolean) => string | Uint8Array } =
     await formats[known]();
   return {
     format: known,

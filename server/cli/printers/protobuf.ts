@@ -1,6 +1,6 @@
 // `-w protobuf`: the encoded response message. For lease commands, etcdctl prints only the header.
 import { methods } from "../../../sdk/index.ts";
-import type { Views } from "./answer.ts";
+import type { Views } from "./printable.ts";
 
 export const protobufViews: Views = {
   get: ({ response }) => methods.kv.range.response.encode(response).finish(),

@@ -1,8 +1,8 @@
 // `-w simple`: the default plain-text format.
 import type { wire, wireKv } from "../../../sdk/index.ts";
-import type { AnswerOf, EndpointHealth, Views } from "./answer.ts";
 import { goDuration, goSize, hexBytes, leaseId } from "./go-text.ts";
 import { permissionText } from "./permission-text.ts";
+import type { EndpointHealth, PrintableOf, Views } from "./printable.ts";
 
 const lineEnd = Buffer.from("\n");
 
@@ -71,7 +71,7 @@ const memberLine = ({ ID, name, peerURLs, clientURLs, isLearner }: wire.Member):
 
 const lines = (texts: readonly string[]): string => texts.map((text) => `${text}\n`).join("");
 
-export const snapshotCells = ({ hash, revision, rowCount, sizeBytes }: AnswerOf<"snapshot-status">): string[] => [
+export const snapshotCells = ({ hash, revision, rowCount, sizeBytes }: PrintableOf<"snapshot-status">): string[] => [
   hash.toString(16),
   String(revision),
   String(rowCount),

@@ -1,7 +1,7 @@
 // `-w table`: etcdctl's table layout, with centered headings and right-aligned cells.
 import stringWidth from "string-width";
-import type { Views } from "./answer.ts";
 import { goDuration } from "./go-text.ts";
+import type { Views } from "./printable.ts";
 import { snapshotCells, statusCells } from "./simple.ts";
 
 export const tableViews: Views = {

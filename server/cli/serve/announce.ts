@@ -15,7 +15,7 @@ export function chooseFormat({ format, outputs }: LogSettings, isTerminal: boole
 }
 
 /** The human-readable format raises the default level from info to warn. `--log-level=debug` shows everything. */
-export const leastLevel = ({ level }: LogSettings, format: LogFormat): LogSettings["level"] =>
+export const minLevel = ({ level }: LogSettings, format: LogFormat): LogSettings["level"] =>
   format === "friendly" && level === "info" ? "warn" : level;
 
 /** Returns the member's main settings as log fields, keyed by flag name. */
@@ -45,14 +45,14 @@ export function settingsOf(member: MemberConfig): { readonly [flag: string]: unk
   };
 }
 
-export interface Voice {
+export interface LogTarget {
   readonly logger: Logger;
   readonly format: LogFormat;
   readonly write: WriteLine;
 }
 
 /** Reports that the member is ready. Tools wait for "ready to serve client requests", so every format includes it. */
-export function announce(member: Member, { name, dataDir }: MemberConfig, { logger, format, write }: Voice): void {
+export function announce(member: Member, { name, dataDir }: MemberConfig, { logger, format, write }: LogTarget): void {
   logger.log("info", "ready to serve client requests", {
     name,
     "data-dir": dataDir,
@@ -70,7 +70,7 @@ export function announce(member: Member, { name, dataDir }: MemberConfig, { logg
   }
 }
 
-interface Welcomed {
+interface WelcomeInfo {
   readonly name: string;
   readonly dataDir: string;
   readonly clientUrls: readonly string[];
@@ -78,7 +78,7 @@ interface Welcomed {
 }
 
 /** Returns the welcome banner, with the listen URLs and example commands that start with `program`. */
-export function welcome({ name, dataDir, clientUrls, metricsUrls }: Welcomed, program: string): string {
+export function welcome({ name, dataDir, clientUrls, metricsUrls }: WelcomeInfo, program: string): string {
   const [url = ""] = clientUrls;
   const isUsual = /^http:\/\/(localhost|127\.0\.0\.1):2379\/?$/.test(url);
   const command = isUsual ? program : `${program} --endpoints=${url.replace("0.0.0.0", "127.0.0.1")}`;

@@ -125,8 +125,8 @@ function renameToBackup(path: string, rotation: LogRotation): string | undefined
 /** Removes backups beyond the configured count and age. */
 function removeOldBackups(path: string, rotation: LogRotation, report: Report): void {
   const { stem, ending } = splitName(path);
-  const folder = dirname(path);
-  const old = readdirSync(folder)
+  const dir = dirname(path);
+  const old = readdirSync(dir)
     .map((name) => ({ name, plainName: name.replace(/\.gz$/, "") }))
     .filter(({ plainName }) => plainName.startsWith(`${stem}-`) && plainName.endsWith(ending))
     .map(({ name, plainName }) => ({
@@ -140,7 +140,7 @@ function removeOldBackups(path: string, rotation: LogRotation, report: Report): 
     const isTooMany = rotation.backupsMax > 0 && index >= rotation.backupsMax;
     const isTooOld = rotation.ageDaysMax > 0 && date! < oldestDate;
     try {
-      if (isTooMany || isTooOld) rmSync(join(folder, name), { force: true });
+      if (isTooMany || isTooOld) rmSync(join(dir, name), { force: true });
     } catch (error) {
       report(`remove the old log file ${name}`, error);
     }

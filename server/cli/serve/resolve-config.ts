@@ -22,7 +22,7 @@ import { resolveLog } from "./resolve-log.ts";
 import { resolveTls } from "./resolve-tls.ts";
 import type { Problem, Settings } from "./setting.ts";
 import { mergeSettings, type SettingsTable, typedAs } from "./settings-table.ts";
-import { type Companion, checkCompanions, resolveCompanions } from "./sidecars.ts";
+import { checkSidecars, resolveSidecars, type Sidecar } from "./sidecars.ts";
 import { plaintextImageDefaults, tlsWarnings } from "./tls-warnings.ts";
 
 export interface ServeConfig {
@@ -30,7 +30,7 @@ export interface ServeConfig {
   /** Set if peers must be discovered first. `member.initialCluster` then contains only the local member. */
   readonly discovery: Discovery | undefined;
   readonly log: LogSettings;
-  readonly companions: readonly Companion[];
+  readonly sidecars: readonly Sidecar[];
   readonly warnings: readonly string[];
 }
 
@@ -41,7 +41,7 @@ export type Resolved =
 
 const electionTimeoutMsMax = 50_000;
 /** A larger entry would fit in neither a peer frame nor a snapshot chunk, and would block replication permanently. */
-const requestBytesMost = 32 * 1024 * 1024;
+const maxRequestBytesLimit = 32 * 1024 * 1024;
 const watchProgressMsDefault = 600_000;
 const watchProgressMsMin = 100;
 
@@ -66,7 +66,7 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
   const { member, problems: memberProblems } = resolveMember(merged.table, environment, warnings);
   const { log, problems: logProblems } = resolveLog(merged.table);
   const discovery = resolveDiscovery(merged.table, problems);
-  problems.push(...memberProblems, ...logProblems, ...checkCompanions(merged.table));
+  problems.push(...memberProblems, ...logProblems, ...checkSidecars(merged.table));
   if (problems.length > 0) return { kind: "problems", problems };
   return {
     kind: "config",
@@ -74,7 +74,7 @@ export async function resolveConfig(args: readonly string[], environment: Enviro
       member: memberOf(member, discovery),
       discovery,
       log,
-      companions: resolveCompanions(merged.table),
+      sidecars: resolveSidecars(merged.table),
       warnings,
     },
   };
@@ -131,10 +131,10 @@ function resolveMember(table: SettingsTable, environment: Environment, warnings:
   expect(table.integer("max-txn-ops") > 0, "max-txn-ops", "at least 1", "128");
   expect(table.integer("max-request-bytes") > 0, "max-request-bytes", "at least 1", "1572864");
   expect(
-    table.integer("max-request-bytes") <= requestBytesMost,
+    table.integer("max-request-bytes") <= maxRequestBytesLimit,
     "max-request-bytes",
-    `at most ${requestBytesMost} (32 MiB)`,
-    `${requestBytesMost}`,
+    `at most ${maxRequestBytesLimit} (32 MiB)`,
+    `${maxRequestBytesLimit}`,
   );
   const memoryBudgetBytes = table.integer("memory-budget-bytes");
   const isBudgetValid = memoryBudgetBytes === 0 || memoryBudgetBytes >= minMemoryBudgetBytes;

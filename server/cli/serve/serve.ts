@@ -8,13 +8,13 @@ import { createSystemLogger } from "../../lib/system-logger.ts";
 import { SystemTimer } from "../../lib/system-timer.ts";
 import type { Member } from "../../server.ts";
 import { versionText } from "../version.ts";
-import { announce, chooseFormat, leastLevel, settingsOf } from "./announce.ts";
+import { announce, chooseFormat, minLevel, settingsOf } from "./announce.ts";
 import { openLogOutputs, type WriteLine } from "./log-output.ts";
 import { notifyReady } from "./notify.ts";
 import { apiVersionOf, resolveConfig, type ServeConfig } from "./resolve-config.ts";
 import { formatProblems } from "./setting.ts";
-import { Companions } from "./sidecars.ts";
-import { endAtOnce, endBySignal, onStopSignal, switchLevelOnSignal } from "./signals.ts";
+import { Sidecars } from "./sidecars.ts";
+import { exitBySignal, killProcess, onStopSignal, switchLevelOnSignal } from "./signals.ts";
 import type { explainFailure as ExplainFailure } from "./start-failure.ts";
 
 /**
@@ -59,7 +59,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
     return failureStatus;
   }
   const format = chooseFormat(config.log, process.stderr.isTTY === true);
-  const logLevel = new MutableLogLevel(leastLevel(config.log, format));
+  const logLevel = new MutableLogLevel(minLevel(config.log, format));
   const logger = createSystemLogger({
     get level() {
       return logLevel.level;
@@ -73,7 +73,7 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
 
   own.log("info", "starting a member", settingsOf(config.member));
 
-  const tell = (error: unknown, what: string): void => {
+  const report = (error: unknown, what: string): void => {
     const { message, advice } = explain(error, config.member);
     const words = `quorate: ${message}\n${advice === "" ? "" : `${advice}\n`}`;
     if (format === "friendly") write(words);
@@ -83,9 +83,9 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
   };
   const crash: (error: unknown, what?: string) => never = (error, what = "fatal error") => {
     try {
-      tell(error, what);
+      report(error, what);
     } finally {
-      endAtOnce();
+      killProcess();
     }
   };
   process.on("uncaughtException", (error) => crash(error));
@@ -93,21 +93,21 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
 
   let explain: typeof ExplainFailure = (error) => ({ message: String(error), advice: "" });
   let member: Member | undefined;
-  let companions: Companions | undefined;
+  let sidecars: Sidecars | undefined;
   onStopSignal((signal) => {
     own.log("info", "received signal, stopping", { signal });
     // A member that is still starting has acknowledged nothing and its startup is crash-safe, so there is nothing to
     // wait for.
-    const stopped = Promise.all([companions?.close(), member?.close()]);
+    const stopped = Promise.all([sidecars?.close(), member?.close()]);
     const onLate = (): void => {
       own.log("warn", "graceful shutdown timed out; acknowledged writes are durable", { "limit-ms": stopMsMax });
-      endBySignal(signal);
+      exitBySignal(signal);
     };
     new SystemTimer(stopMsMax, onLate, { keepsProcessAlive: true });
     stopped.then(
       () => {
         own.log("info", "stopped", { signal });
-        endBySignal(signal);
+        exitBySignal(signal);
       },
       (error: unknown) => crash(error, "failed to shut down"),
     );
@@ -128,10 +128,10 @@ async function runMember(config: ServeConfig): Promise<number | undefined> {
     const found = await withCluster(config, own);
     member = await startMember(found, { logger, logLevel, onFailed: crash, onRemoved });
     announce(member, found, { logger: own, format, write });
-    companions = new Companions(config.companions, member.clientUrls, found, systemClock, logger);
+    sidecars = new Sidecars(config.sidecars, member.clientUrls, found, systemClock, logger);
     notifyReady(own);
   } catch (error) {
-    tell(error, "failed to start member");
+    report(error, "failed to start member");
     process.exit(failureStatus);
   }
   return undefined;

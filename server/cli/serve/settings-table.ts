@@ -52,14 +52,14 @@ export function mergeSettings(settings: readonly Setting[]): MergedSettings {
     }
   }
   for (const setting of winners.values()) {
-    const said = remarkOn(setting);
-    if (typeof said === "string") warnings.push(said);
-    else if (said !== undefined) problems.push(said);
+    const result = checkEffect(setting);
+    if (typeof result === "string") warnings.push(result);
+    else if (result !== undefined) problems.push(result);
   }
   const gatesSetting = winners.get(gatesName);
-  for (const said of [...checkGates(gatesSetting), ...gates.flatMap(remarkOnGate)]) {
-    if (typeof said === "string") warnings.push(said);
-    else problems.push(said);
+  for (const result of [...checkGates(gatesSetting), ...gates.flatMap(checkGateEffect)]) {
+    if (typeof result === "string") warnings.push(result);
+    else problems.push(result);
   }
   return { table: tableOf(winners, gates), problems, warnings };
 }
@@ -88,9 +88,9 @@ function tableOf(winners: ReadonlyMap<string, Setting>, gates: readonly Setting[
     durationMs: (name) => parseDurationMs(text(name))!,
     list: (name) => parseList(text(name)),
     gate: (name) => {
-      const said = parseList(text(gatesName)).findLast((part) => part.split("=")[0]?.trim() === name);
+      const result = parseList(text(gatesName)).findLast((part) => part.split("=")[0]?.trim() === name);
       const older = gates.findLast(({ flag }) => flag.effect.kind === "renamed" && flag.effect.gate === name);
-      const value = parseBoolean(said?.split("=")[1]?.trim() ?? older?.text ?? "");
+      const value = parseBoolean(result?.split("=")[1]?.trim() ?? older?.text ?? "");
       return value ?? featureGates.find((gate) => gate.name === name)!.default;
     },
   };
@@ -112,7 +112,7 @@ export function typedAs(label: string, value: string): string {
 }
 
 /** Returns a warning for a flag that has no effect, or a problem for one that is unsupported. */
-function remarkOn({ flag, text, label }: Setting): Problem | string | undefined {
+function checkEffect({ flag, text, label }: Setting): Problem | string | undefined {
   const target = flagsByName.get(nameOf(flag))!;
   const { effect } = target;
   if (effect.kind === "ignored") {
@@ -155,7 +155,7 @@ function checkGates(setting: Setting | undefined): (Problem | string)[] {
   });
 }
 
-function remarkOnGate({ flag, text, label }: Setting): readonly string[] {
+function checkGateEffect({ flag, text, label }: Setting): readonly string[] {
   const gate = flag.effect.kind === "renamed" ? (flag.effect.gate ?? "") : "";
   const isUsed = featureGates.some(({ name, isUsed }) => name === gate && isUsed === true);
   return isUsed ? [] : [gateWarning(label, gate, parseBoolean(text)!)];

@@ -12,7 +12,7 @@ import { readHostPort } from "./flag-value.ts";
 import type { Problem } from "./setting.ts";
 import { type SettingsTable, typedAs } from "./settings-table.ts";
 
-export interface Companion {
+export interface Sidecar {
   /** The client command to run. */
   readonly name: "console" | "discovery";
   readonly flags: readonly string[];
@@ -31,7 +31,7 @@ const checks = [
  * Validates the sidecar flags up front. Otherwise the sidecar would crash-loop with an error about a flag the user
  * never set.
  */
-export function checkCompanions(table: SettingsTable): readonly Problem[] {
+export function checkSidecars(table: SettingsTable): readonly Problem[] {
   return checks.flatMap(({ name, example, expected, isGood }) => {
     const setting = table.setting(name);
     if (setting === undefined || isGood(setting.text)) return [];
@@ -39,14 +39,14 @@ export function checkCompanions(table: SettingsTable): readonly Problem[] {
   });
 }
 
-export function resolveCompanions(table: SettingsTable): readonly Companion[] {
+export function resolveSidecars(table: SettingsTable): readonly Sidecar[] {
   const [dns, http] = [table.string("registry-dns-addr"), table.string("registry-http-addr")];
   const mayWrite = table.boolean("console-write");
-  const console: Companion = {
+  const console: Sidecar = {
     name: "console",
     flags: [`--listen-addr=${table.string("console-addr")}`, `--console-write=${mayWrite}`],
   };
-  const discovery: Companion = {
+  const discovery: Sidecar = {
     name: "discovery",
     flags: [`--dns-addr=${dns}`, `--http-addr=${http}`, `--domain=${table.string("registry-domain")}`],
   };
@@ -59,21 +59,21 @@ export function resolveCompanions(table: SettingsTable): readonly Companion[] {
 const program = fileURLToPath(new URL("./sidecar-worker.js", import.meta.url));
 const restartBackoff: Backoff = { initialMs: 1_000, maxMs: 60_000 };
 /** A sidecar that ran for this long resets its restart backoff. */
-const soundAfterMs = 60_000;
+const stableAfterMs = 60_000;
 
 /** Starts the sidecars and restarts them with backoff until closed. */
-export class Companions {
+export class Sidecars {
   readonly #running: readonly Running[];
 
   constructor(
-    companions: readonly Companion[],
+    sidecars: readonly Sidecar[],
     clientUrls: readonly string[],
     config: MemberConfig,
     clock: Clock,
     logger: Logger,
   ) {
     const flags = connectionFlags(clientUrls[0] ?? "", config);
-    this.#running = companions.map((companion) => new Running(companion, flags, clock, logger));
+    this.#running = sidecars.map((sidecar) => new Running(sidecar, flags, clock, logger));
   }
 
   /** Stops all sidecars and waits for them to exit. */
@@ -96,7 +96,7 @@ function connectionFlags(url: string, { clientTls }: MemberConfig): readonly str
 }
 
 class Running {
-  readonly #companion: Companion;
+  readonly #sidecar: Sidecar;
   readonly #connection: readonly string[];
   readonly #clock: Clock;
   readonly #logger: Logger;
@@ -106,11 +106,11 @@ class Running {
   #timer: Timer | undefined;
   #isClosing = false;
 
-  constructor(companion: Companion, connection: readonly string[], clock: Clock, logger: Logger) {
-    this.#companion = companion;
+  constructor(sidecar: Sidecar, connection: readonly string[], clock: Clock, logger: Logger) {
+    this.#sidecar = sidecar;
     this.#connection = connection;
     this.#clock = clock;
-    this.#logger = logger.child("cli/companions");
+    this.#logger = logger.child("cli/sidecars");
     this.#child = this.#start();
   }
 
@@ -125,7 +125,7 @@ class Running {
   }
 
   #start(): ChildProcess {
-    const { name, flags } = this.#companion;
+    const { name, flags } = this.#sidecar;
     this.#startedMs = this.#clock.nowMs();
     // The IPC channel closes when this process exits for any reason, which stops the sidecar.
     const child = fork(program, [name, ...this.#connection, ...flags], {
@@ -140,9 +140,9 @@ class Running {
 
   #onExit(status: number | string | null): void {
     if (this.#isClosing) return;
-    if (this.#clock.nowMs() - this.#startedMs > soundAfterMs) this.#restarts = 0;
+    if (this.#clock.nowMs() - this.#startedMs > stableAfterMs) this.#restarts = 0;
     const delayMs = Math.round(backoffMs(restartBackoff, ++this.#restarts));
-    const { name } = this.#companion;
+    const { name } = this.#sidecar;
     this.#logger.log("warn", `${name} sidecar exited; restarting`, { status, "after-ms": delayMs });
     this.#timer = this.#clock.setTimer(delayMs, () => {
       this.#child = this.#start();

@@ -11,7 +11,7 @@ export function onStopSignal(onStop: (signal: StopSignal) => void): () => void {
   let isStopping = false;
   const listeners = signals.map((signal) => {
     const listener = (): void => {
-      if (isStopping) endBySignal(signal);
+      if (isStopping) exitBySignal(signal);
       isStopping = true;
       onStop(signal);
     };
@@ -33,7 +33,7 @@ export function switchLevelOnSignal(logLevel: MutableLogLevel, logger: Logger): 
 }
 
 /** Terminates the process with the signal's default action. */
-export function endBySignal(signal: StopSignal): never {
+export function exitBySignal(signal: StopSignal): never {
   if (process.pid === 1) process.exit(0);
   for (const name of signals) process.removeAllListeners(name);
   process.kill(process.pid, signal);
@@ -45,7 +45,7 @@ export function endBySignal(signal: StopSignal): never {
  * Kills the process with SIGKILL. `process.exit` waits for worker threads, and a thread blocked on a failing disk may
  * never finish.
  */
-export function endAtOnce(): never {
+export function killProcess(): never {
   process.kill(process.pid, "SIGKILL");
   // PID 1 is immune to its own SIGKILL.
   process.abort();

@@ -84,16 +84,16 @@ function checkCommand(command: string): Run {
         }
       };
       signal.addEventListener("abort", end, { once: true });
-      let said = "";
+      let result = "";
       child.stderr.on("data", (chunk: Buffer) => {
-        said = (said + chunk.toString()).slice(-reasonMax);
+        result = (result + chunk.toString()).slice(-reasonMax);
       });
       child.once("error", reject);
       child.once("exit", (code, killedBy) => {
         signal.removeEventListener("abort", end);
         child.stderr.destroy();
         if (code === 0) return resolve();
-        const reason = said.trim().split("\n").at(-1) ?? "";
+        const reason = result.trim().split("\n").at(-1) ?? "";
         const status = killedBy === null ? `exit status ${code}` : `signal ${killedBy}`;
         reject(new Error(reason === "" ? status : `${status}: ${reason}`));
       });

@@ -5,7 +5,7 @@ import type { Program } from "./program.ts";
 const ending = ["SIGTERM", "SIGINT", "SIGQUIT"] as const;
 const others = ["SIGHUP", "SIGUSR1", "SIGUSR2"] as const;
 
-export class StopOrders implements Disposable {
+export class SignalForwarder implements Disposable {
   readonly #stopping = new AbortController();
   readonly #hurrying = new AbortController();
   readonly #undo: (() => void)[] = [];
@@ -28,12 +28,12 @@ export class StopOrders implements Disposable {
   }
 
   /** Forwards the non-terminating signals to the program. */
-  passOthersTo(program: Program): void {
+  forwardOthersTo(program: Program): void {
     for (const name of others) this.#on(name, () => program.signal(name));
   }
 
   /** Forwards the pending termination signal and all later ones to the program. */
-  passAllTo(program: Program): void {
+  forwardAllTo(program: Program): void {
     this.#program = program;
     if (this.#held !== undefined) program.signal(this.#held);
   }

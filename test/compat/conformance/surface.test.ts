@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { commands } from "../../../server/cli/client/commands-table.ts";
+import { loadCommands } from "../../../server/cli/client/command-description.ts";
+import { commandTable } from "../../../server/cli/client/commands-table.ts";
 import { globalFlags } from "../../../server/cli/client/global-flags.ts";
 import { flagsByName } from "../../../server/cli/serve/flags-table.ts";
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
@@ -74,9 +75,9 @@ test("every flag that does something is shown to do it", () => {
   assert.deepEqual(shown.toSorted(), used.filter((name) => name !== "help").toSorted());
 });
 
-test("the commands of etcdctl and etcdutl are there with their flags", () => {
+test("the commands of etcdctl and etcdutl are there with their flags", async () => {
   const ours = new Map<string, readonly string[]>(
-    commands.map(({ name, flags }) => [name, flags.map((flag) => flag.name)]),
+    (await loadCommands(commandTable)).map(({ name, flags }) => [name, flags.map((flag) => flag.name)]),
   );
   const missing = [...commandFlags].flatMap(([name, flags]) => {
     const known = ours.get(name);

@@ -1,7 +1,7 @@
 // `check perf|datascale` and `completion`, run in this process.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { lineOf } from "../../../server/cli/client/progress-bar.ts";
+import { progressLine } from "../../../server/cli/client/progress-bar.ts";
 import { Latencies } from "../../../server/cli/load/latencies.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
@@ -44,8 +44,8 @@ test("latencies are summed up without being kept", () => {
 
 test("a progress line says how much is left", () => {
   assert.equal(
-    lineOf(30, 60, "seconds", 30_000),
-    `${"█".repeat(20)}${"░".repeat(20)} 50 %  30 of 60 seconds, 30 s left`,
+    progressLine(0.5, "30 of 60 seconds", 30_000),
+    `${"█".repeat(15)}${"░".repeat(15)} 50 %  30 of 60 seconds, 30 s left`,
   );
 });
 

@@ -40,7 +40,7 @@ test("there is one way to find the first members", async () => {
   for (const other of [["--discovery-srv=example.com"], ["--discovery-endpoints=http://a:1", "--discovery-token=t"]]) {
     const resolved = await resolveConfig([cluster, ...other], {});
     assert(resolved.kind === "problems", other.join(" "));
-    assert(resolved.problems.some(({ expected }) => expected.startsWith("one way to find the members")));
+    assert(resolved.problems.some(({ expected }) => expected.startsWith("only one of --initial-cluster")));
   }
 });
 

@@ -51,7 +51,7 @@ async function withFile<T>(content: string, body: (path: string) => Promise<T>):
 test("every flag and feature of etcd is known, and nothing twice", () => {
   const all = [...flagGroups.flatMap(({ flags }) => flags), ...olderFlags, ...ignoredFlags].map(({ name }) => name);
   assert.equal(new Set(all).size, all.length);
-  const beside = flagGroups.find(({ title }) => title === "Beside the member")!;
+  const beside = flagGroups.find(({ title }) => title === "Sidecars")!;
   const own = ["help", "max-feature-version", "memory-budget-bytes", ...beside.flags.map(({ name }) => name)];
   assert.deepEqual(all.toSorted(), [...etcdFlags, ...etcdIgnored, ...own].toSorted());
   assert.deepEqual(featureGates.map(({ name }) => name).toSorted(), etcdGates.toSorted());
@@ -211,8 +211,8 @@ test("unknown variables are warned of, with the name that is meant", async () =>
     ETCD_VERIFY: "all",
   });
   assert.deepEqual(warnings, [
-    "environment variable QUORATE_VERSION is no flag",
-    "environment variable ETCD_NAM is no flag; ETCD_NAME is one",
+    "unrecognized environment variable QUORATE_VERSION",
+    "unrecognized environment variable ETCD_NAM; did you mean ETCD_NAME?",
   ]);
 });
 
@@ -254,8 +254,8 @@ nmae: x
     assert.equal(member.watchProgressIntervalMs, 5000);
     assert.deepEqual(log.outputs, ["stderr"]);
     assert.deepEqual(warnings, [
-      `peer-transport-security.nonsense in ${path} is no setting of a file and is ignored`,
-      `nmae in ${path} is no setting of a file and is ignored; name is one`,
+      `ignoring unknown configuration key peer-transport-security.nonsense in ${path}`,
+      `ignoring unknown configuration key nmae in ${path}; did you mean name?`,
     ]);
   });
 });
@@ -301,7 +301,7 @@ test("a file that cannot be read, is no YAML or has values of the wrong kind is 
     assert.equal((await problemsOf(["--config-file", path]))[0]?.label, path);
   });
   await withFile("- a\n", async (path) => {
-    assert.equal((await problemsOf(["--config-file", path]))[0]?.found, "no keys");
+    assert.equal((await problemsOf(["--config-file", path]))[0]?.found, "a scalar or a sequence");
   });
   await withFile("max-txn-ops: {a: 1}\nheartbeat-interval: soon\n", async (path) => {
     const labels = (await problemsOf(["--config-file", path])).map(({ label }) => label);
@@ -355,10 +355,10 @@ test("every problem is told at once, with what was found, what is expected and w
     assert.deepEqual(labels, expected.toSorted());
     for (const { found, expected: wanted, type } of problems) assert(found !== "" && wanted !== "" && type !== "");
     const text = formatProblems(problems);
-    assert.match(text, /^quorate cannot start: 13 problems\.\n/);
+    assert.match(text, /^quorate: invalid configuration \(13 errors\)\n/);
     assert.match(
       text,
-      /--heartbeat-interval\n {4}found: {5}"abc"\n {4}expected: {2}a whole number\n {4}type: {6}--heartbeat-interval=100\n/,
+      /--heartbeat-interval\n {4}found: {5}"abc"\n {4}expected: {2}an integer\n {4}try: {7}--heartbeat-interval=100\n/,
     );
   });
 });
@@ -377,7 +377,7 @@ test("what has no effect is warned of when set to something else, what is not of
   assert.equal((await configOf(harmless)).warnings.length, 4);
   const defaults = ["--max-wals=5", "--grpc-keepalive-interval=2h", "--proxy=off", "--cors=*"];
   assert.deepEqual((await configOf(defaults)).warnings, []);
-  const refused = [...flagsByName.values()].filter(({ effect }) => effect.kind === "not-offered");
+  const refused = [...flagsByName.values()].filter(({ effect }) => effect.kind === "unsupported");
   assert.deepEqual(refused.map(({ name }) => name).toSorted(), ["discovery", "proxy"], "nothing else stops a start");
   for (const flag of refused) {
     const other = flag.choices?.find((choice) => choice !== flag.default) ?? otherThan(flag.type);
@@ -494,4 +494,10 @@ test("help tells every flag, in groups, with defaults", async () => {
   assert.equal((await resolve(["--help", "--nonsense"])).kind, "help");
   assert.equal((await resolve(["-h"])).kind, "help");
   assert.equal((await resolve(["--version"])).kind, "version");
+});
+
+test("a byte size with a unit is rejected with the expected form and a usable example", async () => {
+  const [problem] = await problemsOf(["--memory-budget-bytes", "128MiB"]);
+  assert.match(problem!.expected, /bytes without a unit/);
+  assert.equal(problem!.type, "--memory-budget-bytes=536870912");
 });

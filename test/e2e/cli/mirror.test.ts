@@ -57,7 +57,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     operationsMax: 2,
     deletesOthers: false,
     signal: stop.signal,
-    say: (line) => said.push(line),
+    log: (line) => said.push(line),
   };
   const mirror = new Mirror(options);
   const running = mirror.run();
@@ -131,6 +131,6 @@ test("a mirror copies, follows, and survives lost connections and compactions on
 
   await t.test("a revision that is compacted is refused with what to do", async () => {
     const late = new Mirror({ ...options, startRevision: 2n, signal: new AbortController().signal }).run();
-    await assert.rejects(late, /without --rev everything is copied anew/);
+    await assert.rejects(late, /omit --rev to copy all keys again/);
   });
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
-import { asCalled } from "../../../server/cli/program-name.ts";
+import { withNpxPrefix } from "../../../server/cli/program-name.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -16,21 +16,21 @@ test("where no member listens, a command says how to start one and how to name a
   const get = ["--endpoints", `127.0.0.1:${port}`, "--dial-timeout=1s", "get", "a"];
   const plain = await runInProcess(get);
   assert.equal(plain.status, 2);
-  assert.match(plain.stderr, /\nTo start a member, type quorate; .* --endpoints\.\n$/);
+  assert.match(plain.stderr, /\nTo start a member, run quorate; .* --endpoints\.\n$/);
   const { stderr } = await runInProcess(get, { env: fromNpx });
-  assert.match(stderr, /\nTo start a member, type npx quorate; /);
+  assert.match(stderr, /\nTo start a member, run npx quorate; /);
 });
 
 test("whoever has the program from npx is told commands that npx finds", async () => {
   const { stderr } = await runInProcess(["explain", "lock"], { env: fromNpx });
-  assert.match(stderr, /type npx quorate explain lock NAME/);
+  assert.match(stderr, /run npx quorate explain lock NAME/);
   const usage = await runInProcess(["lok"], { env: fromNpx });
   assert.match(usage.stderr, /\nRun 'npx quorate --help' for usage\.\n$/);
   const advice = "quorate --user=root compaction 7 && quorate defrag";
-  assert.equal(asCalled(advice, fromNpx), "npx quorate --user=root compaction 7 && npx quorate defrag");
-  assert.equal(asCalled(advice, {}), advice);
+  assert.equal(withNpxPrefix(advice, fromNpx), "npx quorate --user=root compaction 7 && npx quorate defrag");
+  assert.equal(withNpxPrefix(advice, {}), advice);
   const others = "ssh 10.0.0.2 systemctl status quorate etcd";
-  assert.equal(asCalled(others, fromNpx), others);
+  assert.equal(withNpxPrefix(others, fromNpx), others);
 });
 
 test("a cluster with accounts: whoever gives no name is told how to", async () => {
@@ -39,7 +39,7 @@ test("a cluster with accounts: whoever gives no name is told how to", async () =
   assert.equal((await run("user", "add", "root:secret")).status, 0);
   assert.equal((await run("auth", "enable")).status, 0);
   const { stderr } = await run("get", "a");
-  assert.match(stderr, /^Error: .*user name is empty\nThe cluster has accounts: .* --user NAME\.\n$/);
+  assert.match(stderr, /^Error: .*user name is empty\nAuthentication is enabled: .* --user NAME\.\n$/);
 });
 
 test("who held a lock when the accounts were turned on hears one reason, and no stack", async () => {
@@ -63,7 +63,7 @@ test("an address that is taken: the console says so, and what to do", async () =
     assert.equal(status, 1);
     assert.match(
       stderr,
-      /^Error: cannot listen: .*EADDRINUSE.*: stop the process that listens there, or choose another/m,
+      /^Error: failed to listen: .*EADDRINUSE.*: stop the process that uses this address, or choose another/m,
     );
   } finally {
     other.close();

@@ -23,7 +23,7 @@ import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { gunzipSync } from "node:zlib";
 import { connect } from "../../../sdk/index.ts";
-import { chooseFormat, leastLevel, welcome } from "../../../server/cli/serve/announce.ts";
+import { chooseFormat, minLevel, welcome } from "../../../server/cli/serve/announce.ts";
 import { type LogSettings, openLogOutputs } from "../../../server/cli/serve/log-output.ts";
 import { createSystemLogger } from "../../../server/lib/system-logger.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -192,7 +192,7 @@ test("settings come from a file and from variables, too", async (t) => {
   const member = await startWith(t, url, [], env);
   assert(existsSync(join(folder, "d", "member")));
   assert(!existsSync(join(folder, "unused")));
-  assert.match(member.log(), /max-wals in .*etcd\.conf\.yml=9 changes nothing/);
+  assert.match(member.log(), /max-wals in .*etcd\.conf\.yml=9 has no effect/);
   const answer = (await (await fetch(`${url}/version`)).json()) as { readonly etcdserver: string };
   assert.equal(answer.etcdserver, "3.5.9");
 });
@@ -275,7 +275,7 @@ test("a damaged log is reported, not served", async (t) => {
   );
   flipBit(path, readFileSync(path).indexOf("k25"));
   const { msg, advice } = await refused(member.flags);
-  assert.match(msg, /the log in .* is damaged/);
+  assert.match(msg, /the WAL in .* is corrupt/);
   assert.match(String(advice), /backup/);
 });
 
@@ -292,7 +292,7 @@ function flipBit(path: string, at: number): void {
 test("wrong flags end with status 2 and every problem, help and version with status 0", async () => {
   const wrong = await runQuorate(["--heartbeat-interval=x", "stray", "--nope"]);
   assert.deepEqual([wrong.status, wrong.stdout.length], [2, 0]);
-  assert.match(wrong.stderr, /3 problems/);
+  assert.match(wrong.stderr, /3 errors/);
   for (const args of [["--help"], ["serve", "--help"], ["-h"]]) {
     const { status, stdout, stderr } = await runQuorate(args);
     assert.deepEqual([status, stderr], [0, ""]);
@@ -366,8 +366,8 @@ test("a person at a terminal is told what to do next; everything else gets JSON"
   assert.equal(chooseFormat(settings, false), "json");
   assert.equal(chooseFormat({ ...settings, format: "json" }, true), "json");
   assert.equal(chooseFormat({ ...settings, outputs: ["a.log"] }, true), "json");
-  assert.equal(leastLevel(settings, "friendly"), "warn");
-  assert.equal(leastLevel({ ...settings, level: "debug" }, "friendly"), "debug");
+  assert.equal(minLevel(settings, "friendly"), "warn");
+  assert.equal(minLevel({ ...settings, level: "debug" }, "friendly"), "debug");
   const text = welcome(
     { name: "a", dataDir: "a.quorate", clientUrls: ["http://127.0.0.1:2379"], metricsUrls: [] },
     "quorate",
@@ -437,13 +437,12 @@ test("client commands load no server, and a member loads nothing that it does no
   const folder = scratch(t);
   const { flags, url } = await memberFlags(join(folder, "d"));
   const client = await modulesOf(["--endpoints", url, "--dial-timeout=1ms", "get", "a"], folder);
-  const inServer =
-    /loads .*(\/lmdb\/|\/prom-client\/|\/yargs\/|\/yaml\/|\/dist\/server\/(?!cli|config)|\/dist\/recipes\/)/;
+  const inServer = /loads .*(\/lmdb\/|\/prom-client\/|\/yaml\/|\/dist\/server\/(?!cli|config)|\/dist\/recipes\/)/;
   assert.doesNotMatch(client, inServer);
   const member = await modulesOf(flags, folder, readyText);
   assert.match(member, /loads .*\/dist\/server\/server\.js/);
   assert.doesNotMatch(
     member,
-    /loads .*(\/yargs\/|\/yaml\/|\/dist\/sdk\/(?!internal\/backoff\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
+    /loads .*(\/yaml\/|\/dist\/sdk\/(?!internal\/backoff\.js)|\/dist\/recipes\/|\/dist\/server\/cli\/(client|commands|printers)\/(?!parse-command|global-flags|command-error|command-description))/,
   );
 });

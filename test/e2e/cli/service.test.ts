@@ -115,7 +115,7 @@ function commandsOn(target: Target): void {
     );
     const unknown = await run("show", "shop/c");
     assert.deepEqual([unknown.status, unknown.stdout.length], [1, 0]);
-    assert.match(unknown.stderr, /shop\/c has no instances: type quorate service list/);
+    assert.match(unknown.stderr, /shop\/c has no instances: run quorate service list/);
     await Promise.all([one.close(), two.close()]);
   });
 
@@ -123,17 +123,17 @@ function commandsOn(target: Target): void {
     const marker = join(scratch, "never");
     const program = ["--", "sh", "-c", `echo > ${marker}`];
     for (const [args, expected] of [
-      [["run", "s", ...program], /type quorate service run billing --address HOST:PORT -- PROGRAM/],
-      [["run", "s", "--address=a:1"], /and a program after --: type quorate service run/],
+      [["run", "s", ...program], /run quorate service run NAME --address HOST:PORT -- PROGRAM/],
+      [["run", "s", "--address=a:1"], /and a program after --: run quorate service run/],
       [["run", "s", "--address=0.0.0.0:80", ...program], /address: "0\.0\.0\.0:80" .*give the one under which others/],
       [["run", "s", "--address=a:1", "--metadata={", ...program], /--metadata: expected JSON/],
-      [["run", "s", "--address=a:1", "--zone=z", "--metadata=1", ...program], /type --metadata as an object/],
-      [["run", "s", "--address=a:1", "--weight=-1", ...program], /--weight: expected a number/],
+      [["run", "s", "--address=a:1", "--zone=z", "--metadata=1", ...program], /--metadata: expected a JSON object/],
+      [["run", "s", "--address=a:1", "--weight=-1", ...program], /--weight: expected a non-negative number/],
       [["run", "s", "--address=a:1", "--check-http=x", ...program], /--check-http: expected a URL/],
-      [["run", "s", "--address=a:1", "--check-tcp=a:1", "--check-command=x", ...program], /exclude each other/],
+      [["run", "s", "--address=a:1", "--check-tcp=a:1", "--check-command=x", ...program], /mutually exclusive/],
       [["run", "s/", "--address=a:1", ...program], /leave out the slash at the end/],
-      [["register", "s"], /type quorate service register billing --address HOST:PORT\n/],
-      [["show"], /type quorate service list/],
+      [["register", "s"], /run quorate service register NAME --address HOST:PORT\n/],
+      [["show"], /run quorate service list/],
     ] as const) {
       const { status, stderr } = await run(...args);
       assert.equal(status, 128, stderr);
@@ -143,7 +143,7 @@ function commandsOn(target: Target): void {
     const missing = await run("run", "s", "--address=a:1", "--", "/no/such/program");
     assert.deepEqual(
       [missing.status, missing.stderr],
-      [1, "Error: cannot run /no/such/program: spawn /no/such/program ENOENT\n"],
+      [1, "Error: failed to run /no/such/program: spawn /no/such/program ENOENT\n"],
     );
   });
 
@@ -159,13 +159,13 @@ function commandsOn(target: Target): void {
 
   on("a program is listed while its check passes, and leaves the list before it hears of a signal", async () => {
     await using resolver = await resolve("web");
-    const running = await startProgram("web", "--drain=1h");
+    const running = await startProgram("web", "--drain-delay=1h");
     await waitFor("it is listed", () => isListed(resolver));
     assert.equal(resolver.list[0]!.address, running.address);
     running.setHealth(503);
     await waitFor("it is off the list", () => !isListed(resolver));
     await waitFor("it is told", () =>
-      /web at .* is off the list: its check fails: .* answers with 503/.test(running.stderr),
+      /web at .* is deregistered: health check failed: .* returned HTTP status 503/.test(running.stderr),
     );
     running.setHealth(302);
     await waitFor("it is back", () => isListed(resolver));
@@ -232,7 +232,7 @@ function commandsOn(target: Target): void {
     ] as const) {
       const { status, stderr } = await asGuest(...args);
       assert.equal(status, 1);
-      assert(stderr.endsWith(`type quorate role grant-permission ROLE ${permission}\n`), stderr);
+      assert(stderr.endsWith(`run quorate role grant-permission ROLE ${permission}\n`), stderr);
     }
   });
 
@@ -262,7 +262,7 @@ function commandsOn(target: Target): void {
       const [closed] = await freePorts(1);
       const cases = [
         [`--check-grpc=127.0.0.1:${port}/known`, undefined],
-        [`--check-grpc=127.0.0.1:${port}/other`, /it does not know the service "other"/],
+        [`--check-grpc=127.0.0.1:${port}/other`, /unknown service "other"/],
         [`--check-grpc=127.0.0.1:${closed}`, /ECONNREFUSED/],
         [`--check-tcp=127.0.0.1:${port}`, undefined],
         [`--check-tcp=127.0.0.1:${closed}`, /ECONNREFUSED/],
@@ -287,7 +287,7 @@ function commandsOn(target: Target): void {
       await waitFor("it serves", () => isListed(resolver));
       answer = 2;
       await waitFor("it does not", () => !isListed(resolver));
-      await waitFor("it is told", () => running.stderr.includes("its check fails: it says NOT_SERVING"));
+      await waitFor("it is told", () => running.stderr.includes("health check failed: status is NOT_SERVING"));
       running.signal("SIGTERM");
       await running.exited;
     } finally {

@@ -1,26 +1,30 @@
 // How client commands read what is typed and show what is stored: exact bytes in, Go's forms out.
 import assert from "node:assert/strict";
-import { Readable } from "node:stream";
+import { once } from "node:events";
+import { PassThrough, Readable } from "node:stream";
 import { test } from "node:test";
 import type { Command } from "../../../server/cli/client/command.ts";
-import { boolean, text } from "../../../server/cli/client/command-description.ts";
+import { flag, loadCommands } from "../../../server/cli/client/command-description.ts";
 import { CommandError } from "../../../server/cli/client/command-error.ts";
-import { commands } from "../../../server/cli/client/commands-table.ts";
-import { completions } from "../../../server/cli/client/completion.ts";
+import { commandTable } from "../../../server/cli/client/commands-table.ts";
 import { FlagValues } from "../../../server/cli/client/flag-values.ts";
 import { globalFlags, variablesOf } from "../../../server/cli/client/global-flags.ts";
 import { helpText } from "../../../server/cli/client/help.ts";
 import { LineReader } from "../../../server/cli/client/line-reader.ts";
-import { commandWordAt, parseCommand, scanArguments } from "../../../server/cli/client/parse-command.ts";
+import { leadingWords, parseCommand, parseCommandArguments } from "../../../server/cli/client/parse-command.ts";
+import { promptPassword } from "../../../server/cli/client/prompt.ts";
 import { fromBytes, toBytes } from "../../../server/cli/client/raw-text.ts";
 import { parseCompare, parseOperation } from "../../../server/cli/client/txn-grammar.ts";
 import { isOpen, splitWords } from "../../../server/cli/client/txn-words.ts";
+import { completions } from "../../../server/cli/commands/completion.ts";
 import { goDuration, goJson, goQuote, goSize, hexBytes } from "../../../server/cli/printers/go-text.ts";
+import { createPrinter } from "../../../server/cli/printers/printer.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
-const flags = [...globalFlags, text("rev", ""), boolean("prefix", "")];
+const commands = await loadCommands(commandTable);
+const flags = [...globalFlags, flag.string("rev", ""), flag.boolean("prefix", "")];
 const given = (args: readonly string[]) => {
-  const { given: values, args: rest, dashAt } = scanArguments(args, flags, []);
+  const { given: values, args: rest, dashAt } = parseCommandArguments(args, flags, []);
   return { values: Object.fromEntries(values), rest, dashAt };
 };
 
@@ -47,34 +51,34 @@ test("flags and arguments come in any order, and arguments stay what was typed",
   }
 });
 
-test("commands are found by their words, shortened as far as they are unique", () => {
-  const name = (...args: string[]) => {
-    const parsed = parseCommand(args, commands);
+test("commands are found by their words, shortened as far as they are unique", async () => {
+  const name = async (...args: string[]) => {
+    const parsed = await parseCommand(args, commandTable);
     return parsed.kind === "command"
       ? `${parsed.command.name}: ${parsed.args.join("|")}`
       : `help ${parsed.words.join(" ")}`;
   };
-  assert.equal(name("get", "a", "b"), "get: a|b");
-  assert.equal(name("pu", "a", "1"), "put: a|1");
-  assert.equal(name("--endpoints", "x", "lea", "time", "1f", "--keys"), "lease timetolive: 1f");
-  assert.equal(name("-w", "json", "member", "list"), "member list: ");
-  assert.equal(name("member", "--hex", "list"), "member list: ");
-  assert.equal(name("lease"), "help lease");
-  assert.equal(name("get", "--help"), "help get");
-  assert.equal(name("help", "lease", "grant"), "help lease grant");
-  assert.equal(name("put", "help", "-h=false"), "put: help");
+  assert.equal(await name("get", "a", "b"), "get: a|b");
+  assert.equal(await name("pu", "a", "1"), "put: a|1");
+  assert.equal(await name("--endpoints", "x", "lea", "time", "1f", "--keys"), "lease timetolive: 1f");
+  assert.equal(await name("-w", "json", "member", "list"), "member list: ");
+  assert.equal(await name("member", "--hex", "list"), "member list: ");
+  assert.equal(await name("lease"), "help lease");
+  assert.equal(await name("get", "--help"), "help get");
+  assert.equal(await name("help", "lease", "grant"), "help lease grant");
+  assert.equal(await name("put", "help", "-h=false"), "put: help");
   for (const bad of [["e"], ["nope"], ["lease", "nope"], ["member", "add", "--nope"]]) {
-    assert.throws(() => parseCommand(bad, commands), CommandError, bad.join(" "));
+    await assert.rejects(parseCommand(bad, commandTable), CommandError, bad.join(" "));
   }
 });
 
 test("a command word makes a client command only behind flags of clients", () => {
-  assert.equal(commandWordAt(["get", "a"]), 0);
-  assert.equal(commandWordAt(["--endpoints=x", "get"]), 1);
-  assert.equal(commandWordAt(["--endpoints", "x", "-w", "json", "--hex", "get"]), 5);
-  assert.equal(commandWordAt(["--name", "a"]), undefined);
-  assert.equal(commandWordAt(["--data-dir=get"]), undefined);
-  assert.equal(commandWordAt(["--help"]), undefined);
+  assert.equal(leadingWords(["get", "a"])[0], "get");
+  assert.equal(leadingWords(["--endpoints=x", "get"])[0], "get");
+  assert.equal(leadingWords(["--endpoints", "x", "-w", "json", "--hex", "get"])[0], "get");
+  assert.deepEqual(leadingWords(["--name", "a"]), []);
+  assert.deepEqual(leadingWords(["--data-dir=get"]), []);
+  assert.deepEqual(leadingWords(["--help"]), []);
 });
 
 test("flags come from the command line, then QUORATECTL_, then ETCDCTL_ variables", () => {
@@ -82,8 +86,8 @@ test("flags come from the command line, then QUORATECTL_, then ETCDCTL_ variable
   const values = (typed: Record<string, string[]>, environment: Record<string, string>) =>
     new FlagValues(globalFlags, new Map(Object.entries(typed)), environment, names);
   const both = { QUORATECTL_USER: "q", ETCDCTL_USER: "e", ETCDCTL_ENDPOINTS: "a,b", QUORATECTL_HEX: "" };
-  assert.equal(values({ user: ["f"] }, both).text("user"), "f");
-  assert.equal(values({}, both).text("user"), "q");
+  assert.equal(values({ user: ["f"] }, both).string("user"), "f");
+  assert.equal(values({}, both).string("user"), "q");
   assert.deepEqual(values({}, both).list("endpoints"), ["a", "b"]);
   assert.deepEqual(values({ endpoints: ["c,d", "e"] }, both).list("endpoints"), ["c", "d", "e"]);
   assert.deepEqual(values({}, {}).list("endpoints"), ["127.0.0.1:2379"]);
@@ -224,14 +228,48 @@ test("every command has help that names its flags, and completion knows it", asy
     assert(help.includes(`quorate ${name}`) && help.includes(usage), name);
     for (const flag of own) assert(help.includes(`--${flag.name}`), `${name} ${flag.name}`);
     const words = name.split(" ");
-    assert(completions([...words.slice(0, -1), words.at(-1)!.slice(0, 2)], commands).includes(words.at(-1)!), name);
+    assert(
+      (await completions([...words.slice(0, -1), words.at(-1)!.slice(0, 2)], commandTable)).includes(words.at(-1)!),
+      name,
+    );
   }
-  assert.deepEqual(completions(["lease", ""], commands), ["grant", "keep-alive", "list", "revoke", "timetolive"]);
-  assert.deepEqual(completions(["get", "--sort"], commands), ["--sort-by"]);
-  assert.deepEqual(completions(["get", "k"], commands), []);
+  assert.deepEqual(await completions(["lease", ""], commandTable), [
+    "grant",
+    "keep-alive",
+    "list",
+    "revoke",
+    "timetolive",
+  ]);
+  assert.deepEqual(await completions(["get", "--sort"], commandTable), ["--sort-by"]);
+  assert.deepEqual(await completions(["get", "k"], commandTable), []);
 });
 
 test("no two commands begin with the whole name of a third", () => {
   const names: readonly Command["name"][] = commands.map(({ name }) => name);
   for (const name of names) assert(!names.some((other) => other.startsWith(`${name} `)), name);
+});
+
+test("a renamed or mistyped flag is rejected with a suggestion", async () => {
+  await assert.rejects(parseCommand(["discovery", "--keep=1m"], commandTable), /\t--self-preservation-period\n/);
+  await assert.rejects(parseCommand(["get", "--prefx"], commandTable), /unknown flag: --prefx\n.*\t--prefix\n/s);
+});
+
+test("the password prompt supports Ctrl-U and echoes nothing", async () => {
+  const input = Object.assign(new PassThrough(), { isTTY: true });
+  const [output, errors] = [new PassThrough(), new PassThrough()];
+  let shown = "";
+  errors.on("data", (chunk) => (shown += chunk));
+  const password = promptPassword("Password:", { input, output, errors, environment: {} });
+  while (!shown.includes("Password:")) await once(errors, "data");
+  input.write("wrong\u0015secret\r");
+  assert.equal(await password, "secret");
+  assert.doesNotMatch(shown, /wrong|secret/);
+  assert.equal(output.read(), null);
+  assert(errors.writable, "stderr stays open");
+});
+
+test("table columns are sized by display width", async () => {
+  const services = [{ name: "订单服务", instances: 1, revision: 2n }];
+  const table = String((await createPrinter("table", false)).print({ kind: "service-list", services }));
+  assert.match(table, /^┌─{10}┬.*\n│ 订单服务 │/s);
 });

@@ -131,7 +131,7 @@ async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
   fourth.process.start();
   fourth.process.expectEnd();
   assert.equal(await fourth.process.exited, 1, "it cannot be started, which is no crash");
-  assert.match(fourth.process.logTail, /removed from its cluster/);
+  assert.match(fourth.process.logTail, /removed from the cluster/);
 
   // The way that works stays open beside the new one.
   const more = "http://127.0.0.1:1";

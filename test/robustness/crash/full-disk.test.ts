@@ -171,5 +171,5 @@ test("a new member without room says so and ends with status 1", async (t) => {
   assert.deepEqual([status, signal], [1, null]);
   const last = linesOf(log).at(-1);
   assert.equal(last?.level, "fatal");
-  assert.match(JSON.stringify(last), /no space left.*Free space on the disk/);
+  assert.match(JSON.stringify(last), /no space left.*Free up disk space/);
 });

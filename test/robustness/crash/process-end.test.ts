@@ -59,7 +59,7 @@ async function endByDamage(t: TestContext, largeWrites: number): Promise<string>
   assert.deepEqual([ended.status, ended.signal], [null, "SIGKILL"]);
   const last = linesOf(ended.log).at(-1);
   assert.equal(last?.level, "fatal");
-  assert.match(last?.msg ?? "", /the member cannot go on: the data in .* is damaged/);
+  assert.match(last?.msg ?? "", /fatal error: the data in .* is corrupt/);
   const [put] = await outcomes;
   assert(put.status === "rejected" && put.reason instanceof ClientError && put.reason.code === Status.UNAVAILABLE);
   return dataDir;
@@ -69,7 +69,7 @@ async function endByDamage(t: TestContext, largeWrites: number): Promise<string>
 async function expectNoStart(t: TestContext, dataDir: string): Promise<void> {
   const again = await endOf(await startProcess(t, dataDir));
   assert.deepEqual([again.status, again.signal], [1, null]);
-  assert.match(linesOf(again.log).at(-1)?.msg ?? "", /could not be started: the data in .* is damaged/);
+  assert.match(linesOf(again.log).at(-1)?.msg ?? "", /failed to start member: the data in .* is corrupt/);
 }
 
 test("a member that meets damage while it applies ends at once, for certain, saying why", async (t) => {

@@ -6,10 +6,10 @@ test("`console` says what is wrong with a flag before it begins", async () => {
   for (const [flags, words] of [
     [
       ["--cert-file=/nonexistent/a.pem", "--key-file=/nonexistent/a.key"],
-      /^Error: cannot read \/nonexistent\/a\.pem: /,
+      /^Error: failed to read \/nonexistent\/a\.pem: /,
     ],
-    [["--cert-file=/nonexistent/a.pem"], /--cert-file and --key-file belong together/],
-    [["--user=root:secret"], /whoever opens it logs in/],
+    [["--cert-file=/nonexistent/a.pem"], /--cert-file and --key-file must be set together/],
+    [["--user=root:secret"], /users log in from the browser/],
   ] as const) {
     const { status, stderr } = await runInProcess(["console", "--listen-addr=127.0.0.1:0", ...flags]);
     assert.notEqual(status, 0);

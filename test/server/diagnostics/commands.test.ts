@@ -67,6 +67,6 @@ test("names cannot break a line or move the cursor", () => {
 test("who is sent to the doctor is sent to the same cluster, in the same way", async () => {
   const flags = ["--endpoints=127.0.0.1:1", "--endpoints=127.0.0.1:2", "--insecure-skip-tls-verify"];
   const { stderr } = await runInProcess([...flags, "--dial-timeout=200ms", "explain", "key", "a"]);
-  const advice = "type quorate --endpoints=127.0.0.1:1,127.0.0.1:2 --insecure-skip-tls-verify=true doctor";
+  const advice = "run quorate --endpoints=127.0.0.1:1,127.0.0.1:2 --insecure-skip-tls-verify=true doctor";
   assert(stderr.includes(advice), stderr);
 });

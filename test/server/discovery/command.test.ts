@@ -7,11 +7,11 @@ test("`discovery` says what is wrong with a flag before it begins", async () => 
   for (const [flags, words] of [
     [
       ["--cert-file=/nonexistent/a.pem", "--key-file=/nonexistent/a.key"],
-      /^Error: cannot read \/nonexistent\/a\.pem: /,
+      /^Error: failed to read \/nonexistent\/a\.pem: /,
     ],
-    [["--domain=a..b"], /^Error: --domain: expected a name such as quorate, found a\.\.b/],
-    [["--domain="], /--domain: .* found none/],
-    [["--keep-share="], /--keep-share: expected a number from 0 to 1/],
+    [["--domain=a..b"], /^Error: invalid --domain: expected a domain name such as quorate, got "a\.\.b"/],
+    [["--domain="], /--domain: .* got ""/],
+    [["--self-preservation-threshold="], /--self-preservation-threshold: expected a number from 0 to 1/],
   ] as const) {
     const { status, stderr } = await runInProcess(["discovery", ...nothing, ...flags]);
     assert.notEqual(status, 0);

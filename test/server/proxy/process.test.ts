@@ -52,9 +52,9 @@ test("wrong flags are refused with what to type", async () => {
   };
   assert.match(
     await refused("gateway", "start", "--listen-addr=x"),
-    /expected host:port, such as 127\.0\.0\.1:23790, found x/,
+    /expected host:port, such as 127\.0\.0\.1:23790, got x/,
   );
   assert.match(await refused("gateway", "start", "--write-out=json"), /unknown flag: --write-out/);
   assert.match(await refused("grpc-proxy", "start", "--resolver-prefix=p"), /invalid resolver-ttl 0/);
-  assert.match(await refused("grpc-proxy", "start", "--enable-pprof"), /is not offered/);
+  assert.match(await refused("grpc-proxy", "start", "--enable-pprof"), /is not supported/);
 });

@@ -22,12 +22,12 @@ const differences: readonly Difference[] = [
   {
     step: /snapshot restore/,
     reason: "says how to start the member, where etcdutl writes a log",
-    undone: (ours) => (ours.error.includes("\nStart the member: ") ? { ...ours, error: "" } : ours),
+    undone: (ours) => (ours.error.includes("\nStart the member with ") ? { ...ours, error: "" } : ours),
   },
   {
     step: /./,
     reason: "says what to type when the cluster has accounts and nobody said who asks",
-    undone: (ours) => ({ ...ours, error: ours.error.replace(/\nThe cluster has accounts: .*/, "") }),
+    undone: (ours) => ({ ...ours, error: ours.error.replace(/\nAuthentication is enabled: .*/, "") }),
   },
 ];
 

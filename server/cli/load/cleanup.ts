@@ -5,7 +5,7 @@ import type { CommandContext } from "../client/context.ts";
 import { goQuote } from "../printers/go-text.ts";
 
 /** Long timeout for deleting millions of keys, compacting and defragmenting. */
-const patientCall = { timeout: 600_000 } as const;
+const longCall = { timeout: 600_000 } as const;
 
 export async function expectNoKeys(client: Client, prefix: Uint8Array): Promise<void> {
   if ((await client.kv.count({ prefix })) === 0) return;
@@ -16,18 +16,18 @@ export async function expectNoKeys(client: Client, prefix: Uint8Array): Promise<
 
 /** Deletes the keys, then compacts (--auto-compact) and defragments every endpoint (--auto-defrag). */
 export async function cleanUp(context: CommandContext, client: Client, prefix: Uint8Array): Promise<void> {
-  const { header } = await client.kv.delete({ prefix }, patientCall);
+  const { header } = await client.kv.delete({ prefix }, longCall);
   const { revision } = header;
   if (context.flags.boolean("auto-compact")) {
     await context.out.write(`Compacting with revision ${revision}\n`);
-    await client.raw.call(methods.kv.compact, { revision, physical: true }, patientCall);
+    await client.raw.call(methods.kv.compact, { revision, physical: true }, longCall);
     await context.out.write(`Compacted with revision ${revision}\n`);
   }
   if (!context.flags.boolean("auto-defrag")) return;
   for (const endpoint of await context.endpoints()) {
     await context.out.write(`Defragmenting ${goQuote(endpoint)}\n`);
     const member = await context.connect([endpoint]);
-    await member.raw.call(methods.maintenance.defragment, {}, patientCall);
+    await member.raw.call(methods.maintenance.defragment, {}, longCall);
     await context.out.write(`Defragmented ${goQuote(endpoint)}\n`);
   }
 }
@@ -44,7 +44,7 @@ export function readLoad<Load>(
 }
 
 /** Prints the error counts. Returns true if there were any errors. */
-export async function tellErrors(context: CommandContext, errors: ReadonlyMap<string, number>): Promise<boolean> {
+export async function reportErrors(context: CommandContext, errors: ReadonlyMap<string, number>): Promise<boolean> {
   if (errors.size === 0) return false;
   await context.out.write("FAIL: too many errors\n");
   for (const [text, count] of errors) await context.out.write(`FAIL: ERROR(${text}) -> ${count}\n`);

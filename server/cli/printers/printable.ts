@@ -26,7 +26,7 @@ export interface EndpointHealth {
 }
 
 /** A command result, tagged with its kind. */
-export type Answer =
+export type Printable =
   | { readonly kind: "get"; readonly response: wire.RangeResponse; readonly isValueOnly: boolean }
   | { readonly kind: "put"; readonly response: wire.PutResponse }
   | { readonly kind: "del"; readonly response: wire.DeleteRangeResponse }
@@ -75,10 +75,10 @@ export type Answer =
       readonly method: Pick<Method<never, Done>, "response">;
     };
 
-export type AnswerKind = Answer["kind"];
-export type AnswerOf<Kind extends AnswerKind> = Extract<Answer, { readonly kind: Kind }>;
+export type PrintableKind = Printable["kind"];
+export type PrintableOf<Kind extends PrintableKind> = Extract<Printable, { readonly kind: Kind }>;
 
 /** The renderers of one output format, by kind. The format does not support kinds that are absent. */
 export type Views = {
-  readonly [Kind in AnswerKind]?: (answer: AnswerOf<Kind>, isHex: boolean) => string | Uint8Array;
+  readonly [Kind in PrintableKind]?: (answer: PrintableOf<Kind>, isHex: boolean) => string | Uint8Array;
 };
