@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# One member. From the top of the repository: docker build -f server/deploy/Dockerfile -t quorate .
+# Image of one member. From the repository root: docker build -f server/deploy/Dockerfile -t quorate .
 
 FROM node:22-bookworm-slim AS build
 WORKDIR /src
@@ -26,7 +26,7 @@ ENV NODE_ENV=production \
 USER node
 VOLUME /var/lib/quorate
 EXPOSE 2379 2380
-# With TLS on the client port, check --listen-metrics-urls or give the certificates by ETCDCTL_* variables.
+# With TLS on the client port, probe --listen-metrics-urls or pass the certificates in ETCDCTL_* variables.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["quorate", "endpoint", "health"]
 ENTRYPOINT ["quorate"]
 CMD ["serve"]

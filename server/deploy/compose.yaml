@@ -1,5 +1,5 @@
 # Three members on one machine: docker compose -f server/deploy/compose.yaml up --build
-# They answer on ports 2379, 22379 and 32379. Without TLS: for a network that you trust.
+# Client ports: 2379, 22379 and 32379. No TLS: use only on a trusted network.
 
 x-member: &member
   image: quorate

@@ -1,4 +1,4 @@
-# /etc/quorate/quorate.yml: one member of its own. For a cluster, name all members in initial-cluster, on each of them.
+# /etc/quorate/quorate.yml: a single-member cluster. For more members, list all of them in initial-cluster on each.
 name: m1
 data-dir: /var/lib/quorate/data
 listen-client-urls: http://127.0.0.1:2379

@@ -1,5 +1,5 @@
 # Three members: kubectl apply -f server/deploy/kubernetes/quorate.yaml
-# Clients use http://quorate:2379. Without TLS: see the README beside it.
+# Clients use http://quorate:2379. No TLS: see ../README.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -10,7 +10,7 @@ spec:
   ports:
     - { name: client, port: 2379, targetPort: client }
 ---
-# Gives each member a name of its own, also before it is ready: it gets ready with the others' help.
+# Headless service. It publishes unready pods, because members must reach each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -24,7 +24,7 @@ spec:
     - { name: client, port: 2379, targetPort: client }
     - { name: peer, port: 2380, targetPort: peer }
 ---
-# Never takes the majority away.
+# Preserves quorum during voluntary disruptions.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -42,7 +42,7 @@ metadata:
 spec:
   replicas: 3
   serviceName: quorate-members
-  # A new cluster begins when all its members are there.
+  # Start all pods at once: no member is ready without a quorum.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: quorate }
