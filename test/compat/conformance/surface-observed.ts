@@ -99,7 +99,7 @@ export const observedRows: readonly Row[] = [
     tutorial,
     inFile("server/bbolt/file-reader", "external-test")("hashes of etcd's snapshots match"),
     inFile("server/backup/corruption")("a snapshot with a bit flip in any byte is rejected"),
-    inFile("server/backup/migration")("a member starts from a genuine etcd's snapshot, and etcd from a member's"),
+    inFile("server/backup/migration")("Quorate and etcd start from each other's snapshots"),
   ),
   row(
     "O16",

@@ -13,12 +13,12 @@ import { MemoryStore } from "../../../server/storage/memory-store.ts";
 import type { TableName } from "../../../server/storage/tables.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
-const patience = new AbortController().signal;
+const neverAborted = new AbortController().signal;
 
 /** Creates a snapshot service over a store of a few MiB, and counts its open views. */
 function setUp(t: TestContext, changes: Partial<SnapshotsOptions> = {}) {
-  const folder = join(tempDir(t), "snapshots");
-  mkdirSync(folder);
+  const dir = join(tempDir(t), "snapshots");
+  mkdirSync(dir);
   const backend = new BufferedBackend(new MemoryStore());
   const txn = new MvccStore(backend).beginWrite();
   for (let key = 0; key < 100; key++) txn.put(`key ${key}`, Buffer.alloc(30_000, key), 0n, undefined);
@@ -34,26 +34,26 @@ function setUp(t: TestContext, changes: Partial<SnapshotsOptions> = {}) {
       };
       return { chunks: () => dump.chunks(), close };
     },
-    dir: folder,
+    dir: dir,
     clock: systemClock,
     logger: silentLogger,
     ...changes,
   });
   t.after(() => snapshots.close());
-  return { snapshots, folder, views };
+  return { snapshots, dir, views };
 }
 
-async function sizeOf(pieces: AsyncIterable<Uint8Array>): Promise<number> {
+async function sizeOf(chunks: AsyncIterable<Uint8Array>): Promise<number> {
   let bytes = 0;
-  for await (const piece of pieces) bytes += piece.length;
+  for await (const chunk of chunks) bytes += chunk.length;
   return bytes;
 }
 
 test("a spooled snapshot holds no view of the store, and its file is unlinked", async (t) => {
-  const { snapshots, folder, views } = setUp(t);
-  const snapshot = await snapshots.take(patience);
+  const { snapshots, dir, views } = setUp(t);
+  const snapshot = await snapshots.take(neverAborted);
   assert.equal(views.open, 0);
-  assert.deepEqual(readdirSync(folder), []);
+  assert.deepEqual(readdirSync(dir), []);
   assert.equal(await sizeOf(snapshot.chunks()), snapshot.sizeBytes + 32);
   await snapshot.close();
 });
@@ -62,8 +62,8 @@ test("concurrent snapshots are limited, and a cancelled one frees its slot", asy
   const { snapshots, views } = setUp(t, { maxConcurrent: 2 });
   const client = new AbortController();
   const first = await snapshots.take(client.signal);
-  const second = await snapshots.take(patience);
-  await assert.rejects(snapshots.take(patience), { code: "too-many-requests" });
+  const second = await snapshots.take(neverAborted);
+  await assert.rejects(snapshots.take(neverAborted), { code: "too-many-requests" });
   const sending = sizeOf(first.chunks());
   client.abort();
   await assert.rejects(sending, { name: "AbortError" });
@@ -74,9 +74,9 @@ test("concurrent snapshots are limited, and a cancelled one frees its slot", asy
   hasty.abort();
   await assert.rejects(making, { name: "AbortError" });
   assert.equal(views.open, 0);
-  const third = await snapshots.take(patience);
-  for (const { chunks: pieces, close } of [second, third]) {
-    await sizeOf(pieces());
+  const third = await snapshots.take(neverAborted);
+  for (const { chunks, close } of [second, third]) {
+    await sizeOf(chunks());
     await close();
   }
 });
@@ -91,19 +91,19 @@ test("a snapshot is aborted when its client stops reading, which frees its slot"
     },
   };
   const { snapshots } = setUp(t, { clock, maxConcurrent: 1 });
-  const snapshot = await snapshots.take(patience);
-  const pieces = snapshot.chunks()[Symbol.asyncIterator]();
-  await pieces.next();
+  const snapshot = await snapshots.take(neverAborted);
+  const chunks = snapshot.chunks()[Symbol.asyncIterator]();
+  await chunks.next();
   timers.at(-1)?.();
-  await assert.rejects(pieces.next(), { code: "timed-out" });
+  await assert.rejects(chunks.next(), { code: "timed-out" });
   await snapshot.close();
-  await (await snapshots.take(patience)).close();
+  await (await snapshots.take(neverAborted)).close();
 });
 
 test("shutdown does not wait for snapshot clients", async (t) => {
   const { snapshots } = setUp(t);
-  const snapshot = await snapshots.take(patience);
+  const snapshot = await snapshots.take(neverAborted);
   await snapshots.close();
   await assert.rejects(sizeOf(snapshot.chunks()), { code: "stopped" });
-  await assert.rejects(snapshots.take(patience), { code: "stopped" });
+  await assert.rejects(snapshots.take(neverAborted), { code: "stopped" });
 });

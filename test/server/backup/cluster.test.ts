@@ -11,19 +11,19 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { restoreInto } from "./restored.ts";
 
 test("three members restored from one snapshot are one cluster, with its keys, history and leases", async (t) => {
-  const folder = tempDir(t);
-  const path = join(folder, "snapshot.db");
+  const dir = tempDir(t);
+  const path = join(dir, "snapshot.db");
   let last: bigint;
   {
-    await using member = await startLocalMember(join(folder, "before"));
+    await using member = await startLocalMember(join(dir, "before"));
     await using client = await connect({ endpoints: member.clientUrls[0]! });
     const lease = await client.lease.grant({ ttl: "10m" });
     await client.kv.put("leased", "yes", { leaseId: lease.id });
     await client.kv.put("k", "old");
     last = (await client.kv.put("k", "new")).header.revision;
-    const pieces: Uint8Array[] = [];
-    for await (const { blob } of client.maintenance.snapshot()) pieces.push(blob);
-    writeFileSync(path, Buffer.concat(pieces));
+    const chunks: Uint8Array[] = [];
+    for await (const { blob } of client.maintenance.snapshot()) chunks.push(blob);
+    writeFileSync(path, Buffer.concat(chunks));
   }
 
   const ports = await freePorts(3);
@@ -33,7 +33,7 @@ test("three members restored from one snapshot are one cluster, with its keys, h
   t.after(() => Promise.all(started.map((member) => member.close())));
   await Promise.all(
     members.map(async ({ name, peerUrls }) => {
-      const dataDir = join(folder, name);
+      const dataDir = join(dir, name);
       const member = {
         name,
         dataDir,

@@ -43,9 +43,9 @@ test("a snapshot with a bit flip in any byte is rejected", async () => {
 });
 
 test("a corrupt snapshot is rejected with the location, and no data directory is created", async (t) => {
-  const folder = tempDir(t);
-  const path = join(folder, "snapshot");
-  const dataDir = join(folder, "data");
+  const dir = tempDir(t);
+  const path = join(dir, "snapshot");
+  const dataDir = join(dir, "data");
   const snapshot = snapshotOf(200);
   // Corrupt the flags of the root page.
   const top = snapshot.length - 32 - 1024;
@@ -58,9 +58,9 @@ test("a corrupt snapshot is rejected with the location, and no data directory is
 });
 
 test("an interrupted restore leaves nothing behind, and a killed one can be repeated", async (t) => {
-  const folder = tempDir(t);
-  const path = join(folder, "snapshot");
-  const dataDir = join(folder, "data");
+  const dir = tempDir(t);
+  const path = join(dir, "snapshot");
+  const dataDir = join(dir, "data");
   writeFileSync(path, snapshotOf(3000, 4096));
   const controller = new AbortController();
   const onProgress = (part: number): void => {
@@ -80,10 +80,10 @@ test("an interrupted restore leaves nothing behind, and a killed one can be repe
 });
 
 test("a bumped revision marks the history as compacted for clients of the old cluster", async (t) => {
-  const folder = tempDir(t);
-  const path = join(folder, "snapshot");
+  const dir = tempDir(t);
+  const path = join(dir, "snapshot");
   writeFileSync(path, snapshotOf(5));
-  const dataDir = join(folder, "data");
+  const dataDir = join(dir, "data");
   await restoreInto(dataDir, path, { bumpRevision: 1000, isCompacted: true });
   const { mvcc } = openState(t, dataDir);
   assert.equal(mvcc.currentRevision, 1006);

@@ -120,10 +120,10 @@ const listedEnd = (end: string): ListedBytes => (end === "\0" ? { base64: "AA=="
 const hashOf = (path: string) => keyValueHashOf(new BboltReader(fileOf(readFileSync(path))));
 
 test("etcd's snapshots and database copies restore to the state that etcd had", async (t) => {
-  const folder = tempDir(t);
+  const dir = tempDir(t);
   for (const name of readdirSync(samples).filter((file) => file.endsWith(".snap"))) {
     const listing = JSON.parse(readFileSync(join(samples, name.replace(/snap$/, "json")), "utf8")) as Listing;
-    const dataDir = join(folder, name);
+    const dataDir = join(dir, name);
     const { alarmCount } = await restoreInto(dataDir, join(samples, name));
     assert.equal(alarmCount, listing.alarms.length);
     const machine = openState(t, dataDir);
@@ -134,7 +134,7 @@ test("etcd's snapshots and database copies restore to the state that etcd had", 
 
     // Exporting the restored store must give an equivalent snapshot.
     await restoreInto(`${dataDir}-unused`, join(samples, name));
-    const own = join(folder, `${name}.own`);
+    const own = join(dir, `${name}.own`);
     writeFileSync(own, await exportState(`${dataDir}-unused`));
     assert.deepEqual(hashOf(own), hashOf(join(samples, name)));
     await restoreInto(`${dataDir}-again`, own);
@@ -142,7 +142,7 @@ test("etcd's snapshots and database copies restore to the state that etcd had", 
 
     if (listing.alarms.length > 0) continue;
     // A database copied from a data directory has no digest, and has free space after its last page.
-    const copy = join(folder, `${name}.db`);
+    const copy = join(dir, `${name}.db`);
     copyFileSync(join(samples, name), copy);
     truncateSync(copy, readFileSync(copy).length - 32);
     truncateSync(copy, 1024 * 1024);

@@ -21,7 +21,7 @@ async function fill(client: Client): Promise<readonly bigint[]> {
   return revisions;
 }
 
-test("a member starts from a genuine etcd's snapshot, and etcd from a member's", async (t) => {
+test("Quorate and etcd start from each other's snapshots", async (t) => {
   const sides = findBothSides();
   if (sides === undefined) {
     t.diagnostic("left out: there is no etcd with etcdctl and etcdutl");
@@ -31,7 +31,7 @@ test("a member starts from a genuine etcd's snapshot, and etcd from a member's",
     [sides.quorate, sides.etcd],
     [sides.etcd, sides.quorate],
   ] as const) {
-    const folder = tempDir(t);
+    const dir = tempDir(t);
     await using source = await from.target.start();
     await using old = await connect(source.endpoint);
     const revisions = await fill(old);
@@ -42,12 +42,12 @@ test("a member starts from a genuine etcd's snapshot, and etcd from a member's",
     })();
     while (count < 20) await new Promise((resolve) => setImmediate(resolve));
     const acknowledged = (await old.kv.put("last", "acknowledged")).header.revision;
-    const path = join(folder, "snapshot");
+    const path = join(dir, "snapshot");
     await save(to, source, path);
     isOver = true;
     await writing;
 
-    await using target = await startFrom(to, path, folder);
+    await using target = await startFrom(to, path, dir);
     await using moved = await connect(target.endpoint);
     await assertSame(old, moved, acknowledged);
     for (const [at, revision] of revisions.slice(1).entries()) {

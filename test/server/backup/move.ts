@@ -51,10 +51,10 @@ export function save(side: Side, server: ServerUnderTest, path: string): Promise
 export async function startFrom(
   side: Side,
   path: string,
-  folder: string,
+  dir: string,
   onRestore?: (pid: number) => void,
 ): Promise<ServerUnderTest> {
-  const dataDir = join(folder, `${side.target.name}-from-snapshot`);
+  const dataDir = join(dir, `${side.target.name}-from-snapshot`);
   await run([...side.restore, "snapshot", "restore", path, "--data-dir", dataDir], onRestore);
   return side.target.start({ dataDir, startTimeoutMs: 120_000 });
 }

@@ -43,8 +43,8 @@ export function openState(t: TestContext, dataDir: string): StateMachine {
 }
 
 function openStore(dataDir: string): BufferedBackend {
-  const folder = join(dataDir, "member", "store");
-  return new BufferedBackend(new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics }));
+  const dir = join(dataDir, "member", "store");
+  return new BufferedBackend(new LmdbStore({ dir, clock: systemClock, metrics: noMetrics }));
 }
 
 /** Exports a snapshot from an unused data directory. */
@@ -54,7 +54,7 @@ export async function exportState(dataDir: string): Promise<Buffer> {
   const file = new BboltWriter((written) => pages.push(Buffer.from(written)));
   const exporter = new SnapshotExporter(file);
   const dump = await backend.dump(() => undefined, undefined, exportedTables);
-  for await (const piece of dump.chunks()) exporter.add(Buffer.from(piece));
+  for await (const chunk of dump.chunks()) exporter.add(Buffer.from(chunk));
   await dump.close();
   await backend.close();
   exporter.finish();

@@ -13,8 +13,8 @@ import { fileOf } from "../bbolt/memory-file.ts";
 import { openState, restoreInto } from "./restored.ts";
 
 test("a snapshot under writes holds whole transactions up to one revision, including all acknowledged ones", async (t) => {
-  const folder = tempDir(t);
-  await using member = await startLocalMember(join(folder, "a"));
+  const dir = tempDir(t);
+  await using member = await startLocalMember(join(dir, "a"));
   await using client = await connect(member.clientUrls[0] as string);
   const { id: leaseId } = await client.lease.grant({ ttl: "1h" });
   await client.kv.put("leased", "x", { leaseId });
@@ -57,10 +57,10 @@ test("a snapshot under writes holds whole transactions up to one revision, inclu
   assert(pairs.size >= acknowledged);
   for (const [left, right] of pairs.values()) assert.equal(left, right);
 
-  const path = join(folder, "snapshot");
+  const path = join(dir, "snapshot");
   writeFileSync(path, snapshot);
-  await restoreInto(join(folder, "b"), path);
-  const { mvcc, leases } = openState(t, join(folder, "b"));
+  await restoreInto(join(dir, "b"), path);
+  const { mvcc, leases } = openState(t, join(dir, "b"));
   assert.equal(mvcc.currentRevision, Math.max(...pairs.keys()));
   assert.equal(mvcc.current("gone"), undefined);
   assert.deepEqual(
@@ -69,5 +69,5 @@ test("a snapshot under writes holds whole transactions up to one revision, inclu
   );
   assert.equal(mvcc.current("leased")?.lease, [...leases.list()][0]?.id);
   // No spool file is left behind.
-  assert.deepEqual(readdirSync(join(folder, "a", "member", "snapshots")), []);
+  assert.deepEqual(readdirSync(join(dir, "a", "member", "snapshots")), []);
 });

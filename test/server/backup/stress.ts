@@ -25,7 +25,7 @@ const txnsAtOnce = 20;
 const valueBytes = 100;
 const steadySeconds = 5;
 /** A generous timeout: latency is reported, not asserted. */
-const patience = { timeout: "2m" } as const;
+const longTimeout = { timeout: "2m" } as const;
 const memoryBytesMax = 200 * 1024 * 1024;
 
 /** Memory of a process in bytes: anonymous, and file-backed (which the kernel can reclaim). */
@@ -75,7 +75,7 @@ async function fill(client: Client, keys: number, progress: ProgressBar): Promis
       await client
         .txn()
         .then(...puts)
-        .commit(patience);
+        .commit(longTimeout);
       progress.update(from / keys, `${from} keys`);
     }
   };
@@ -87,21 +87,21 @@ async function fill(client: Client, keys: number, progress: ProgressBar): Promis
 async function underWrites<T>(client: Client, work: () => Promise<T>): Promise<{ latencies: Histogram; result: T }> {
   const latencies = new Histogram();
   const startMs = performance.now();
-  const underWay = new Set<Promise<void>>();
+  const inFlight = new Set<Promise<void>>();
   let sent = 0;
   const timer = setInterval(() => {
     for (; sent < performance.now() - startMs; sent++) {
       const dueMs = startMs + sent;
-      const put = client.kv.put(`busy/${sent % 1000}`, "x".repeat(valueBytes), patience).then(() => {
+      const put = client.kv.put(`busy/${sent % 1000}`, "x".repeat(valueBytes), longTimeout).then(() => {
         latencies.add((performance.now() - dueMs) * 1000);
-        underWay.delete(put);
+        inFlight.delete(put);
       });
-      underWay.add(put);
+      inFlight.add(put);
     }
   }, 5);
   const result = await work();
   clearInterval(timer);
-  await Promise.all(underWay);
+  await Promise.all(inFlight);
   return { latencies, result };
 }
 
@@ -162,15 +162,15 @@ async function saveUnderWrites({ name, server, client, saver }: FullServer, path
 }
 
 async function main(keys: number): Promise<void> {
-  console.log(`${await flipEveryBit()} turned bits, all refused`);
-  const folder = mkdtempSync(join(tmpdir(), "quorate-snapshots-"));
+  console.log(`${await flipEveryBit()} flipped bits, all rejected`);
+  const dir = mkdtempSync(join(tmpdir(), "quorate-snapshots-"));
   const [target] = targets();
   assert(target !== undefined);
   await using server = await target.start();
   await using client = await connect(server.endpoint);
   try {
     await fill(client, keys, new ProgressBar("filling"));
-    const path = join(folder, "snapshot");
+    const path = join(dir, "snapshot");
     const own = { name: "quorate", server, client, saver: [process.execPath, quorateProgram] };
     const { before, most } = await saveUnderWrites(own, path);
     if (keys <= 1_000_000) assert(most.own - before.own <= memoryBytesMax, "more memory than a snapshot may take");
@@ -179,15 +179,15 @@ async function main(keys: number): Promise<void> {
     if (sides === undefined) return;
     const { header } = await client.kv.put("last", "x");
     await save(sides.etcd, server, path);
-    await using etcd = await startFrom(sides.etcd, path, folder);
+    await using etcd = await startFrom(sides.etcd, path, dir);
     await using there = await connect(etcd.endpoint);
     await assertSame(client, there, header.revision);
-    console.log("a genuine etcd started from it with the same keys and history");
+    console.log("etcd started from it with the same keys and history");
 
     await save(sides.quorate, etcd, path);
     let restoreMemory = (): Memory => ({ own: 0, files: 0 });
     const restoreStartMs = performance.now();
-    await using back = await startFrom(sides.quorate, path, folder, (restorePid) => {
+    await using back = await startFrom(sides.quorate, path, dir, (restorePid) => {
       restoreMemory = watchMemory(restorePid);
     });
     const restoreSeconds = ((performance.now() - restoreStartMs) / 1000).toFixed(1);
@@ -198,7 +198,7 @@ async function main(keys: number): Promise<void> {
     );
     await saveUnderWrites({ name: "etcd", server: etcd, client: there, saver: sides.etcd.save }, `${path}-etcd`);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 

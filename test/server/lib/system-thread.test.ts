@@ -17,13 +17,13 @@ const program = `
 `;
 
 test("the store's writer thread starts in an inline script", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-typed-"));
+  const dir = mkdtempSync(join(tmpdir(), "quorate-typed-"));
   try {
-    const env = { ...process.env, FOLDER: folder, SERVER: new URL("../../../server/", import.meta.url).href };
+    const env = { ...process.env, FOLDER: dir, SERVER: new URL("../../../server/", import.meta.url).href };
     const words = ["--input-type=module", "--eval", program];
     const { stdout } = await mustRun(process.execPath, words, { env });
     assert.match(stdout, /^stored$/m);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 });

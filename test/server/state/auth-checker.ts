@@ -81,8 +81,8 @@ export class AuthChecker {
     if (request.kind === "range" || request.kind === "watch" || !isCommand(request)) return;
     const outcome = this.#apply(request, user);
     const { result } = outcome;
-    const isRefused = result.kind === "rejected" && result.error.code === "permission-denied";
-    assert.equal(isRefused, !isAllowed, what());
+    const isRejected = result.kind === "rejected" && result.error.code === "permission-denied";
+    assert.equal(isRejected, !isAllowed, what());
     for (const id of leases) {
       if (!this.#machine.leases.has(id)) this.#must({ kind: "lease-grant", id, ttlSeconds: 60 });
     }

@@ -24,9 +24,9 @@ export function eventsOf(mvcc: MvccStore, { revision, events }: EventBatch): rea
   if (events !== undefined) return events;
   const all: Event[] = [];
   for (let from: number | undefined = 0; from !== undefined; ) {
-    const piece = mvcc.readEventsOf(revision, from, 100);
-    all.push(...piece.events);
-    from = piece.nextSub;
+    const chunk = mvcc.readEventsOf(revision, from, 100);
+    all.push(...chunk.events);
+    from = chunk.nextSub;
   }
   return all;
 }

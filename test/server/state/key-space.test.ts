@@ -36,7 +36,7 @@ test("key escaping preserves order and round-trips", (t) => {
 
 /** Generates keys of up to 10,000 bytes that share long prefixes and diverge at segment boundaries. */
 function awkwardKeys(random: Random, count: number): string[] {
-  const stems = ["a", "\0", "\xff", "ab", "a\0"].map((piece) => piece.repeat(10_000).slice(0, 10_000));
+  const stems = ["a", "\0", "\xff", "ab", "a\0"].map((chunk) => chunk.repeat(10_000).slice(0, 10_000));
   const keys = new Set<string>();
   const lengths = [1, 2, 450, 899, 900, 901, 902, 1799, 1800, 1801, 2699, 2700, 2701, 3600, 9000, 9999, 10_000];
   while (keys.size < count) {

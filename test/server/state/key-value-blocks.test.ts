@@ -24,16 +24,16 @@ test("KeyValues of any size round-trip through blocks as protobuf fields", () =>
   const actual = [...blocks];
   assert.equal(actual.length, expected.length);
   for (const [i, keyValue] of expected.entries()) assert(keyValue.equals(actual[i] as Uint8Array), `${i}`);
-  const { chunks: pieces, sizeBytes } = blocks;
+  const { chunks, sizeBytes } = blocks;
   assert.equal(
-    pieces.reduce((sum, piece) => sum + piece.length, 0),
+    chunks.reduce((sum, chunk) => sum + chunk.length, 0),
     sizeBytes,
   );
-  assert.equal((pieces[0] as Uint8Array)[0], 0x12);
-  const memory = new Set(pieces.map(({ buffer }) => buffer));
+  assert.equal((chunks[0] as Uint8Array)[0], 0x12);
+  const memory = new Set(chunks.map(({ buffer }) => buffer));
   const taken = [...memory].reduce((sum, { byteLength }) => sum + byteLength, 0);
   assert(taken <= bytes * 2 + 2 ** 20, `${taken} bytes for ${bytes}`);
-  assert(pieces.length < 100, `${pieces.length} pieces`);
+  assert(chunks.length < 100, `${chunks.length} chunks`);
 });
 
 test("a large range uses few buffers, and no step exceeds its budget", () => {
@@ -76,7 +76,7 @@ test("a large range uses few buffers, and no step exceeds its budget", () => {
     const { keyValues } = result;
     assert(keyValues instanceof KeyValueBlocks);
     assert.equal(keyValues.length, keys);
-    assert(keyValues.chunks.length < 20, `${keyValues.chunks.length} pieces`);
+    assert(keyValues.chunks.length < 20, `${keyValues.chunks.length} chunks`);
   }
   const shared = bench.machine.readRange(operation).step(1);
   assert.equal(shared?.isShared, true);

@@ -126,9 +126,9 @@ test("truncated, empty and swapped values are reported", async () => {
       const others = rows.filter(([other]) => other !== key).map(([, other]) => other);
       const replacements = [value.subarray(1), value.subarray(0, -1), Buffer.alloc(value.length), ...others];
       for (const replacement of [...replacements, new Uint8Array(0), Buffer.concat([value, Buffer.alloc(1)])]) {
-        const damaged = copyOf(image);
-        damaged[table].set(key, replacement);
-        assertReported(damaged, `${table}: ${value.length} bytes became ${replacement.length}`);
+        const corrupted = copyOf(image);
+        corrupted[table].set(key, replacement);
+        assertReported(corrupted, `${table}: ${value.length} bytes became ${replacement.length}`);
       }
     }
   }

@@ -307,7 +307,7 @@ export function textOfKeyValue(bytes: Uint8Array): string {
 function textOfResult(result: CommandResult | OperationResult): string {
   switch (result.kind) {
     case "rejected":
-      return `refused ${result.error.code}`;
+      return `rejected ${result.error.code}`;
     case "put":
       return `put @${result.revision} was ${result.previous === undefined ? "nothing" : textOfKeyValue(result.previous)}`;
     case "delete-range":
@@ -330,7 +330,7 @@ function textOfResult(result: CommandResult | OperationResult): string {
 function textOfNaive(result: NaiveResult): string {
   switch (result.kind) {
     case "rejected":
-      return `refused ${result.code}`;
+      return `rejected ${result.code}`;
     case "put":
       return `put @${result.revision} was ${result.previous === undefined ? "nothing" : textOfVersion(result.previous)}`;
     case "delete-range":

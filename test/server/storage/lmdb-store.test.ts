@@ -103,15 +103,15 @@ test("a dump does not include a batch that is written while it is read", async (
     })(),
     () => undefined,
   );
-  const pieces: Uint8Array[] = [];
-  for await (const piece of dump.chunks()) pieces.push(Uint8Array.from(piece));
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of dump.chunks()) chunks.push(Uint8Array.from(chunk));
   await dump.close();
   await writing;
-  assert(pieces.length > 2, "the dump took several requests");
+  assert(chunks.length > 2, "the dump took several requests");
   const expected = new BatchEncoder();
   for (const row of rowsOf(2000, Buffer.alloc(2000, 1))) expected.add(row);
   const { buffer, length } = expected.finish();
-  assert(Buffer.concat(pieces).equals(Buffer.from(buffer, 0, length)));
+  assert(Buffer.concat(chunks).equals(Buffer.from(buffer, 0, length)));
 });
 
 test("a failed batch leaves the store unchanged, and the next one succeeds", async (t) => {
@@ -127,9 +127,9 @@ test("a failed batch leaves the store unchanged, and the next one succeeds", asy
   );
   assert.equal(store.count("events", "", undefined, 1e9).rows, 10);
   // LMDB rejects this oversized key, which fails the batch on the writer thread.
-  const refused: TableChange = { table: "events", key: "k".repeat(3000), value: Buffer.from("x") };
+  const rejected: TableChange = { table: "events", key: "k".repeat(3000), value: Buffer.from("x") };
   await assert.rejects(
-    write(store, [...rowsOf(100, Buffer.alloc(10)), refused], () => assert.fail("nothing was written")),
+    write(store, [...rowsOf(100, Buffer.alloc(10)), rejected], () => assert.fail("nothing was written")),
     { name: "StorageError", code: "io" },
   );
   assert.equal(store.count("events", "", undefined, 1e9).rows, 10);

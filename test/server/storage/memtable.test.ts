@@ -104,10 +104,10 @@ test("append-only rows are used as a batch without re-encoding", () => {
   const table = new Memtable(tableNames.indexOf("events"), false, { bytes: 0 });
   const keys = Array.from({ length: 5000 }, (_, i) => `row ${String(i).padStart(6, "0")}`);
   for (const key of keys) write(table.add(key, 100, true), key.padEnd(100));
-  const pieces = [...table.batch()];
-  assert(pieces.length < 20, `${pieces.length} pieces`);
+  const chunks = [...table.batch()];
+  assert(chunks.length < 20, `${chunks.length} chunks`);
   assert.deepEqual(
-    pieces.flatMap(decodeChanges).map(({ key }) => key),
+    chunks.flatMap(decodeChanges).map(({ key }) => key),
     keys,
   );
 });

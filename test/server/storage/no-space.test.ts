@@ -54,9 +54,9 @@ test("a flush that finds no space succeeds once compaction has removed its rows,
   const store = new MemoryStore();
   const write = store.write.bind(store);
   store.write = async (batch, onVisible) => {
-    const pieces = [...batch];
-    if (pieces.flatMap(decodeChanges).length > 2) throw new StorageError("no-space", "only two rows fit");
-    await write(pieces, onVisible);
+    const chunks = [...batch];
+    if (chunks.flatMap(decodeChanges).length > 2) throw new StorageError("no-space", "only two rows fit");
+    await write(chunks, onVisible);
   };
   const views: unknown[] = [];
   const backend: BufferedBackend = new BufferedBackend(store, {

@@ -119,7 +119,7 @@ test("a server keeps running under fake timers", async () => {
   await using server = await startTestServer();
   await using client = await connect(server.endpoint);
   const fakes = { setTimeout: never, setImmediate: never, setInterval: never, queueMicrotask: never };
-  const genuine = Object.fromEntries(Object.keys(fakes).map((name) => [name, Reflect.get(globalThis, name)]));
+  const original = Object.fromEntries(Object.keys(fakes).map((name) => [name, Reflect.get(globalThis, name)]));
   const { now } = performance;
   Object.assign(globalThis, fakes);
   performance.now = () => 0;
@@ -130,7 +130,7 @@ test("a server keeps running under fake timers", async () => {
     assert.equal(await client.kv.get("key"), undefined);
     await server.restart();
   } finally {
-    Object.assign(globalThis, genuine);
+    Object.assign(globalThis, original);
     performance.now = now;
   }
 });

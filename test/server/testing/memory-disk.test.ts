@@ -89,12 +89,12 @@ test("directory entries are durable once the directory is synced", async () => {
     await disk.syncDir("/data");
   }, "/data/other");
   assert.deepEqual(kept, new Set(["old"]));
-  const inNewFolder = await crashes(async (disk) => {
-    disk.makeDir("/data/folder");
-    await disk.open("/data/folder/new", "create").writeDurably(bytes("x"), 0);
-    await disk.syncDir("/data/folder");
-  }, "/data/folder/new");
-  assert.deepEqual(inNewFolder, new Set(["x", undefined]));
+  const inNewDir = await crashes(async (disk) => {
+    disk.makeDir("/data/dir");
+    await disk.open("/data/dir/new", "create").writeDurably(bytes("x"), 0);
+    await disk.syncDir("/data/dir");
+  }, "/data/dir/new");
+  assert.deepEqual(inNewDir, new Set(["x", undefined]));
 });
 
 test("the scheduler controls when and in which order operations complete", async () => {

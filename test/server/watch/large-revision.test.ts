@@ -73,27 +73,27 @@ async function setUp(build: URL) {
     mvcc.sweep(100_000);
   };
   /** Returns the events sent to each watcher since the last call. */
-  const takeHeard = (): ReadonlyMap<bigint, readonly Event[]> => {
-    const heard = new Map<bigint, Event[]>();
+  const takeReceived = (): ReadonlyMap<bigint, readonly Event[]> => {
+    const received = new Map<bigint, Event[]>();
     for (let message: WatchMessage | undefined = stream.take(); message !== undefined; message = stream.take()) {
       assert.notEqual(message.kind, "canceled");
       if (message.kind !== "events") continue;
       const events = message.events.map((bytes) => Event.decode(bytes));
       const newest = Number(events.at(-1)?.kv?.modRevision);
       assert(newest <= message.revision, `event of revision ${newest} under a header of revision ${message.revision}`);
-      heard.set(message.watchId, [...(heard.get(message.watchId) ?? []), ...events]);
+      received.set(message.watchId, [...(received.get(message.watchId) ?? []), ...events]);
     }
-    return heard;
+    return received;
   };
   const deleteAll = () => {
     apply({ kind: "delete-range", range: { kind: "interval", from: "k/", to: "k0" }, wantsPrevious: false });
     return mvcc.currentRevision;
   };
-  return { mvcc, hub, put, watch, compact, takeHeard, deleteAll, delayNotifications };
+  return { mvcc, hub, put, watch, compact, takeReceived, deleteAll, delayNotifications };
 }
 
 async function hearWideDeletion(build: URL): Promise<void> {
-  const { mvcc, hub, put, watch, compact, takeHeard, deleteAll } = await setUp(build);
+  const { mvcc, hub, put, watch, compact, takeReceived, deleteAll } = await setUp(build);
   watch(1n, "k/", "k0", true);
   watch(2n, "k/24", "k/25", false);
   watch(3n, "other", "others", false);
@@ -108,8 +108,8 @@ async function hearWideDeletion(build: URL): Promise<void> {
   assert.equal(mvcc.sweep(100_000), true);
   assert.equal(mvcc.position.sweptRevision, mvcc.currentRevision, "what was kept for them goes when they have it");
 
-  const heard = takeHeard();
-  const [all = [], some = [], others = []] = [1n, 2n, 3n].map((id) => heard.get(id));
+  const received = takeReceived();
+  const [all = [], some = [], others = []] = [1n, 2n, 3n].map((id) => received.get(id));
   assert.equal(all.length, keys + 1);
   assert(
     all.slice(0, keys).every(({ kv, prevKv }) => kv?.modRevision === BigInt(deletion) && prevKv?.value.length === 1),
@@ -124,7 +124,7 @@ test("watchers receive a complete incremental delete, even if it is compacted im
 });
 
 test("a large revision is delivered completely if it is compacted during its replay", async () => {
-  const { mvcc, hub, watch, compact, takeHeard, deleteAll } = await setUp(mutate([]));
+  const { mvcc, hub, watch, compact, takeReceived, deleteAll } = await setUp(mutate([]));
   const deletion = deleteAll();
   compact(deletion - 1);
   watch(1n, "k/", "k0", true, deletion);
@@ -132,7 +132,7 @@ test("a large revision is delivered completely if it is compacted during its rep
   assert.equal(hub.catchUp(), true);
   compact(deletion);
   while (hub.catchUp());
-  const { length } = (takeHeard().get(1n) ?? []).filter(({ prevKv }) => prevKv?.value.length === 1);
+  const { length } = (takeReceived().get(1n) ?? []).filter(({ prevKv }) => prevKv?.value.length === 1);
   assert.equal(length, keys);
   mvcc.sweep(100_000);
   assert.equal(mvcc.position.sweptRevision, deletion);
@@ -150,12 +150,12 @@ test("cancelling a watcher during the replay of a large revision unpins it", asy
 });
 
 test("a watcher that catches up never gets an event newer than its header", async () => {
-  const { mvcc, hub, put, watch, takeHeard, delayNotifications } = await setUp(mutate([]));
+  const { mvcc, hub, put, watch, takeReceived, delayNotifications } = await setUp(mutate([]));
   watch(1n, "k/", "k0", false, mvcc.currentRevision);
   const deliver = delayNotifications();
   put("k/new");
   while (hub.catchUp());
-  assert.equal(takeHeard().get(1n)?.length, 1);
+  assert.equal(takeReceived().get(1n)?.length, 1);
   deliver();
-  assert.equal(takeHeard().get(1n)?.length, 1);
+  assert.equal(takeReceived().get(1n)?.length, 1);
 });

@@ -43,11 +43,11 @@ test("watchers on long keys are rejected at the memory limit, and accepted again
     scene.watch(`${longKey}${index}`, stream);
     return stream.take();
   });
-  const refused = answers.filter((answer) => answer?.kind === "canceled");
+  const rejected = answers.filter((answer) => answer?.kind === "canceled");
   const { watchers } = scene.hub.counts;
   assert(watchers > 50 && watchers < 100, `${watchers} keys of a megabyte are held`);
-  assert.equal(refused.length, 1000 - watchers);
-  assert(refused.every((answer) => answer?.kind === "canceled" && answer.reason === "etcdserver: too many requests"));
+  assert.equal(rejected.length, 1000 - watchers);
+  assert(rejected.every((answer) => answer?.kind === "canceled" && answer.reason === "etcdserver: too many requests"));
   scene.watch("short", stream);
   assert.equal(stream.take()?.kind, "created", "a short key needs little room");
   scene.hub.cancel(stream, 0n);

@@ -16,7 +16,7 @@ interface WatcherRecord {
   /** The resolved start revision. */
   readonly from: number;
   /** All matching events below this revision have been received. */
-  heardTo: number;
+  receivedTo: number;
   state: "live" | "compacted" | "cancelled";
 }
 
@@ -165,7 +165,7 @@ export class WatchChecker {
       client.expectedCreations.push("etcdserver: mvcc: required revision has been compacted");
     } else {
       const from = startRevision === 0 ? revision + 1 : startRevision;
-      client.expectedCreations.push({ id: request.watchId, create: request, from, heardTo: from, state: "live" });
+      client.expectedCreations.push({ id: request.watchId, create: request, from, receivedTo: from, state: "live" });
     }
     this.#hub.create(client.stream, request);
   }
@@ -214,7 +214,7 @@ export class WatchChecker {
           if (message.watchId === -1n && client.cancelling.has(watcher.id)) continue;
           this.#assertNothingBefore(watcher, message.revision + 1, "progress ahead of events");
           assert(watcher.from <= message.revision + 1, "progress of a watcher that has not begun");
-          assert(watcher.heardTo <= message.revision + 1, "progress up to less than was heard already");
+          assert(watcher.receivedTo <= message.revision + 1, "progress notification is behind the received events");
         }
         return;
       case "events":
@@ -247,10 +247,10 @@ export class WatchChecker {
     assert(message.compactRevision <= this.#model.compactRevision);
     assert.equal(message.revision, 0);
     // The watcher must have received all earlier events, and its next one must really be compacted.
-    const next = this.#expectedFrom(watcher, watcher.heardTo)[0];
+    const next = this.#expectedFrom(watcher, watcher.receivedTo)[0];
     assert(
       watcher.from < message.compactRevision || (next !== undefined && next.revision < message.compactRevision),
-      `watcher ${watcher.id} from ${watcher.from}, heard to ${watcher.heardTo}, cancelled at ${message.compactRevision}`,
+      `watcher ${watcher.id} from ${watcher.from}, received to ${watcher.receivedTo}, cancelled at ${message.compactRevision}`,
     );
     watcher.state = "compacted";
   }
@@ -270,16 +270,16 @@ export class WatchChecker {
       message.events.reduce((sum, bytes) => sum + bytes.length, 0),
     );
     const texts = new Set(actual.map(textOfEvent));
-    const expected = this.#expectedFrom(watcher, watcher.heardTo).filter(
+    const expected = this.#expectedFrom(watcher, watcher.receivedTo).filter(
       (event) => event.revision <= last && (!this.#mayBeSwept(event) || texts.has(textOfNaiveEvent(event))),
     );
     assert.deepEqual(
       actual.map(textOfEvent),
       expected.map(textOfNaiveEvent),
-      `watcher ${watcher.id} from ${watcher.from}, heard to ${watcher.heardTo}`,
+      `watcher ${watcher.id} from ${watcher.from}, received to ${watcher.receivedTo}`,
     );
     for (const [index, event] of actual.entries()) this.#checkPrevious(watcher, event, expected[index] as NaiveEvent);
-    watcher.heardTo = last + 1;
+    watcher.receivedTo = last + 1;
   }
 
   #checkPrevious(watcher: WatcherRecord, event: Event, expected: NaiveEvent): void {
@@ -315,7 +315,7 @@ export class WatchChecker {
 
   #assertNothingBefore(watcher: WatcherRecord, end: number, what: string): void {
     if (watcher.state !== "live") return;
-    const missing = this.#expectedFrom(watcher, watcher.heardTo).find(
+    const missing = this.#expectedFrom(watcher, watcher.receivedTo).find(
       (event) => event.revision < end && !this.#mayBeSwept(event),
     );
     assert.equal(missing, undefined, `${what}: watcher ${watcher.id} was not told of ${missing?.revision}`);

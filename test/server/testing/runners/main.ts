@@ -14,10 +14,10 @@ interface Ran {
   readonly output: string;
 }
 
-function run(folder: string, command: readonly string[], environment: Project["environment"] = {}): Ran {
+function run(dir: string, command: readonly string[], environment: Project["environment"] = {}): Ran {
   const [program = "", ...args] = command;
   const result = spawnSync(program, args, {
-    cwd: folder,
+    cwd: dir,
     encoding: "utf8",
     timeout: runMsMax,
     shell: process.platform === "win32",
@@ -27,8 +27,8 @@ function run(folder: string, command: readonly string[], environment: Project["e
   return { isGood: result.status === 0, output: `${result.stdout}${result.stderr}${result.error ?? ""}` };
 }
 
-function mustRun(folder: string, command: readonly string[]): string {
-  const { isGood, output } = run(folder, command);
+function mustRun(dir: string, command: readonly string[]): string {
+  const { isGood, output } = run(dir, command);
   if (!isGood) throw new Error(`${command.join(" ")} failed:\n${output}`);
   return output;
 }
@@ -46,10 +46,10 @@ try {
   mustRun(scratch, ["npm", "install", "--no-audit", "--no-fund", "--save-exact", `./${archive}`, ...packages]);
   const path = [join(scratch, "node_modules", ".bin"), process.env["PATH"]].join(delimiter);
   for (const [index, { name, files, command, environment }] of projects.entries()) {
-    const folder = join(scratch, `project-${index + 1}`);
-    mkdirSync(folder);
-    for (const [file, text] of Object.entries(files)) writeFileSync(join(folder, file), text);
-    const { isGood, output } = run(folder, command, { ...environment, PATH: path });
+    const dir = join(scratch, `project-${index + 1}`);
+    mkdirSync(dir);
+    for (const [file, text] of Object.entries(files)) writeFileSync(join(dir, file), text);
+    const { isGood, output } = run(dir, command, { ...environment, PATH: path });
     const passes = isGood && !isHeldUp(output);
     process.stdout.write(`${passes ? "passes" : "FAILS "}  ${name}\n${passes ? "" : output}`);
     if (!passes) failures++;
