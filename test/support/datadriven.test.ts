@@ -1,4 +1,3 @@
-// The story runner itself: what it reads, what it refuses, what it rewrites.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { argValue, argValues, hasFlag, replayScript, type TestCommand } from "./datadriven.ts";
@@ -45,18 +44,18 @@ function run(command: TestCommand): string {
   }
 }
 
-test("a story whose outputs are right passes and is rewritten to itself", () => {
+test("a script with correct outputs passes and is unchanged by a rewrite", () => {
   assert.equal(replayScript(story, "story", run, false), story);
   assert.equal(replayScript(story, "story", run, true), story);
 });
 
-test("a wrong output fails with its place, and rewriting puts it right", () => {
+test("a wrong output fails with its location, and a rewrite corrects it", () => {
   const wrong = story.replace("8", "9").replace("one", "eins");
   assert.throws(() => replayScript(wrong, "story", run, false), /story:2: add to=5/);
   assert.equal(replayScript(wrong, "story", run, true), story);
 });
 
-test("a command without a separator, or without an argument it needs, is refused", () => {
+test("a command without a separator or a required argument is rejected", () => {
   assert.throws(() => replayScript("add to=5\n1\n", "story", run, false), /story:1: no ---- follows/);
   assert.throws(() => replayScript("add\n1\n----\n1\n", "story", run, false), /story:1/);
 });

@@ -1,6 +1,5 @@
-// Stories as text: a file holds commands with their input and, after a line `----`, what they must print. A test gives
-// a function from command to output; running with REWRITE=1 writes the outputs into the file instead of comparing, and
-// the difference is then read and committed like code.
+// Data-driven tests. A script lists commands, each with its input and expected output. With REWRITE=1 the actual
+// outputs are written to the script instead of being compared; review the diff and commit it.
 //
 //   # A comment.
 //   command key=value flag key=(several,values)
@@ -8,26 +7,25 @@
 //   ----
 //   output lines
 //
-// The output ends at the first empty line. One that holds empty lines itself stands between two lines `----` each.
+// The output ends at the first blank line. Output that contains blank lines is enclosed in double `----` lines.
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 
-/** One command of a story. */
 export type TestCommand = {
   readonly name: string;
-  /** Arguments in order; a flag has no values, `key=value` one, `key=(a,b)` or `key=(a b)` several. */
+  /** Arguments in order. A flag has no values, `key=value` has one, and `key=(a,b)` or `key=(a b)` has several. */
   readonly args: readonly TestArg[];
   /** The lines between the command and `----`. */
   readonly input: string;
-  /** Where it stands, for messages. */
+  /** `file:line`, for error messages. */
   readonly at: string;
 };
 
 export type TestArg = { readonly key: string; readonly values: readonly string[] };
 
 /**
- * Runs every command of the story in `path` and compares, or rewrites the file with REWRITE=1 in the environment.
- * A story that is not `owned` by this project (default: it is) is only ever compared.
+ * Runs the script at `path` and compares the outputs, or rewrites the file if REWRITE=1 is set.
+ * @param owned Pass false for an external script, which is never rewritten.
  */
 export function runDataDriven(path: string, run: (command: TestCommand) => string, owned = true): void {
   const text = readFileSync(path, "utf8");
@@ -36,7 +34,7 @@ export function runDataDriven(path: string, run: (command: TestCommand) => strin
   if (rewrite && result !== text) writeFileSync(path, result);
 }
 
-/** The text with the outputs that `run` gave. Unless `rewrite`, throws at the first command that printed otherwise. */
+/** Returns the script with the actual outputs. Unless `rewrite` is set, throws at the first mismatch. */
 export function replayScript(
   text: string,
   path: string,
@@ -74,7 +72,7 @@ function runOne(run: (command: TestCommand) => string, command: TestCommand): st
   }
 }
 
-/** The output that starts at `from`, and the line after it. */
+/** Parses the expected output that starts at line `from`. `end` is the index of the next line. */
 function readOutput(lines: readonly string[], from: number): { readonly text: string; readonly end: number } {
   if (lines[from] === "----") {
     let end = from + 1;
@@ -106,12 +104,12 @@ function parseCommand(line: string): { readonly name: string; readonly args: rea
   };
 }
 
-/** The values of an argument, or `undefined` when it is not there. */
+/** Returns the values of an argument, or undefined if it is absent. */
 export function argValues(command: TestCommand, key: string): readonly string[] | undefined {
   return command.args.find((arg) => arg.key === key)?.values;
 }
 
-/** The one value of an argument, or `fallback`; an argument without a value, or with several, is an error. */
+/** Returns the single value of an argument, or `fallback` if it is absent. Throws otherwise. */
 export function argValue(command: TestCommand, key: string, fallback?: string): string {
   const values = argValues(command, key);
   if (values === undefined && fallback !== undefined) return fallback;

@@ -1,5 +1,4 @@
-// The examples in the documentation of a source file: what follows the line `@example`, or `@example TITLE`, in its doc
-// comments.
+// Extracts the `@example` blocks from the doc comments of a source file.
 
 export function examplesIn(source: string): string[] {
   return [...source.matchAll(/\/\*\*[\s\S]*?\*\//g)].flatMap(([comment]) => {

@@ -1,4 +1,3 @@
-// Ports for tests: nobody else gets them, in this process or another.
 import assert from "node:assert/strict";
 import { createServer } from "node:net";
 import { test } from "node:test";
@@ -8,7 +7,7 @@ import { launchNode } from "./process.ts";
 
 const program = fileURLToPath(new URL("./free-ports.js", import.meta.url));
 
-/** A process that takes ports and lives on until it is told that it may go. */
+/** Allocates ports in a child process, which holds its port block until `end()` is called. */
 async function takeElsewhere(count: number): Promise<{ readonly ports: readonly number[]; end(): Promise<void> }> {
   const script = `const { freePorts } = await import(${JSON.stringify(program)});
     console.log((await freePorts(${count})).join());
@@ -24,7 +23,7 @@ async function takeElsewhere(count: number): Promise<{ readonly ports: readonly 
   };
 }
 
-test("no port is given out twice, by one process or by several at once", async () => {
+test("ports are unique within and across processes", async () => {
   const others = await Promise.all(Array.from({ length: 4 }, () => takeElsewhere(100)));
   const own = (await Promise.all([freePorts(50), freePorts(50), freePorts(1)])).flat();
   await Promise.all(others.map((other) => other.end()));
@@ -33,7 +32,7 @@ test("no port is given out twice, by one process or by several at once", async (
   assert.equal(new Set(all).size, 501);
 });
 
-test("a port where somebody listens is passed over", async () => {
+test("a port in use is skipped", async () => {
   const [port] = (await freePorts(1)) as [number];
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(port + 1, "127.0.0.1", resolve));

@@ -1,9 +1,8 @@
-// Ports of 127.0.0.1 for servers that are told where to listen, also those that are stopped and started again there.
+// Allocates loopback ports for servers that need a fixed address, including across restarts.
 //
-// A port that was free a moment ago is not free for long where many test files run at once: between the asking and the
-// listening, and while a server is down, any outgoing connection may be given it as its own, and any other test may ask.
-// So ports come from below the range that the system takes those from, in blocks that belong to one process each: it
-// holds the first port of its block for as long as it lives, which no other process can then do.
+// An ephemeral port is not safe: while the server is not listening, the kernel may assign it to an outgoing connection
+// or to another test. Ports therefore come from below the ephemeral range, in blocks. A process claims a block by
+// listening on its first port until it exits.
 import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 
@@ -11,11 +10,11 @@ const firstPort = 10_240;
 const blockPorts = 64;
 const outgoingFromDefault = 32_768;
 
-/** The block in use: the next port of it, and the one behind its last. */
+/** The unallocated part of the current block: [next, end). */
 let next = 0;
 let end = 0;
 
-/** Ports on which nobody listens, each given out once by this process and by no other. */
+/** Returns unused ports that no other call, in any running process, has returned. */
 export async function freePorts(count: number): Promise<readonly number[]> {
   const ports: number[] = [];
   while (ports.length < count) {
@@ -31,7 +30,7 @@ export async function freePorts(count: number): Promise<readonly number[]> {
   return ports;
 }
 
-/** Claims that are under way: calls at the same time share one. */
+/** The pending claim, shared by concurrent calls. */
 let claiming: Promise<void> | undefined;
 
 function claimBlock(): Promise<void> {
@@ -48,7 +47,7 @@ async function claim(): Promise<void> {
     const first = firstPort + ((start + i) % blocks) * blockPorts;
     const guard = await listenAt(first);
     if (guard === undefined) continue;
-    // Kept for good: it is the claim. It neither accepts anybody for long nor keeps the process alive.
+    // This listener is the claim, so it stays open. It must not keep the process alive.
     guard.on("connection", (socket) => socket.destroy()).unref();
     next = first + 1;
     end = first + blockPorts;
@@ -57,12 +56,12 @@ async function claim(): Promise<void> {
   throw new Error(`no block of ${blockPorts} ports is free between ${firstPort} and ${outgoingFrom()}`);
 }
 
-/** The lowest port that the system gives to outgoing connections. */
+/** Returns the start of the ephemeral port range. */
 function outgoingFrom(): number {
   try {
     const [low] = readFileSync("/proc/sys/net/ipv4/ip_local_port_range", "utf8").split(/\s+/);
     const port = Number(low);
-    // Where nothing is left below it, the usual place is as good as any.
+    // Use the default if too few ports are left below the configured range.
     return port >= firstPort + 64 * blockPorts ? port : outgoingFromDefault;
   } catch {
     // Not Linux.
@@ -70,7 +69,7 @@ function outgoingFrom(): number {
   }
 }
 
-/** Listens there, or answers `undefined` where somebody else does. */
+/** Listens on `port`. Returns undefined if that fails. */
 function listenAt(port: number): Promise<Server | undefined> {
   const server = createServer();
   return new Promise((resolve) => {

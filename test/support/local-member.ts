@@ -1,4 +1,4 @@
-// A member in this process, on real files: quick to start, to stop and to start again on what was done to its files.
+// Runs a member in this process with a real data directory.
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -6,7 +6,7 @@ import { resolveConfig } from "../../server/cli/serve/resolve-config.ts";
 import { type Logger, silentLogger } from "../../server/lib/logger.ts";
 import { type Member, startMember } from "../../server/server.ts";
 
-/** Starts a member and resolves once it serves, on ports that are free. `more`: further flags. */
+/** Starts a member on ephemeral ports and resolves when it is ready. `more` lists additional flags. */
 export async function startLocalMember(
   dataDir: string,
   onFailed: (error: unknown) => void = (error) => assert.fail(String(error)),
@@ -20,7 +20,7 @@ export async function startLocalMember(
   return startMember(resolved.config.member, { logger, onFailed });
 }
 
-/** Everything below a folder, to see whether anything has changed. Locks come and go with processes. */
+/** Serializes a directory tree, for detecting changes. Lock files and the preallocated WAL segment are omitted. */
 export function contentOf(folder: string): string {
   const names = readdirSync(folder, { recursive: true }) as string[];
   return names
@@ -33,7 +33,7 @@ export function contentOf(folder: string): string {
     .join("\n");
 }
 
-/** A copy of a folder, without what only a running process has. */
+/** Copies a data directory without its lock. */
 export function copyOf(from: string, to: string): string {
   cpSync(from, to, { recursive: true, filter: (path) => !/\/holder$/.test(path) });
   return to;

@@ -1,4 +1,4 @@
-// The seed of random tests: from QUORATE_SEED, so that a failure can be run again, otherwise a fixed one.
+// Seeds for randomized tests. Set QUORATE_SEED to reproduce a failure.
 import { isLongRun } from "./iterations.ts";
 
 /** The number in QUORATE_SEED, or `fallback`. */
@@ -6,9 +6,9 @@ export function seedFromEnvironment(fallback = 1): number {
   const text = process.env["QUORATE_SEED"];
   if (text === undefined || text === "") return fallback;
   const seed = Number(text);
-  if (!Number.isSafeInteger(seed) || seed < 0) throw new Error(`QUORATE_SEED is not a whole number: ${text}`);
+  if (!Number.isSafeInteger(seed) || seed < 0) throw new Error(`invalid QUORATE_SEED: expected a non-negative integer, got ${text}`);
   return seed;
 }
 
-/** For tests that search: a new seed in each long run. A short one judges a change, and must judge it alike each time. */
+/** Like {@link seedFromEnvironment}, but the default is random in a long run. Short runs stay deterministic. */
 export const searchSeed = (): number => seedFromEnvironment(isLongRun ? Math.floor(Math.random() * 2 ** 31) : 1);

@@ -1,5 +1,5 @@
-// Starts a real server for a test: our own member, and etcd where it is found, with the same flags. Each gets free ports
-// of 127.0.0.1 and a data directory of its own, and ends with the test.
+// Starts Quorate or etcd as a child process, with the same flags. Each server gets free loopback ports and its own data
+// directory.
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,17 +9,17 @@ import { quorateProgram } from "./paths.ts";
 import { launch, mustRun, type TestProcess } from "./process.ts";
 
 export interface StartOptions {
-  /** More flags, in etcd's spelling. */
+  /** Additional command-line flags. */
   readonly args?: readonly string[];
   readonly env?: { readonly [name: string]: string };
-  /** Default: a new one below the system's temporary folder, removed at the end. */
+  /** Default: a temporary directory that is removed on disposal. */
   readonly dataDir?: string;
   readonly name?: string;
-  /** How long it may take until it serves. Default: half a minute. */
+  /** Default: 30 seconds. */
   readonly startTimeoutMs?: number;
 }
 
-/** A program that can be started as a server. */
+/** A server implementation that tests can start. */
 export interface Target {
   readonly name: "quorate" | "etcd";
   start(options?: StartOptions): Promise<ServerUnderTest>;
@@ -33,7 +33,7 @@ const defaultStartTimeoutMs = 30_000;
 const startAttempts = 3;
 const logLinesMax = 400;
 
-/** The etcd program: in `$QUORATE_ETCD_DIR`, else on PATH. */
+/** Finds an etcd binary in `$QUORATE_ETCD_DIR` or on PATH. */
 export function findEtcd(program: "etcd" | "etcdctl" | "etcdutl" = "etcd"): string | undefined {
   const folders = [process.env["QUORATE_ETCD_DIR"] ?? "", ...(process.env["PATH"] ?? "").split(delimiter)];
   return folders
@@ -58,10 +58,7 @@ export const isEtcdOnly = process.env["QUORATE_ETCD_ONLY"] === "yes";
 
 let isAbsenceTold = false;
 
-/**
- * The servers that a test can run against: our own member as soon as it serves, and etcd where there is one. Says so
- * once when a comparison with etcd is left out.
- */
+/** Returns Quorate, and etcd if it is installed. Prints a notice once if etcd is missing. */
 export function targets(): readonly Target[] {
   const found = [createTarget("quorate", process.execPath, [quorateProgram])];
   const etcd = findEtcd();
@@ -89,7 +86,7 @@ function createTarget(name: "quorate" | "etcd", program: string, programArgs: re
   };
 }
 
-/** What one member of a cluster must be told. */
+/** The name and addresses of a member. */
 interface MemberPlan {
   readonly name: string;
   readonly clientUrl: string;
@@ -123,12 +120,11 @@ async function startAll(create: () => Promise<readonly ServerUnderTest[]>): Prom
   }
 }
 
-/** A started server. Dispose of it at the end; that also removes its data, unless its directory was given. */
+/** A server process. Disposal stops it and removes its data directory, unless the caller supplied one. */
 export class ServerUnderTest implements AsyncDisposable {
   readonly target: "quorate" | "etcd";
-  /** Where it listens for clients: `http://127.0.0.1:port`. */
+  /** The client URL: `http://127.0.0.1:port`. */
   readonly endpoint: string;
-  /** Where it listens for members. */
   readonly peerUrl: string;
   readonly dataDir: string;
   readonly #program: string;
@@ -170,17 +166,17 @@ export class ServerUnderTest implements AsyncDisposable {
     return this.#process?.pid;
   }
 
-  /** The last lines that it wrote, for the message of a failing test. */
+  /** The most recent log lines, across restarts. */
   get log(): string {
     return this.#lines.join("\n");
   }
 
-  /** Lines that it wrote so far. */
+  /** The total number of lines logged. */
   get logLineCount(): number {
     return this.#lineCount;
   }
 
-  /** Starts the process and waits until it says that it serves clients. */
+  /** Starts the process and waits until it is ready to serve clients. */
   async start(): Promise<void> {
     const env = { ...process.env, ...this.#env };
     const child = launch(this.#program, this.#args, { env, stdout: "ignore", maxOutputBytes: 65_536 });
@@ -192,17 +188,17 @@ export class ServerUnderTest implements AsyncDisposable {
     await child.waitForOutput(new RegExp(`${readyText}.*\\n`), this.#startTimeoutMs);
   }
 
-  /** Asks it to end and waits until it has; by force if it takes too long. */
+  /** Sends SIGTERM and waits for the exit. Sends SIGKILL after 10 seconds. */
   async stop(): Promise<void> {
     await this.#process?.stop();
   }
 
-  /** Sends a signal, by default one that leaves it no time for anything, and waits for the end. */
+  /** Sends a signal and waits for the exit. */
   async kill(signal: "SIGKILL" | "SIGTERM" | "SIGINT" = "SIGKILL"): Promise<void> {
     await this.#process?.kill(signal);
   }
 
-  /** Starts it again, on the same ports and data; stops it first if it runs. */
+  /** Restarts the server with the same ports and data. */
   async restart(): Promise<void> {
     await this.stop();
     await this.start();
@@ -227,7 +223,7 @@ export class ServerUnderTest implements AsyncDisposable {
     await this.#process?.suspend();
   }
 
-  /** Lets a frozen process go on. */
+  /** Resumes a paused process. */
   resume(): void {
     this.#process?.resume();
   }
@@ -242,7 +238,7 @@ export class ServerUnderTest implements AsyncDisposable {
   }
 }
 
-/** Runs etcdctl against an endpoint and returns what it wrote; throws when it fails or is not there. */
+/** Runs etcdctl and returns its stdout. Throws if it fails or is not installed. */
 export function etcdctl(endpoint: string, ...args: readonly string[]): string {
   const program = findEtcd("etcdctl");
   if (program === undefined) throw new Error("etcdctl is not on PATH or in QUORATE_ETCD_DIR");

@@ -1,21 +1,20 @@
-// A TCP proxy in user space, to do to connections what networks do: delay, stop one direction or both without a word,
-// break off in the middle of an answer, refuse. It knows nothing of what passes through.
+// A protocol-agnostic TCP proxy that injects network faults: latency, throttling, blackholes, resets and refused
+// connections.
 import { connect, createServer, type NetConnectOpts, type Server, type Socket } from "node:net";
 import { freePorts } from "./free-ports.ts";
 
-/** `toServer`: from whoever connected to the proxy; `toClient`: back to it. */
 export type Direction = "toServer" | "toClient";
 export type Directions = Direction | "both";
 
 const both: readonly Direction[] = ["toServer", "toClient"];
 const each = (directions: Directions): readonly Direction[] => (directions === "both" ? both : [directions]);
 
-/** What is done to bytes of one direction, on every connection, present and future. */
+/** The faults in one direction. They apply to existing and future connections. */
 interface Rule {
   delayMs: number;
-  /** Bytes are kept here until the direction is healed, as a network that drops packets makes TCP do. */
+  /** Data is buffered until `heal()`, which is how packet loss appears to a TCP application. */
   isHeld: boolean;
-  /** The next bytes are thrown away and the connection reset instead. */
+  /** The next chunk is discarded and its connection is reset. */
   isCutNext: boolean;
   bytesPerSecond: number;
 }
@@ -33,7 +32,7 @@ export class TcpProxy implements AsyncDisposable {
 
   private constructor(target: NetConnectOpts) {
     this.#target = target;
-    // Half-open sockets are allowed so that each side's end can be passed on, or kept back, by itself.
+    // Allow half-open sockets, so that each side's FIN can be forwarded or held independently.
     this.#server = createServer({ allowHalfOpen: true }, (client) => this.#accept(client));
   }
 
@@ -50,17 +49,17 @@ export class TcpProxy implements AsyncDisposable {
     return this.#port;
   }
 
-  /** Where clients connect to, as an endpoint. */
+  /** The URL that clients connect to. */
   get endpoint(): string {
     return `http://127.0.0.1:${this.#port}`;
   }
 
-  /** Connections that are open now. */
+  /** The number of open connections. */
   get connections(): number {
     return this.#links.size;
   }
 
-  /** Connections that were ever made. */
+  /** The total number of accepted connections. */
   get accepted(): number {
     return this.#accepted;
   }
@@ -70,36 +69,35 @@ export class TcpProxy implements AsyncDisposable {
     for (const direction of each(directions)) this.#rules[direction].delayMs = delayMs;
   }
 
-  /** Lets at most so many bytes a second through. */
   throttle(bytesPerSecond: number, directions: Directions = "both"): void {
     for (const direction of each(directions)) this.#rules[direction].bytesPerSecond = bytesPerSecond;
   }
 
   /**
-   * Stops a direction without a word: no bytes, no ends, no resets get through, on present and new connections, until
-   * `heal`. With both directions this is a half-open connection: each side believes that the other is there.
+   * Holds all data, FINs and resets in a direction until `heal()`, on existing and new connections. With both
+   * directions held, neither side notices that the other is unreachable.
    */
   blackhole(directions: Directions = "both"): void {
     for (const direction of each(directions)) this.#rules[direction].isHeld = true;
   }
 
-  /** When the next bytes of a direction arrive they are thrown away and their connection is reset. Once. */
+  /** Discards the next chunk in a direction and resets its connection. Applies once. */
   cutNext(direction: Direction): void {
     this.#rules[direction].isCutNext = true;
   }
 
-  /** Ends all delays, throttles and blackholes; what was kept back is delivered. */
+  /** Removes all delays, throttles and blackholes, and delivers the buffered data. */
   heal(): void {
     for (const direction of both) Object.assign(this.#rules[direction], noRule());
     for (const link of [...this.#links]) link.flush();
   }
 
-  /** Breaks all connections off: with a reset, or politely. New ones are accepted. */
+  /** Resets or closes all connections. New connections are still accepted. */
   cut(how: "reset" | "end" = "reset"): void {
     for (const link of [...this.#links]) link.cut(how);
   }
 
-  /** Breaks all connections off and refuses new ones until `accept`. */
+  /** Resets all connections and refuses new ones until `accept()`. */
   async refuse(): Promise<void> {
     if (this.#isRefusing) return;
     this.#isRefusing = true;
@@ -108,14 +106,14 @@ export class TcpProxy implements AsyncDisposable {
     await closed;
   }
 
-  /** Takes connections again, on the same port. */
+  /** Listens again on the same port. */
   async accept(): Promise<void> {
     if (!this.#isRefusing) return;
     this.#isRefusing = false;
     await this.#listen(this.#port);
   }
 
-  /** Closes everything. Closing twice is fine. */
+  /** Idempotent. */
   async close(): Promise<void> {
     await this.refuse();
   }
@@ -145,7 +143,7 @@ export class TcpProxy implements AsyncDisposable {
 }
 
 function reset(socket: Socket): void {
-  // Node loses track of a socket that is reset while its shutdown is under way, and then never exits.
+  // If a socket is reset during its shutdown, Node leaks the handle and never exits.
   if (socket.connecting || socket.writableEnded) socket.destroy();
   else socket.resetAndDestroy();
 }
@@ -191,7 +189,7 @@ class Link {
   }
 }
 
-/** One direction of a link. Ends and errors of the source travel behind its bytes, and are kept back with them. */
+/** One direction of a link. EOF and errors are queued in order with the data. */
 class Pipe {
   readonly #source: Socket;
   readonly #sink: Socket;
@@ -247,7 +245,7 @@ class Pipe {
   #pass(bytes: Buffer | "end" | "reset"): void {
     if (this.#sink.destroyed) return;
     if (bytes === "end") this.#sink.end();
-    // Told as an end: a reset would overtake the bytes that were passed on just before it.
+    // Close instead of resetting: an RST could discard the data that was just forwarded.
     else if (bytes === "reset") this.#sink.destroy();
     else if (!this.#sink.write(bytes)) this.#source.pause();
   }

@@ -1,5 +1,5 @@
-// A clock whose time passes only when its owner says so. Timers fire in the order of their times, and those of one time
-// in the order they were set. Between two of them everything that waits on promises gets to run.
+// A manually advanced clock. Timers fire in deadline order, with ties in creation order. The microtask queue is drained
+// between timers.
 import type { Clock, Timer } from "../../server/lib/clock.ts";
 
 interface PendingTimer {
@@ -36,7 +36,7 @@ export class VirtualClock implements Clock {
     this.#turns.push(callback);
   }
 
-  /** When the next timer is due; undefined when there is none. */
+  /** The deadline of the next timer, if any. */
   get nextDueMs(): number | undefined {
     return this.#next()?.dueMs;
   }
@@ -47,7 +47,7 @@ export class VirtualClock implements Clock {
     return next;
   }
 
-  /** Runs everything that waits for nothing but its turn. No time passes. */
+  /** Runs pending microtasks and `nextTurn` callbacks without advancing the time. */
   async settle(): Promise<void> {
     await microtasks();
     while (this.#turns.length > 0) {
@@ -60,7 +60,7 @@ export class VirtualClock implements Clock {
     }
   }
 
-  /** Lets time pass, and fires what comes due on the way. */
+  /** Advances the time and fires the timers that become due. */
   async advance(byMs: number): Promise<void> {
     const endMs = this.#nowMs + byMs;
     await this.settle();
@@ -73,13 +73,13 @@ export class VirtualClock implements Clock {
     this.#nowMs = endMs;
   }
 
-  /** Lets time pass without anybody noticing: the process stands still, and timers are late afterwards. */
+  /** Advances the time without firing timers, as during an event loop stall. */
   stall(forMs: number): void {
     this.#nowMs += forMs;
   }
 }
 
-/** Lets everything run that waits on settled promises, however many of them in a row. */
+/** Resolves after the microtask queue has drained. */
 export function microtasks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,4 +1,4 @@
-// Clients of one life of a member: each life gets channels of its own, so that nothing waits for an earlier one.
+// Plain gRPC clients without the SDK. Open new ones after a member restarts, to avoid the reconnect backoff.
 import { createChannel, createClient } from "nice-grpc";
 import {
   KVDefinition,
@@ -11,7 +11,7 @@ const options = { "grpc.max_receive_message_length": -1, "grpc.initial_reconnect
 
 /** @param endpoint `http://127.0.0.1:port` */
 export function openWire(endpoint: string) {
-  // Channels with equal options would share one connection for all lives.
+  // Without a local pool, channels with equal options share a subchannel and its backoff state.
   const channel = createChannel(endpoint, undefined, { ...options, "grpc.use_local_subchannel_pool": 1 });
   return {
     kv: createClient(KVDefinition, channel),
@@ -24,10 +24,10 @@ export function openWire(endpoint: string) {
 
 export type Wire = ReturnType<typeof openWire>;
 
-/** From \0 to \0: every key there is. */
+/** The range of all keys. */
 export const allKeys = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 
-/** A stream of requests that has this one and stays open until its reader leaves. */
+/** Returns a request stream that yields `request` and then stays open until the consumer closes it. */
 export function onlyRequest<T>(request: T): AsyncIterable<T> {
   return {
     [Symbol.asyncIterator]: () => {

@@ -1,4 +1,5 @@
-// The end of a run, when all faults are over: do all members hold the same, and is it what happened?
+// The final check of a run, after all faults are removed: every member must have the same data, and it must match the
+// observed history.
 import type { MemberListResponse, RangeResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { WatchCreateRequest, type WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { sleep } from "../../support/wait.ts";
@@ -13,7 +14,7 @@ import { toKeyValue, toWatchedChange } from "./workload/wire.ts";
 const deadlineMs = 10_000;
 const exact = { ignoresRevisions: false };
 
-/** What one member holds. */
+/** The data of one member. */
 interface Holding {
   readonly revision: number;
   readonly keyValues: readonly KeyValue[];
@@ -23,7 +24,7 @@ interface Holding {
   readonly history: readonly string[];
 }
 
-/** What is wrong; nothing when all is well. Nobody may write meanwhile. */
+/** Returns the inconsistencies found. There must be no concurrent writes. */
 export async function audit(cluster: Cluster, truth: Truth, compactRevision: number): Promise<readonly string[]> {
   const problems: string[] = [];
   await untilLevel(cluster);
@@ -50,7 +51,7 @@ function firstDifference(a: string, b: string): string {
   return `...${a.slice(from, at + 60)}... and ...${b.slice(from, at + 60)}...`;
 }
 
-/** Waits until all members have applied the same. */
+/** Waits until all members have the same applied index. */
 async function untilLevel(cluster: Cluster): Promise<void> {
   const endMs = performance.now() + 30_000;
   for (;;) {
@@ -68,7 +69,7 @@ async function call(member: ClusterMember, method: string, request: object): Pro
   throw new Error(`${member.name} answers ${method} with ${answer.status.message}`);
 }
 
-/** All of it is asked of the member alone: what another member has is no answer. */
+/** Reads a member's data with serializable requests, so that no other member is involved. */
 async function holdingOf(member: ClusterMember, compactRevision: number): Promise<Holding> {
   const range = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0), serializable: true };
   const { header, kvs } = (await call(member, "KV/Range", range)) as RangeResponse;
@@ -95,7 +96,7 @@ interface LeaseInfo {
   readonly keys: readonly Uint8Array[];
 }
 
-/** Everything that happened from one revision to another, as this member's store has it. */
+/** Reads the events between two revisions from one member. */
 async function historyOf(member: ClusterMember, from: number, to: number): Promise<readonly string[]> {
   const history: string[] = [];
   if (from > to) return history;
@@ -118,7 +119,7 @@ async function historyOf(member: ClusterMember, from: number, to: number): Promi
   return history;
 }
 
-/** The keys that there are against the ones that there should be. */
+/** Compares a member's keys with the expected ones. */
 function againstTruth({ revision, keyValues }: Holding, truth: Truth): readonly string[] {
   const problems: string[] = [];
   const known = truth.completeTo;

@@ -1,4 +1,4 @@
-// One run: a cluster, clients, faults, and at the end the question whether all of it was right.
+// One chaos run: starts a cluster, runs clients under faults, and checks the results.
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { sleep } from "../../support/wait.ts";
 import { audit } from "./audit.ts";
@@ -17,27 +17,27 @@ import { Truth } from "./workload/truth.ts";
 
 export const allFaults: readonly Fault[] = [...processFaults, ...networkFaults, ...membershipFaults];
 
-/** How many of each there are. */
+/** The number of clients of each kind. */
 export interface Clients {
   readonly sdk: number;
   readonly wire: number;
   readonly readers: number;
   readonly holders: number;
-  /** Most of a pause between two requests of a client. */
+  /** The maximum delay between a client's requests. */
   readonly thinkMs: number;
 }
 
 export interface CampaignOptions {
   readonly seed: number;
-  /** A lane goes on past it until each of its faults was tried once: a slow machine injures as many kinds as a fast one. */
+  /** A lane runs longer if needed to try each of its faults once, so that coverage does not depend on machine speed. */
   readonly durationMs: number;
   /** Members of the cluster. Default 3. */
   readonly size?: number;
   readonly faults?: readonly Fault[];
-  /** Most of a pause between two faults of a lane. */
+  /** The maximum delay between faults in a lane. */
   readonly restMs?: number;
   readonly clients?: Clients;
-  /** Whatever else belongs to the run: a bug to be found. */
+  /** An additional client, used to test that the checks detect a bug. */
   readonly besides?: (options: ClientOptions) => Promise<void>;
   readonly program?: (name: string) => readonly string[] | undefined;
   readonly onProgress?: (progress: Progress) => void;
@@ -47,7 +47,7 @@ export interface Progress {
   readonly elapsedMs: number;
   readonly operations: number;
   readonly faults: ReadonlyMap<string, number>;
-  /** What is being done to the cluster now. */
+  /** A description of the active faults. */
   readonly current: string;
 }
 
@@ -72,7 +72,7 @@ export async function runCampaign(options: CampaignOptions): Promise<Report> {
     size: options.size ?? 3,
     args: ["--snapshot-catchup-entries", "400"],
     smallDisk: { name: smallDiskName, sizeBytes: smallDiskBytes },
-    // One runs what users run and nothing else.
+    // One member runs the production program, without failpoints.
     program: options.program ?? ((name) => (name === smallDiskName ? undefined : [troubledMember])),
   });
   const run = new Run(cluster, random, options, startedMs);
@@ -127,7 +127,7 @@ class Run {
     this.#current.clear();
     await this.#cluster.heal();
     const healedAt = this.#recorder.now;
-    // Clients go on for a while in peace, so that it is seen that service has returned.
+    // Keep the clients running without faults, to show that service has recovered.
     await sleep(2000);
     this.#stopClients.abort();
     await Promise.all(asking);
@@ -187,7 +187,7 @@ class Run {
     ];
   }
 
-  /** One fault of a lane after the other, until it is time. */
+  /** Injects a lane's faults sequentially until `endMs`. */
   async #injure(lane: Lane, endMs: number): Promise<void> {
     const random = this.#random.fork(lane);
     const faults = (this.#options.faults ?? allFaults).filter((fault) => fault.lane === lane);
@@ -214,11 +214,11 @@ class Run {
     }
   }
 
-  /** Nobody renews any more: every lease must end. */
+  /** Waits for all leases to expire after renewals have stopped. */
   async #untilLeasesEnd(): Promise<void> {
     const endMs = performance.now() + leaseEndMs;
     while (performance.now() < endMs) {
-      // Also those of whose grant nobody was told: one that ran out during the audit would make members differ.
+      // Include leases whose grant response was lost: an expiry during the audit would make members differ.
       const answer = await this.#cluster.callAny("Lease/LeaseLeases", {});
       const left = (answer as { readonly leases: readonly unknown[] } | undefined)?.leases.length;
       if (this.#holders.alive === 0 && left === 0) return;
@@ -229,7 +229,7 @@ class Run {
   async #untilAllSeen(): Promise<void> {
     const endMs = performance.now() + allSeenMs;
     while (performance.now() < endMs) {
-      // Linearizable: no member is ahead of it.
+      // The read is linearizable, so no member has a later revision.
       const answer = await this.#cluster.callAny("KV/Range", { key: Buffer.from("k"), countOnly: true }, 10_000);
       const header = (answer as { readonly header: { readonly revision: bigint } } | undefined)?.header;
       const revision = header === undefined ? Number.POSITIVE_INFINITY : Number(header.revision);
@@ -248,7 +248,7 @@ class Run {
   }
 }
 
-/** Draws by weight, but each kind once before any comes a second time. */
+/** Draws faults by weight, but uses every kind once before repeating any. */
 function createDraw(faults: readonly Fault[], random: Random): () => Fault {
   let round = [...faults];
   return () => {

@@ -1,5 +1,4 @@
-// A short run of the chaos program: real members, a few faults of several kinds, recorded histories, and all of it checked.
-// And the same with a client that lies, to see that the checks would notice.
+// A short chaos run, and runs with deliberately faulty clients to verify that the checks detect violations.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedFromEnvironment } from "../../support/seed.ts";
@@ -17,7 +16,7 @@ const kinds = [
 ];
 const few = { sdk: 2, wire: 3, readers: 2, holders: 2, thinkMs: 60 };
 
-test(`a cluster under faults loses nothing and lies to nobody (seed ${seed})`, async (t) => {
+test(`a cluster under faults loses no write and stays linearizable (seed ${seed})`, async (t) => {
   const faults = allFaults.filter(({ kind }) => kinds.includes(kind));
   assert.equal(faults.length, kinds.length);
   const report = await runCampaign({ seed, durationMs: 9_000, faults, restMs: 500, clients: few });
@@ -26,12 +25,12 @@ test(`a cluster under faults loses nothing and lies to nobody (seed ${seed})`, a
   assert.deepEqual(problems, [], `QUORATE_SEED=${seed}`);
   assert.equal(lostWrites, 0);
   assert.equal(history, "legal");
-  // Enough to show something; how many there are is up to the machine.
+  // Only require some progress; the count depends on the machine.
   assert(acknowledgedWrites > 10, String(acknowledgedWrites));
   assert(Object.keys(report.faults).length >= 3, JSON.stringify(report.faults));
 });
 
-/** Says that it wrote, and did not. */
+/** Records a write as acknowledged without sending it. */
 async function lie({ recorder, signal }: ClientOptions): Promise<void> {
   for (let at = 0; at < 3 && !signal.aborted; at++) {
     const request = { kind: "put", key: "k00", value: `lie/${at}`, lease: 0n } as const;
@@ -42,12 +41,12 @@ async function lie({ recorder, signal }: ClientOptions): Promise<void> {
   }
 }
 
-/** Answers from its memory what a member should be asked. */
+/** Records a stale cached value as the result of a linearizable read. */
 async function remember({ cluster, recorder }: ClientOptions): Promise<void> {
   const member = cluster.members[0]!;
   const put = async (value: string): Promise<void> => {
     const request = { kind: "put", key: "remembered", value, lease: 0n } as const;
-    // Until it is acknowledged: otherwise what is remembered might be true.
+    // Retry until acknowledged, or the cached value might still be current.
     for (let isAcknowledged = false; !isAcknowledged; ) {
       await recorder.record("writer", request, async () => {
         const message = { key: Buffer.from("remembered"), value: Buffer.from(value) };

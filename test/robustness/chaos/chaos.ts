@@ -1,7 +1,7 @@
-// `npm run chaos -- --minutes 10 [--seed S] [--members 3] [--json] [--only WORDS] [--mutants NAMES]`: a cluster of real
-// processes under faults. Exit status 0 only if nothing that was acknowledged was lost, every history is legal, and all
-// members are equal at the end. `--only kill,partition` has only faults with such a word in their name; `--mutants
-// raft/read-without-quorum` has members with these planted bugs, to see that they are found.
+// `npm run chaos -- --minutes 10 [--seed S] [--members 3] [--json] [--only WORDS] [--mutants NAMES]` runs a cluster of
+// real processes under faults. It exits with 0 only if no acknowledged write was lost, all histories are legal, and the
+// members converge. `--only kill,partition` selects faults by name. `--mutants raft/read-without-quorum` runs mutated
+// members, to verify that the checks detect the bug.
 import { parseArgs } from "node:util";
 import { mutate } from "../mutation/mutate.ts";
 import type { Progress, Report } from "./campaign.ts";
@@ -32,7 +32,7 @@ if (!Number.isSafeInteger(seed) || !(durationMs > 0) || !(size >= 3) || faults.l
   process.exit(2);
 }
 
-// An exit ends members and unmounts their disks; a signal by itself would not.
+// Exit handlers kill the members and unmount their disks; the default signal action would skip them.
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, () => process.exit(1));
 
 const isTerminal = process.stderr.isTTY === true;

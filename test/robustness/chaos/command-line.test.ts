@@ -1,5 +1,5 @@
-// A cluster as an operator works with it on the command line: looked at, extended, shrunk, led elsewhere, written through
-// one member and read through another. With our own client commands, and with etcdctl where there is one.
+// Cluster operations from the command line: status, adding and removing members, leadership transfer, and reads and
+// writes. Runs with Quorate's CLI, and with etcdctl if it is installed.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ function toolOf(program: readonly string[]): Tool {
       env: { ETCDCTL_API: "3" },
     });
     assert.equal(ended.status, 0, `${args.join(" ")}: ${ended.stderr}`);
-    // etcdctl tells of some things, like health, on its standard error.
+    // etcdctl prints some results, such as endpoint health, to stderr.
     return `${ended.stdout.toString()}${ended.stderr}`;
   };
 }
@@ -32,7 +32,7 @@ const tools: readonly (readonly [string, Tool])[] = [
   ...(findEtcd("etcdctl") === undefined ? [] : [["etcdctl", toolOf([findEtcd("etcdctl") as string])] as const]),
 ];
 
-/** Tries until it works: a learner that was just started is not ready to be promoted. */
+/** Retries until success. For example, a new learner cannot be promoted until it has caught up. */
 async function patiently<T>(what: () => Promise<T>): Promise<T> {
   for (let tries = 0; ; tries++) {
     try {
@@ -51,7 +51,7 @@ interface FourthMember extends AsyncDisposable {
   readonly unexpectedEnds: readonly UnexpectedEnd[];
 }
 
-/** A member that learns everything from a YAML file. */
+/** Creates a member that is configured entirely by a YAML file. */
 async function createFourth(cluster: Cluster, electionTimeout: string): Promise<FourthMember> {
   const [clientPort, peerPort] = await freePorts(2);
   const [endpoint, peerUrl] = [`http://127.0.0.1:${clientPort}`, `http://127.0.0.1:${peerPort}`];
@@ -85,14 +85,14 @@ async function createFourth(cluster: Cluster, electionTimeout: string): Promise<
 }
 
 async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
-  // Long enough for a busy machine: leadership is to move when it is told to, and not in between.
+  // Long enough to prevent spurious elections on a busy machine.
   const electionTimeout = "4000";
   await using cluster = await Cluster.start({ size: 3, args: ["--election-timeout", electionTimeout] });
   const [m1, m2, m3] = cluster.members as [Member, Member, Member];
   const all = cluster.members.map(({ endpoint }) => endpoint).join();
 
   const rowsOf = (text: string): readonly string[] => text.split("\n").filter((line) => /^[|│] +http/.test(line));
-  // A leader may change between two lines on a busy machine; in quiet there is one.
+  // On a busy machine the leader may change between two lines of output, so retry.
   await patiently(async () => {
     const rows = rowsOf(await run(m1.endpoint, "endpoint", "status", "--cluster", "-w", "table"));
     assert.equal(rows.length, 3);
@@ -133,7 +133,7 @@ async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
   assert.equal(await fourth.process.exited, 1, "it cannot be started, which is no crash");
   assert.match(fourth.process.logTail, /removed from the cluster/);
 
-  // The way that works stays open beside the new one.
+  // Keep the working URL alongside the new one.
   const more = "http://127.0.0.1:1";
   await run(all, "member", "update", m1.id.toString(16), `--peer-urls=${m1.peerUrl},${more}`);
   const updated = (await run(all, "member", "list")).split("\n").find((line) => line.includes(", m1, ")) ?? "";

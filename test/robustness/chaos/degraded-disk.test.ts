@@ -1,4 +1,4 @@
-// Real members on full and hanging disks: they say so, give up leadership, can be backed up, and recover.
+// Members with full or hanging disks report the problem, transfer leadership, can be backed up, and recover.
 import assert from "node:assert/strict";
 import { existsSync, statfsSync } from "node:fs";
 import { join } from "node:path";
@@ -58,7 +58,7 @@ async function putUntilRejected(client: Client, prefix: string): Promise<number>
   }
 }
 
-/** Waits until another member leads, by the account of `observer`. */
+/** Waits until `observer` reports another leader. */
 const untilReplaced = (member: ClusterMember, observer: Client): Promise<void> =>
   waitFor(
     "another member leads",

@@ -1,5 +1,5 @@
-// A disk that runs full refuses writes by name, and nothing else: the member lives, answers reads, keeps what it
-// acknowledged, and goes on when there is room.
+// On a full disk, a member rejects writes with a specific error, keeps serving reads, loses nothing, and recovers when
+// space is freed.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../support/wait.ts";
@@ -22,7 +22,7 @@ async function countOf(member: ClusterMember): Promise<number> {
   return Number((answer.response as { readonly count: bigint }).count);
 }
 
-/** Writes until one is refused; how many were acknowledged, and why the next was not. */
+/** Writes until a put is rejected. Returns the number of acknowledged writes and the error. */
 async function writeUntilRefused(member: ClusterMember, from: number): Promise<{ acknowledged: number; why: string }> {
   for (let number = from; number < writesMax; number++) {
     const why = await put(member, number);
@@ -32,14 +32,14 @@ async function writeUntilRefused(member: ClusterMember, from: number): Promise<{
 }
 
 if (DataVolume.canMount()) {
-  test("a full disk refuses writes and nothing else, also after a restart on it", async () => {
+  test("a full disk rejects only writes, also after a restart", async () => {
     await using cluster = await Cluster.start({ size: 1, smallDisk: { name: "m1", sizeBytes } });
     const [member] = cluster.members as [ClusterMember];
     assert.equal(await put(member, 0), undefined);
     member.volume.fill(16 * 1024);
     const { acknowledged, why } = await writeUntilRefused(member, 1);
     assert.match(why, /database space exceeded/);
-    // A flush that finds no room must not be the end either.
+    // The member must also survive a flush that fails for lack of space.
     await sleep(1000);
     assert.deepEqual(cluster.unexpectedEnds, []);
     assert.equal(await countOf(member), acknowledged);

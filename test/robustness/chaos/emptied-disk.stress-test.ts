@@ -1,5 +1,5 @@
-// Members that come back with an empty data directory under the id they had. They have forgotten what they acknowledged:
-// they must not vote, and must say what to do.
+// A member that restarts with its old ID and an empty data directory has lost acknowledged entries. It must not vote,
+// and must log how to recover.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../support/wait.ts";
@@ -12,7 +12,7 @@ async function put(member: ClusterMember, key: string, value: string, deadlineMs
   return "response" in (await member.wire.call("KV/Put", request, { deadlineMs }));
 }
 
-/** Undefined when there is no such key; throws when nobody answers. */
+/** Returns undefined if the key does not exist. Throws if the request fails. */
 async function get(member: ClusterMember, key: string): Promise<string | undefined> {
   const answer = await member.wire.call("KV/Range", { key: Buffer.from(key) }, { deadlineMs: 10_000 });
   if (!("response" in answer)) throw new Error(`${member.name}: ${answer.status.message}`);
@@ -20,10 +20,10 @@ async function get(member: ClusterMember, key: string): Promise<string | undefin
   return kvs[0] === undefined ? undefined : Buffer.from(kvs[0].value).toString();
 }
 
-/** Waits until a member has ended by itself and said how to replace it. */
+/** Waits until a member has exited and logged how to replace it. */
 async function endsWithAdvice({ id, name, process }: ClusterMember): Promise<void> {
   const advice = `member remove ${id.toString(16)}`;
-  // Its last words are on their way still when it is gone.
+  // Its last log lines may arrive after the exit.
   for (const endMs = performance.now() + timeoutMs; process.state !== "down" || !process.logTail.includes(advice); ) {
     assert(performance.now() < endMs, `${name} is ${process.state}\n${process.logTail}`);
     await sleep(50);
@@ -31,7 +31,7 @@ async function endsWithAdvice({ id, name, process }: ClusterMember): Promise<voi
   assert(process.logTail.includes(`member add ${name} --peer-urls=`), process.logTail);
 }
 
-/** Three members of which the third has acknowledged a write that the first never heard of; then all are down. */
+/** Commits a write that the third member acknowledges and the first never receives, then stops all three. */
 async function acknowledgeWithout(cluster: Cluster): Promise<readonly [ClusterMember, ClusterMember, ClusterMember]> {
   const [a, b, c] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
   await a.process.kill();
@@ -73,11 +73,11 @@ for (const [when, flags] of starts) {
 
     if (when !== "first") return;
 
-    // What the member was told to do brings it back.
+    // Following the logged instructions restores the member.
     const { name } = c;
     assert(await cluster.remove(name));
     let replaced: ClusterMember | undefined;
-    // A cluster that was just mended takes nobody in for some seconds.
+    // The cluster rejects MemberAdd for a few seconds after members reconnect.
     for (let left = 30; left > 0 && replaced === undefined; left--) {
       replaced = await cluster.add(a, false);
       if (replaced === undefined) await sleep(1000);
@@ -87,7 +87,7 @@ for (const [when, flags] of starts) {
   });
 }
 
-test("two of three that were emptied found no second history", async () => {
+test("two wiped members of three do not form a new cluster", async () => {
   await using cluster = await Cluster.start({ size: 3, hasNetwork: false });
   const [a, b, c] = await acknowledgeWithout(cluster);
   for (const member of [a, b]) {
@@ -95,7 +95,7 @@ test("two of three that were emptied found no second history", async () => {
     member.process.start();
     member.process.expectEnd();
   }
-  // They say for whom they wait after some seconds, which is longer than an election takes.
+  // This message appears after several seconds, which is longer than an election takes.
   for (const endMs = performance.now() + timeoutMs; !a.process.logTail.includes("m3 at http"); ) {
     assert(performance.now() < endMs, a.process.logTail);
     await sleep(100);
@@ -105,7 +105,7 @@ test("two of three that were emptied found no second history", async () => {
   for (const member of [a, b]) await endsWithAdvice(member);
 });
 
-test("a learner that was emptied is told so, and nobody else suffers", async () => {
+test("a wiped learner is rejected without affecting the other members", async () => {
   await using cluster = await Cluster.start({ size: 1, hasNetwork: false });
   const [voter] = cluster.members as [ClusterMember];
   const learner = await cluster.add(voter, true);

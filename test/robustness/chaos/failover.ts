@@ -1,5 +1,5 @@
-// How long a cluster of three is without service when its leader dies: from the SIGKILL to the next write that is
-// acknowledged, at default timeouts. `node dist/test/robustness/chaos/failover.js [--kills 20]` prints a table.
+// Measures failover in a three-member cluster with default timeouts, from the leader's SIGKILL to the next acknowledged
+// write. Usage: `node dist/test/robustness/chaos/failover.js [--kills 20]`.
 import { type Client, connect } from "../../../sdk/index.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster } from "./cluster/cluster.ts";
@@ -9,7 +9,7 @@ export interface Failover {
   readonly next: string;
   /** From the kill to the first acknowledgement of a write that was sent after it. */
   readonly ms: number;
-  /** The same for one client that sends one write after the other, each as soon as the one before has failed. */
+  /** The same, for a single client that retries sequentially without delay. */
   readonly oneByOneMs: number;
 }
 
@@ -17,10 +17,10 @@ export const failoverMsMax = 3000;
 export const failoverMedianMsMax = 1500;
 
 const settleMs = 1500;
-/** Somebody writes this often. */
+/** The interval between writes. */
 const everyMs = 20;
 
-/** Kills the leader so many times; it comes back each time before the next. */
+/** Kills the leader repeatedly, restarting it after each measurement. */
 export async function measureFailovers(
   cluster: Cluster,
   kills: number,
@@ -34,7 +34,7 @@ export async function measureFailovers(
   for (let at = 0; at < kills; at++) {
     const leader = await cluster.untilLeader();
     await Promise.all([many, one].map((client) => client.kv.put("failover/before", String(at))));
-    // Not in step with heartbeats.
+    // Add jitter relative to the heartbeats.
     await sleep(settleMs + Math.random() * 200);
     await leader.process.kill();
     const killedMs = performance.now();
@@ -51,7 +51,7 @@ export async function measureFailovers(
   return found;
 }
 
-/** Writes on and on, whether or not anybody answers; the time of the first answer that is a yes. */
+/** Starts writes at a fixed rate and returns the time of the first success. */
 async function firstWriteOfMany(client: Client): Promise<number> {
   let answeredMs: number | undefined;
   while (answeredMs === undefined) {
@@ -72,7 +72,6 @@ async function firstWriteOneByOne(client: Client): Promise<number> {
       await client.kv.put("failover/one-by-one", "after");
       return performance.now();
     } catch {
-      // What is measured.
       await sleep(everyMs);
     }
   }

@@ -1,4 +1,4 @@
-// What must not shake a cluster does not: no election that nobody needed, and no lease lost.
+// Minor faults must not cause elections or lease expiries.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Cluster } from "./cluster/cluster.ts";
@@ -11,7 +11,7 @@ import {
   startTroubled,
 } from "./leader-stability.ts";
 
-/** A machine that is busy enough makes members wait longer than an election timeout by itself, but not every time. */
+/** Retry, because an overloaded machine can occasionally exceed the election timeout on its own. */
 const attempts = 3;
 
 async function staysSteady(cluster: Cluster, what: () => Promise<Steadiness>): Promise<Steadiness> {

@@ -1,7 +1,5 @@
-// What must not shake a cluster: one member whose event loop stands still, a leader whose disk is slow, a large snapshot
-// on its way to a new member. While it happens somebody writes without end and somebody holds leases; afterwards it is
-// told whether leadership moved, whether leases were lost, and how long writes took.
-// `node dist/test/robustness/chaos/leader-stability.js [--mebibytes 200]` prints a table.
+// Measures elections, lost leases and write latency during a member's stall, a slow leader disk, and a large snapshot
+// transfer. Usage: `node dist/test/robustness/chaos/leader-stability.js [--mebibytes 200]`.
 import { type Client, connect, type LeaseHandle } from "../../../sdk/index.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster, troubledMember } from "./cluster/cluster.ts";
@@ -10,7 +8,7 @@ import { quantile } from "./failover.ts";
 export interface Steadiness {
   readonly what: string;
   readonly seconds: number;
-  /** Terms that began meanwhile. */
+  /** The increase in the Raft term. */
   readonly elections: number;
   readonly leasesHeld: number;
   readonly leasesLost: number;
@@ -22,16 +20,16 @@ export interface Steadiness {
 }
 
 const leaseCount = 20;
-/** The shortest that the SDK grants at default election timeouts. */
+/** The minimum TTL at default election timeouts. */
 const leaseTtlMs = 4000;
 const everyMs = 10;
 
-/** A cluster whose members can be troubled. */
+/** Starts a cluster of members with failpoints. */
 export function startTroubled(args: readonly string[] = []): Promise<Cluster> {
   return Cluster.start({ size: 3, hasNetwork: false, args, program: () => [troubledMember] });
 }
 
-/** Does something to a cluster that is in use, and tells what came of it. */
+/** Runs a disturbance under load and measures its effects. */
 export async function watchSteadiness(
   cluster: Cluster,
   what: string,
@@ -52,7 +50,7 @@ export async function watchSteadiness(
   const writing = writeOn(client, stop.signal);
   try {
     await trouble();
-    // What follows from it may take a moment to show.
+    // Wait for delayed effects such as lease expiry.
     await sleep(leaseTtlMs);
   } finally {
     stop.abort();
@@ -77,7 +75,7 @@ export async function watchSteadiness(
   };
 }
 
-/** Begins a write every so often, whether or not the ones before it were answered. */
+/** Starts writes at a fixed rate (open loop). */
 async function writeOn(client: Client, signal: AbortSignal): Promise<{ taken: number[]; failed: number }> {
   const result = { taken: [] as number[], failed: 0 };
   const underWay = new Set<Promise<void>>();
@@ -99,7 +97,7 @@ async function writeOn(client: Client, signal: AbortSignal): Promise<{ taken: nu
   return result;
 }
 
-/** A follower stands still for two seconds: the whole process, or its event loop alone. */
+/** Pauses a follower's process, or only its event loop, for two seconds. */
 export async function followerStalls(cluster: Cluster, how: "process" | "event loop"): Promise<Steadiness> {
   const leader = await cluster.untilLeader();
   const follower = cluster.members.find((member) => member !== leader)!.process;
@@ -115,7 +113,7 @@ export async function followerStalls(cluster: Cluster, how: "process" | "event l
   });
 }
 
-/** The leader stands still: an election is needed, once; but no lease may be lost over it. */
+/** Pauses the leader. One election is expected, but no lease may expire. */
 export async function leaderStalls(cluster: Cluster): Promise<Steadiness> {
   const leader = await cluster.untilLeader();
   return watchSteadiness(cluster, "leader's event loop stands still for 2 s", async () => {
@@ -124,7 +122,7 @@ export async function leaderStalls(cluster: Cluster): Promise<Steadiness> {
   });
 }
 
-/** Each sync of the leader's log takes half a second. */
+/** Adds 500 ms to each WAL fsync of the leader. */
 export async function leaderDiskIsSlow(cluster: Cluster, lastsMs: number): Promise<Steadiness> {
   const leader = await cluster.untilLeader();
   return watchSteadiness(cluster, "leader's disk takes 500 ms", async () => {

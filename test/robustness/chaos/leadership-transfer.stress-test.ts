@@ -1,4 +1,4 @@
-// Handing leadership over is a routine of operators: clients with a thousand writes under way hear nothing of it.
+// A leadership transfer must not fail any of 1,000 writes in flight.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cluster } from "./cluster/cluster.ts";
@@ -7,12 +7,12 @@ import { handOverUnderLoad } from "./leadership-transfer.ts";
 const writes = 1000;
 const failuresMax = writes / 100;
 
-/** A cluster that has just got a member back lets nobody go for some seconds: the removal has one of its own. */
+/** Removal uses a separate cluster, because MemberRemove is rejected for a few seconds after a member reconnects. */
 const stories = [["move", "stop"], ["remove"]] as const;
 
 for (const story of stories)
-  test(`a thousand writes are under way when leadership is handed over: ${story.join(", ")}`, async (t) => {
-    // Held to what a hand-over costs, not to how a machine that stands still for a second elects somebody.
+  test(`leadership transfer with 1,000 writes in flight: ${story.join(", ")}`, async (t) => {
+    // Use a long election timeout, so that a stalled machine does not cause an unrelated election.
     await using cluster = await Cluster.start({ size: 3, hasNetwork: false, args: ["--election-timeout", "4000"] });
     for (const how of story) {
       const found = await handOverUnderLoad(cluster, { how, writes });

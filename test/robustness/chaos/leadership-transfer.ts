@@ -1,25 +1,25 @@
-// What clients notice when leadership is handed over while many writes are under way: on request (MoveLeader), when the
-// leader stops (SIGTERM), and when it is removed from the cluster. `node dist/test/robustness/chaos/leadership-transfer.js [--rounds 5] [--writes 1000]` prints a table.
+// Measures the effect on clients of a leadership transfer under load, triggered by MoveLeader, SIGTERM or the leader's
+// removal. Usage: `node dist/test/robustness/chaos/leadership-transfer.js [--rounds 5] [--writes 1000]`.
 import { connectedForMs } from "../../../server/replica/membership/checks.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 
 export interface HandOver {
-  /** How many writes were answered, by what they heard; "" for a yes. */
+  /** Response counts by error message; "" means success. */
   readonly answers: ReadonlyMap<string, number>;
-  /** Writes that were under way when leadership moved. */
+  /** The number of writes in flight at the transfer. */
   readonly underWay: number;
-  /** Whether the new leader was asked to lead; otherwise it had to find out by an election timeout that nobody does. */
+  /** Whether the new leader took over by transfer rather than after an election timeout. */
   readonly wasAsked: boolean;
-  /** Keys that an acknowledged write did not leave behind, and keys that were written more than once. */
+  /** Keys whose acknowledged write is missing, and keys that were written more than once. */
   readonly lost: readonly string[];
   readonly repeated: readonly string[];
 }
 
 export interface HandOverOptions {
-  /** After "remove" the cluster has one member less. */
+  /** "remove" shrinks the cluster by one member. */
   readonly how: "move" | "stop" | "remove";
-  /** Writes under way at any time, at all members alike. */
+  /** The number of concurrent writes, spread evenly over the members. */
   readonly writes: number;
 }
 
@@ -28,7 +28,7 @@ const afterMs = 800;
 const deadlineMs = 15_000;
 let rounds = 0;
 
-/** Keeps `writes` puts under way, each of a key of its own, and hands leadership over in the middle of it. */
+/** Transfers leadership while `writes` puts to distinct keys are in flight. */
 export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandOverOptions): Promise<HandOver> {
   const prefix = `hand-over/${++rounds}/`;
   // MemberRemove fails with "unhealthy cluster" until the remaining members have been connected this long.
@@ -51,7 +51,7 @@ export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandO
       if ("response" in result) acknowledged.add(key);
       const said = "response" in result ? "" : `${result.status.code} ${result.status.message}`;
       answers.set(said, (answers.get(said) ?? 0) + 1);
-      // Where nobody listens a call fails at once: a thousand of them would leave no room for anything else.
+      // Back off: calls to a stopped member fail immediately and would starve the event loop.
       if (said !== "") await sleep(5);
     }
   };
@@ -60,7 +60,7 @@ export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandO
   try {
     await sleep(beforeMs);
     underWayThen = underWay;
-    // Clients with a choice do not go to a member that is about to stop; what it has taken, it answers.
+    // Send no new requests to a member that is about to stop. It must finish those that it has accepted.
     if (how !== "move") targets = others;
     if (how === "remove") leader.process.expectEnd();
     if (how === "stop") await leader.process.stop();
@@ -86,7 +86,7 @@ export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandO
   return { answers, underWay: underWayThen, wasAsked, lost, repeated };
 }
 
-/** Who stands for election of its own accord asks first whether it could win. */
+/** A transferee skips pre-vote, unlike a member whose election timer fired. */
 function hadNoPreVote({ process }: ClusterMember): boolean {
   const roles = [...process.logTail.matchAll(/"raft state changed".*"role":"([a-z-]+)"/g)].map(([, role]) => role);
   const before = roles[roles.lastIndexOf("candidate") - 1];

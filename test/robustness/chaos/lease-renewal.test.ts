@@ -1,4 +1,4 @@
-// Real members keep renewed leases while a write waits behind a large deletion, and with it everything else to be applied.
+// Renewed leases must not expire while apply is blocked behind a large deletion.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";

@@ -1,4 +1,4 @@
-// A majority is gone for good, and one member's data become a new cluster: --force-new-cluster.
+// Disaster recovery with --force-new-cluster after the permanent loss of a majority.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../support/wait.ts";
@@ -28,7 +28,7 @@ async function serves(member: ClusterMember): Promise<void> {
   assert(await member.process.untilReady(timeoutMs), member.process.logTail);
 }
 
-/** Adds a member, which a cluster may refuse for some seconds after a change. */
+/** Adds a member, retrying because the cluster may reject it for a few seconds after a change. */
 async function addTo(cluster: Cluster, through: ClusterMember): Promise<ClusterMember> {
   for (const endMs = performance.now() + timeoutMs; performance.now() < endMs; await sleep(1000)) {
     const added = await cluster.add(through, false);
@@ -43,7 +43,7 @@ async function logged({ process }: ClusterMember, text: string): Promise<void> {
   }
 }
 
-test("two of three machines are gone: the third goes on with its data, and no other history joins it", async () => {
+test("--force-new-cluster recovers from one of three members and rejects the old members", async () => {
   await using cluster = await Cluster.start({ size: 3, hasNetwork: false });
   const [a, b, c] = cluster.members as [ClusterMember, ClusterMember, ClusterMember];
   await ask(a, "Lease/LeaseGrant", { ID: 7n, TTL: 600n });
@@ -98,7 +98,7 @@ test("--force-new-cluster recovers from adding a member that does not exist, als
   assert.deepEqual(cluster.unexpectedEnds, []);
 });
 
-test("a directory without data makes no new cluster", async () => {
+test("--force-new-cluster fails on an empty data directory", async () => {
   await using cluster = await Cluster.start({ size: 1, hasNetwork: false });
   const [a] = cluster.members as [ClusterMember];
   await a.process.kill();

@@ -1,16 +1,16 @@
-// Without a quorum a member says no, by name and in time, keeps answering what it can answer alone, and does not hoard;
-// with the quorum service returns by itself.
+// Without a quorum, a member fails requests promptly with specific errors, serves serializable reads, and bounds its
+// memory. It recovers when the quorum returns.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cluster } from "./cluster/cluster.ts";
 import { loseQuorum } from "./quorum-lost.ts";
 
-/** Longer than a member's own patience, so that what is heard is the member's word and not the client's clock. */
+/** Longer than the server's request timeout, so that the client sees the server's error. */
 const deadlineMs = 20_000;
 const growthMebibytesMax = 256;
 const unavailable = ["14 etcdserver: no leader", "14 etcdserver: request timed out", "14 etcdserver: leader changed"];
 
-test("two of three are gone, and the leader is left", async (t) => {
+test("a leader that loses both followers fails requests in time and recovers", async (t) => {
   await using cluster = await Cluster.start({ size: 3, hasNetwork: false });
   const found = await loseQuorum(cluster, "leader", { lastsMs: 5000, deadlineMs });
   for (const answers of [found.writes, found.reads]) {

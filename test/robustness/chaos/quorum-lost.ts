@@ -1,37 +1,37 @@
-// A cluster of three of which two are gone: what is asked of the one that is left fails in time and by name, what it can
-// answer alone it answers, it does not fill its memory with what cannot be done, and when the others are back all goes on.
-// `node dist/test/robustness/chaos/quorum-lost.js [--seconds 60]` prints what it found.
+// Stops two of three members and measures the errors, latency, memory and recovery time of the third. Usage: `node
+// dist/test/robustness/chaos/quorum-lost.js [--seconds 60]`.
 import { readFileSync } from "node:fs";
 import { sleep } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
 
 export interface QuorumLost {
   readonly survivor: "leader" | "follower";
-  /** How often which answer was given to writes, and to linearizable reads. */
+  /** Response counts by outcome, for writes and for linearizable reads. */
   readonly writes: ReadonlyMap<string, number>;
   readonly reads: ReadonlyMap<string, number>;
   readonly serializableReads: number;
   readonly serializableFailures: number;
   readonly rssBeforeMebibytes: number;
   readonly rssMaxMebibytes: number;
-  /** From the return of the others to the first acknowledged write. */
+  /** The time from restarting the other members to the first acknowledged write. */
   readonly backMs: number;
-  /** Acknowledged before, and there afterwards. */
+  /** Whether a write acknowledged before the outage still exists. */
   readonly isKept: boolean;
 }
 
 const mebibyte = 1024 * 1024;
 const writersCount = 64;
 const valueBytes = 64 * 1024;
-/** Writers that are refused at once do not spin. */
+/** Keeps writers from spinning on immediate rejections. */
 const restMs = 20;
 
-/** How many bytes of a process are in memory. */
 function residentBytes(pid: number): number {
   return Number(readFileSync(`/proc/${pid}/statm`, "utf8").split(" ")[1]) * 4096;
 }
 
-/** @param deadlineMs What clients give each request; with more than the member's own patience, the member answers. */
+/**
+ * @param deadlineMs The client deadline. If it exceeds the server's request timeout, the server's error is observed.
+ */
 export async function loseQuorum(
   cluster: Cluster,
   survivor: "leader" | "follower",
@@ -87,7 +87,7 @@ export async function loseQuorum(
   for (const { process } of others) process.start();
   const backMs = await untilWritten(left);
   let read = await left.wire.call("KV/Range", { key });
-  // Those who come back may elect once more.
+  // The restarted members may cause another election.
   for (const endMs = performance.now() + backMsMax; !("response" in read) && performance.now() < endMs; ) {
     await sleep(100);
     read = await left.wire.call("KV/Range", { key });

@@ -1,6 +1,6 @@
-// A follower that comes back to more than the log holds, over a link that takes a while for the whole store, under writes
-// that go on: one snapshot must do. `node dist/test/robustness/chaos/slow-follower.js [--mebibytes 1024] [--link 20] [--writes 5]`
-// does it with a store of that size; link and writes are in MB a second.
+// A follower that needs a snapshot over a slow link, under continuous writes, must catch up with a single snapshot.
+// Usage: `node dist/test/robustness/chaos/slow-follower.js [--mebibytes 1024] [--link 20] [--writes 5]`. The link and
+// write rates are in MB/s.
 import { type Client, connect } from "../../../sdk/index.ts";
 import { sleep } from "../../support/wait.ts";
 import { Cluster, type ClusterMember } from "./cluster/cluster.ts";
@@ -9,23 +9,23 @@ export interface SlowFollowerOptions {
   readonly storeMebibytes: number;
   readonly linkBytesPerSecond: number;
   readonly writeBytesPerSecond: number;
-  /** How long it may take. */
+  /** The time limit for catching up. */
   readonly withinMs: number;
 }
 
 export interface SlowFollower {
-  /** Snapshots that set out for the follower. */
+  /** The number of snapshots sent to the follower. */
   readonly snapshots: number;
-  /** From its return until it keeps up with the writes; undefined when it does not. */
+  /** The time from its restart until it has caught up. Undefined if it never does. */
   readonly seconds: number | undefined;
   readonly writtenMebibytes: number;
-  /** What clients were told in place of an acknowledgement. */
+  /** The errors that writers received. */
   readonly failures: readonly string[];
   readonly elections: number;
 }
 
 const valueBytes = 64 * 1024;
-/** Keys that are written over and over; the store grows by their history. */
+/** These keys are overwritten repeatedly, so the store grows through their history. */
 const keyCount = 256;
 const mebibyte = 1024 * 1024;
 
@@ -37,7 +37,7 @@ export async function catchUpUnderWrites(options: SlowFollowerOptions): Promise<
   await using client = await connect({ endpoints: others.map(({ endpoint }) => endpoint) });
   await follower.process.freeze();
   await fill(client, options.storeMebibytes);
-  // Until then the log may still hold all of it.
+  // Until the flush, the WAL may still contain all entries.
   await untilFlushed(leader);
   const termBefore = (await cluster.statusOf(leader, 30_000))?.term ?? 0;
   cluster.network.throttle(follower.name, options.linkBytesPerSecond);
@@ -68,7 +68,7 @@ async function fill(client: Client, mebibytes: number): Promise<void> {
   }
 }
 
-/** The store is written to disk at most this long after it was changed, and the log given up with it. */
+/** Waits for the leader to flush its store, which releases the WAL. */
 async function untilFlushed(leader: ClusterMember): Promise<void> {
   const flushMs = 6000;
   await sleep(flushMs);

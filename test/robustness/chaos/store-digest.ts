@@ -1,4 +1,4 @@
-// What stopped members have on disk, table by table: what no request shows must be equal as well.
+// Compares the stores of stopped members table by table, including data that no request exposes.
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { noMetrics } from "../../../server/lib/metrics.ts";
@@ -7,20 +7,20 @@ import { LmdbStore } from "../../../server/storage/lmdb-store.ts";
 import { type TableName, tableNames } from "../../../server/storage/tables.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 
-/** Rows of the member itself: how far it has come, which it may say differently. */
+/** Tables with member-specific rows, which may differ. */
 const ownTables: readonly TableName[] = ["meta"];
 const revisionBytes = 6;
 const attempts = 4;
 
 interface Digest {
-  /** The newest change that is on disk. */
+  /** The latest revision on disk. */
   readonly revision: number;
   readonly tables: ReadonlyMap<TableName, { readonly rows: number; readonly hash: string }>;
 }
 
 /**
- * Stops all members and compares their stores. What a compaction has made superfluous is left out: each member sweeps it
- * away at its own pace.
+ * Stops all members and compares their stores. Compacted rows are ignored, because each member deletes them
+ * asynchronously.
  */
 export async function compareStores(
   cluster: Cluster,
@@ -33,7 +33,8 @@ export async function compareStores(
       cluster.members.map(async ({ name, volume }) => ({ name, ...(await digestOf(volume.folder, compactRevision)) })),
     );
     const behind = digests.filter((digest) => digest.revision < revision);
-    // One that had to stop before its last flush has the rest in its log, and brings it to disk in its next life.
+    // A member that stopped before its last flush has the remaining entries in its WAL and flushes them after a
+    // restart.
     if (behind.length > 0 && attempt < attempts) {
       await cluster.heal();
       continue;
@@ -77,7 +78,7 @@ async function digestOf(dataDir: string, compactRevision: number): Promise<Diges
   }
 }
 
-/** The revision that a row is about, in tables that a compaction thins out. */
+/** Returns the revision of a row in a table that is subject to compaction. */
 function revisionOf(table: TableName, key: string): number | undefined {
   if (table === "events") return Buffer.from(key, "latin1").readUIntBE(0, revisionBytes);
   if (table !== "history" && table !== "longHistory") return undefined;

@@ -1,4 +1,4 @@
-// Holds a recorded run against everything that must be true of it.
+// Runs all checks on a recorded run.
 import { checkHistory } from "../linearizability/check-history.ts";
 import { drawOperation } from "../linearizability/draw.ts";
 import { checkLease } from "../linearizability/lease-check.ts";
@@ -15,7 +15,7 @@ export interface Evidence {
   readonly truth: Truth;
   readonly followers: readonly Follower[];
   readonly holders: LeaseHolders;
-  /** Since when there were no faults. */
+  /** When the last fault ended. */
   readonly healedAt: number;
   readonly endedAt: number;
 }
@@ -23,21 +23,18 @@ export interface Evidence {
 export interface Verdict {
   readonly operations: number;
   readonly acknowledgedWrites: number;
-  /** Requests that change something, and what became of them nobody was told. */
+  /** The number of writes with unknown outcome. */
   readonly unknownWrites: number;
   readonly lostWrites: number;
   readonly history: "legal" | "illegal" | "undecided";
   readonly watchedRevisions: number;
   readonly serializableReads: number;
   readonly leases: number;
-  /** Everything that is wrong, in words. */
+  /** Descriptions of all violations. */
   readonly problems: readonly string[];
 }
 
-/**
- * That leases end is held against the cluster, not how soon: a busy machine may elect again after the last fault, and a
- * new leader starts every lease anew.
- */
+/** Generous: a busy machine may cause an election after the last fault, and a new leader resets all lease TTLs. */
 const electionTimeoutMs = 15_000;
 const triesMax = 5_000_000;
 
@@ -78,7 +75,7 @@ export function judge({ recorder, truth, followers, holders, healedAt, endedAt }
   };
 }
 
-/** Whether a client was told that it made a revision. */
+/** Whether the response reports a new revision. */
 function isAcknowledgedWrite({ outcome }: Operation): boolean {
   if (outcome.kind !== "returned") return false;
   const { result } = outcome;
@@ -87,7 +84,7 @@ function isAcknowledgedWrite({ outcome }: Operation): boolean {
   return result.kind === "txn" && result.results.some((inner) => inner.kind === "put");
 }
 
-/** A put that was acknowledged, while nobody ever saw its revision, or saw something else there. */
+/** Whether an acknowledged put is missing from the watch history at its revision. */
 function isLost(operation: Operation, changes: ReadonlyMap<number, RevisionChanges>): boolean {
   const { request, outcome } = operation;
   if (!isAcknowledgedWrite(operation) || outcome.kind !== "returned" || outcome.result.kind === "refused") return false;

@@ -1,4 +1,4 @@
-// Damage to the files of a real member: what was flipped, cut or lost is reported or repaired, and never served.
+// Corrupts the files of a real member. The corruption must be reported or repaired, and never served.
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -26,7 +26,7 @@ const bytes = (text: string): Uint8Array => Buffer.from(text);
 const longKey = "long".repeat(300);
 const keys = ["a", "b", "c", "leased", longKey];
 
-/** A store with a row of nearly every kind, flushed. */
+/** Writes and flushes nearly every kind of row. */
 async function fill(wire: Wire): Promise<void> {
   const put = (key: string, value: string, lease = 0n) => wire.kv.put({ key: bytes(key), value: bytes(value), lease });
   await wire.lease.leaseGrant({ ID: 7n, TTL: 10_000n });
@@ -38,7 +38,7 @@ async function fill(wire: Wire): Promise<void> {
   await wire.kv.compact({ revision: 3n, physical: true });
 }
 
-/** Every question whose answer must be right or an error. Headers are left out: terms differ. */
+/** Runs reads that must return correct data or fail. Headers are omitted because terms differ. */
 async function readEverything(wire: Wire): Promise<{ readonly answers: readonly string[]; readonly errors: string[] }> {
   const errors: string[] = [];
   const answers: string[] = [];
@@ -53,7 +53,7 @@ async function readEverything(wire: Wire): Promise<{ readonly answers: readonly 
       errors.push(`${what}: ${error.details}`);
     }
   };
-  // Between them they see every version of every key.
+  // These revisions together cover every version of every key.
   for (const revision of [0n, 8n, 12n, 14n]) {
     for (const key of keys) {
       await ask(`${key} at ${revision}`, async () => (await wire.kv.range({ key: bytes(key), revision })).kvs);
@@ -80,7 +80,7 @@ async function readHistory(wire: Wire): Promise<unknown> {
   throw new ClientError("Watch", Status.DATA_LOSS, "ended");
 }
 
-test("one flipped bit in a stored row is reported, by the start or by whoever reads it, and never served", async (t) => {
+test("a flipped bit in a stored row is reported at startup or on read, and never served", async (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
@@ -123,7 +123,7 @@ test("one flipped bit in a stored row is reported, by the start or by whoever re
   for (const [table, reports] of reported) t.diagnostic(`${table}: ${reports.join("; ")}`);
 });
 
-/** What a member on damaged files says of the damage, once it is sure that it does not serve it. */
+/** Checks that a member does not serve corrupt data, and returns the error that it reports. */
 async function reportOf(dataDir: string, expected: readonly string[], what: string): Promise<string> {
   const before = contentOf(dataDir);
   let member: Awaited<ReturnType<typeof startLocalMember>>;
@@ -137,7 +137,7 @@ async function reportOf(dataDir: string, expected: readonly string[], what: stri
   const wire = openWire(member.clientUrls[0] as string);
   const { answers, errors } = await readEverything(wire);
   wire.close();
-  // Whoever runs it hears of it at once, not with the next round through the store.
+  // The alarm must be raised immediately, not by the next scrub.
   const health = `${member.clientUrls[0]}/health`;
   await waitFor(`${what}: an alarm`, async () => (await fetch(health)).status === 503);
   await member.close();
@@ -146,7 +146,7 @@ async function reportOf(dataDir: string, expected: readonly string[], what: stri
   return `${errors.length} reads`;
 }
 
-/** Flips the same bit of a value wherever the file has it: old pages hold copies of rows that did not change. */
+/** Flips the bit in every copy of a value, because freed pages contain stale copies of unchanged rows. */
 function flipBitOf(file: Buffer, value: Buffer, bit: number): Buffer {
   let count = 0;
   for (let at = file.indexOf(value); at >= 0; at = file.indexOf(value, at + 1)) {
@@ -157,7 +157,7 @@ function flipBitOf(file: Buffer, value: Buffer, bit: number): Buffer {
   return file;
 }
 
-test("a flipped bit in the file that says who the member is is reported, and the file is left alone", async (t) => {
+test("a flipped bit in the identity file is reported, and the file is not modified", async (t) => {
   const dataDir = join(tempDir(t), "d");
   const member = await startLocalMember(dataDir);
   await member.close();
@@ -166,7 +166,7 @@ test("a flipped bit in the file that says who the member is is reported, and the
   const whole = readFileSync(path);
   const load = () => loadIdentity(systemDisk, folder, { dataDir } as never, async () => undefined);
   assert.equal((await load()).memberId, member.memberId);
-  // A step that comes past every bit of a byte.
+  // The stride is coprime to 8, so it covers every bit position.
   for (let bit = 0; bit < whole.length * 8; bit += iterations(5, 1)) {
     const flipped = Buffer.from(whole);
     flipped[bit >>> 3] = (flipped[bit >>> 3] as number) ^ (1 << (bit & 7));
@@ -181,7 +181,7 @@ test("a flipped bit in the file that says who the member is is reported, and the
   await assert.rejects(startLocalMember(dataDir), { name: "StartError", message: /identity\.json is corrupt/ });
 });
 
-/** The file of the log that is written to, and where its frames begin and end. */
+/** Returns the active WAL segment and its frame boundaries. */
 function newestLog(dataDir: string): {
   readonly path: string;
   readonly file: Buffer;
@@ -204,13 +204,13 @@ function newestLog(dataDir: string): {
   }
 }
 
-test("a log that is cut at any byte of its last three records starts with exactly what stands before the cut", async (t) => {
+test("a WAL truncated at any byte of its last three records recovers exactly the preceding records", async (t) => {
   const folder = tempDir(t);
   const pristine = join(folder, "pristine");
   const running = await startLocalMember(pristine);
   const wire = openWire(running.clientUrls[0] as string);
   for (let i = 1; i <= 6; i++) await wire.kv.put({ key: bytes(`k${i}`), value: bytes(`value ${i}`) });
-  // As a crash would leave it: nothing of it is in the store, all of it in the log.
+  // Simulate a crash: the writes are in the WAL but not in the store.
   const crashed = copyOf(pristine, join(folder, "crashed"));
   wire.close();
   await running.close();
@@ -236,14 +236,14 @@ test("a log that is cut at any byte of its last three records starts with exactl
       `cut at byte ${cut}`,
     );
     assert.equal(Number(header?.revision), 1 + written);
-    // And it goes on from there.
+    // The member must accept new writes.
     await again.kv.put({ key: bytes("after"), value: bytes("x") });
     again.close();
     await member.close();
   }
 });
 
-test("one flipped bit anywhere in the middle of the log keeps a member from starting, and changes nothing", async (t) => {
+test("a flipped bit in the middle of the WAL prevents startup and modifies nothing", async (t) => {
   const folder = tempDir(t);
   const pristine = join(folder, "pristine");
   const running = await startLocalMember(pristine);
@@ -258,7 +258,7 @@ test("one flipped bit anywhere in the middle of the log keeps a member from star
   for (let round = 0; round < iterations(4, 20); round++) {
     const bit = segmentDataStart * 8 + random.below((lastEnd - segmentDataStart) * 8);
     const at = bit >>> 3;
-    // What fills a frame up to eight bytes says nothing.
+    // Skip the frame's alignment padding.
     if (ends.some((end) => at >= end && at < Math.ceil(end / 8) * 8)) continue;
     const flipped = Buffer.from(file);
     flipped[at] = (flipped[at] as number) ^ (1 << (bit & 7));

@@ -1,4 +1,4 @@
-// Defragmenting makes the files smaller while everything goes on, and a crash at any point of it leaves one whole store.
+// Defragmentation shrinks the store online, and a crash at any point leaves one complete store.
 
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -25,7 +25,7 @@ function sizeOf(folder: string): number {
   return names.reduce((sum, name) => sum + statSync(join(folder, name)).size, 0);
 }
 
-test("a member's store shrinks while it is written to, read and watched, and starts again", async (t) => {
+test("defragmentation shrinks the store under writes, reads and watches, and survives a restart", async (t) => {
   const dataDir = join(tempDir(t), "d");
   const member = await startLocalMember(dataDir);
   t.after(() => member.close());
@@ -39,7 +39,7 @@ test("a member's store shrinks while it is written to, read and watched, and sta
   const maintenance = createClient(MaintenanceDefinition, channel);
   const value = Buffer.alloc(10_000, 7);
   await Promise.all(Array.from({ length: 200 }, (_, i) => wire.kv.put({ key: bytes(`many/${i}`), value })));
-  // What is on disk before it goes leaves room there.
+  // Flush first: only rows that reached the disk leave free pages when deleted.
   await wire.kv.compact({ revision: 2n, physical: true });
   const { header } = await wire.kv.deleteRange({ key: bytes("many/"), rangeEnd: bytes("many0") });
   await wire.kv.compact({ revision: header?.revision ?? 0n, physical: true });
@@ -74,16 +74,16 @@ test("a member's store shrinks while it is written to, read and watched, and sta
   await again.close();
 });
 
-test("a member that is killed in the middle of it has lost nothing, and can do it before it serves", async (t) => {
+test("a member killed during defragmentation loses nothing, and can defragment at startup", async (t) => {
   const dataDir = join(tempDir(t), "d");
   const store = join(dataDir, "member", "store");
   const value = Buffer.alloc(10_000, 7);
-  /** Leaves some MiB of the store's files free. */
+  /** Creates several MiB of free pages in the store. */
   const fillAndEmpty = async (url: string): Promise<void> => {
     const wire = openWire(url);
     await Promise.all(Array.from({ length: 300 }, (_, i) => wire.kv.put({ key: bytes(`many/${i}`), value })));
     const { header } = await wire.kv.put({ key: bytes("kept"), value });
-    // What is on disk before it goes leaves room there.
+    // Flush first: only rows that reached the disk leave free pages when deleted.
     await wire.kv.compact({ revision: header?.revision ?? 0n, physical: true });
     const deleted = await wire.kv.deleteRange({ key: bytes("many/"), rangeEnd: bytes("many0") });
     await wire.kv.compact({ revision: deleted.header?.revision ?? 0n, physical: true });
@@ -94,7 +94,7 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
   const channel = createChannel(killed.url);
   const answer = createClient(MaintenanceDefinition, channel).defragment({});
   answer.catch(() => undefined);
-  await waitFor("new files are there, whole or not", () => readdirSync(store).some((name) => name.startsWith("gen-2")));
+  await waitFor("the new store files exist", () => readdirSync(store).some((name) => name.startsWith("gen-2")));
   killed.child.signal("SIGKILL");
   await killed.ended;
   channel.close();
@@ -122,7 +122,7 @@ test("a member that is killed in the middle of it has lost nothing, and can do i
   await last.close();
 });
 
-test("whatever a crash leaves of it, one whole store is found and the rest goes", async (t) => {
+test("recovery from an interrupted defragmentation keeps one complete store", async (t) => {
   const scratch = tempDir(t);
   const open = (folder: string) => new LmdbStore({ dir: folder, clock: systemClock, metrics: noMetrics });
   const put = (store: LmdbStore, text: string) =>

@@ -1,4 +1,4 @@
-// A process may have so many files and sockets open and no more. Clients are turned away before the member lacks one.
+// Client connections are rejected before the member runs out of file descriptors.
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
@@ -8,7 +8,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 import { openWire } from "../../support/wire.ts";
 import { startProcess } from "./process-member.ts";
 
-/** Opens connections and says nothing on them. Resolves once each is accepted, or closed already. */
+/** Opens idle connections. Resolves when each is accepted or closed. */
 async function openIdle(t: TestContext, url: string, count: number): Promise<readonly Socket[]> {
   const { hostname, port } = new URL(url);
   const sockets = Array.from({ length: count }, () => connect(Number(port), hostname).on("error", () => undefined));
@@ -21,14 +21,14 @@ async function openIdle(t: TestContext, url: string, count: number): Promise<rea
   return sockets;
 }
 
-test("idle connections, more than the process may have files open, cost the member nothing", async (t) => {
+test("a member survives more idle connections than its file descriptor limit", async (t) => {
   const member = await startProcess(t, tempDir(t), 160);
   const wire = openWire(member.url);
   const value = Buffer.alloc(1_000_000, "v");
   await wire.kv.put({ key: Buffer.from("before"), value });
   await openIdle(t, member.url, 300);
   await openIdle(t, member.peerUrl, 300);
-  // Enough for several files of the log, and for the thread that writes the store.
+  // Write enough to create several WAL segments and start the store's writer thread.
   for (let i = 0; i < 60; i++) await wire.kv.put({ key: Buffer.from(`k${i}`), value });
   const { header } = await wire.kv.put({ key: Buffer.from("after"), value });
   await wire.kv.compact({ revision: header!.revision, physical: true });
@@ -37,7 +37,7 @@ test("idle connections, more than the process may have files open, cost the memb
   assert(member.child.isRunning, member.log());
 });
 
-test("every port has a share, and the member a reserve", () => {
+test("file descriptors are divided among the listeners, with a reserve for the member", () => {
   assert.deepEqual(connectionLimits({ max: Number.POSITIVE_INFINITY, inUse: 40 }), {
     clients: 20_000,
     metrics: 1000,

@@ -1,4 +1,4 @@
-// One process has a data directory at a time, wherever the others run, and the next one gets it as soon as it is dead.
+// The data directory lock is exclusive across processes, containers and machines, and is released when its holder dies.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { lstatSync, readdirSync, writeFileSync } from "node:fs";
@@ -25,11 +25,11 @@ const program = `
 
 interface Contender {
   readonly child: TestProcess;
-  /** "has it", or why not. */
+  /** "has it", or the error message. */
   readonly word: string;
 }
 
-/** Another process that wants the folder, and keeps it until it is killed. */
+/** Starts a process that tries to lock the directory and holds the lock until it is killed. */
 async function contend(t: TestContext, folder: string, around: readonly string[] = []): Promise<Contender> {
   const command = [...around, process.execPath, "--input-type=module", "-e", program, folder];
   const child = launch(command[0]!, command.slice(1), { stderr: "inherit" });
@@ -43,7 +43,7 @@ async function kill({ child }: Contender): Promise<void> {
   await child.closed;
 }
 
-test("a folder is one process's until that one is dead, and then at once the next one's", async (t) => {
+test("the lock is exclusive, and is available as soon as its holder dies", async (t) => {
   const folder = tempDir(t);
   for (let round = 0; round < 3; round++) {
     const first = await contend(t, folder);
@@ -62,7 +62,7 @@ test("a folder is one process's until that one is dead, and then at once the nex
   assert.equal((await contend(t, folder)).word, "has it");
 });
 
-test("of many that come at the same moment one gets the folder", async (t) => {
+test("exactly one of many concurrent processes acquires the lock", async (t) => {
   const folder = tempDir(t);
   for (let round = 0; round < 3; round++) {
     const all = await Promise.all(Array.from({ length: 8 }, () => contend(t, folder)));
@@ -73,7 +73,7 @@ test("of many that come at the same moment one gets the folder", async (t) => {
   }
 });
 
-test("containers whose processes have the same ids keep one another out", async (t) => {
+test("the lock is exclusive across containers with equal process IDs", async (t) => {
   const container = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"];
   if (spawnSync(container[0]!, [...container.slice(1), "true"]).status !== 0) {
     t.diagnostic("left out: no process of its own numbering can be started here");
@@ -87,13 +87,13 @@ test("containers whose processes have the same ids keep one another out", async 
     assert.match((await contend(t, folder)).word, /in use by process 1$/);
   }
   await kill(first);
-  // The process within goes with the one around it, a moment later.
+  // The process in the container dies shortly after its parent.
   let next = await contend(t, folder, container);
   for (let tries = 0; next.word !== "has it" && tries < 100; tries++) next = await contend(t, folder, container);
   assert.equal(next.word, "has it");
 });
 
-test("the lock is made of files, which every file system has", async (t) => {
+test("the lock uses only regular files", async (t) => {
   const folder = tempDir(t);
   const lock = await lockDir(folder, { clock: systemClock, onLost: assert.fail });
   for (const name of readdirSync(folder, { recursive: true }) as string[]) {
@@ -103,14 +103,14 @@ test("the lock is made of files, which every file system has", async (t) => {
   await lock.release();
 });
 
-/** A machine to which the system's locks on others do not reach. */
+/** Simulates a machine that cannot see the OS locks of other machines. */
 const machineCalled = (machine: string): Surroundings => ({
   machine,
   isShared: () => true,
   take: async () => ({ release: async () => undefined }),
 });
 
-test("from another machine a folder is taken only when its holder has fallen silent", async (t) => {
+test("another machine takes the lock only after the holder's heartbeats stop", async (t) => {
   const folder = tempDir(t);
   const clock = new VirtualClock();
   const lost: string[] = [];
@@ -136,7 +136,7 @@ test("from another machine a folder is taken only when its holder has fallen sil
   await first.release();
   assert.equal(await outcomeOf(lockOn("b")), "has it", "it was given back");
 
-  // "b" stands still: its clock is not the one that goes on.
+  // Pause "b" by giving it a clock that does not advance.
   const still = new VirtualClock();
   const frozenFolder = tempDir(t);
   await lockDir(frozenFolder, {

@@ -1,5 +1,5 @@
-// A member whose disk is full: what adds is refused, everything else goes on, nothing is lost, and service returns with
-// the room.
+// On a full disk, a member rejects writes that add data, serves everything else, loses nothing, and recovers when space
+// is freed.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { closeSync, openSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
@@ -21,9 +21,9 @@ const valueBytes = 128 * 1024;
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const contentFor = (key: string): Uint8Array => Buffer.alloc(valueBytes, key);
 
-/** A small file system, in memory. Undefined where none may be mounted; the disk in memory of other tests must do there. */
+/** Mounts a small tmpfs. Returns undefined if mounting is not permitted. */
 function mountSmallDisk(t: TestContext, sizeBytes: number): string | undefined {
-  // What is registered first is done first: the mount goes before the folder that it is on.
+  // Hooks run in registration order, and the unmount must precede the removal of the directory.
   const place = { folder: "" };
   t.after(() => spawnSync("umount", ["-l", place.folder], { stdio: "ignore" }));
   place.folder = tempDir(t);
@@ -45,7 +45,7 @@ function writeUntilFull(path: string): void {
   closeSync(file);
 }
 
-/** Puts keys until one is refused for want of room. Returns those that were acknowledged. */
+/** Writes keys until a put fails for lack of space. Returns the acknowledged keys. */
 async function putUntilRefused(wire: Wire, prefix: string): Promise<string[]> {
   const acknowledged: string[] = [];
   for (let i = 0; ; i++) {
@@ -82,7 +82,7 @@ async function assertHolds(wire: Wire, keys: Iterable<string>): Promise<void> {
   for (const key of keys) assert(found.get(key)?.equals(contentFor(key)), `${key} is lost`);
 }
 
-test("a full disk: writes are refused, reads and deletes go on, nothing is lost, and service returns", async (t) => {
+test("a full disk rejects puts but allows reads and deletes, and the member recovers without loss", async (t) => {
   const folder = mountSmallDisk(t, 96 * mebibyte);
   if (folder === undefined) return;
   const dataDir = join(folder, "d");
@@ -95,16 +95,16 @@ test("a full disk: writes are refused, reads and deletes go on, nothing is lost,
   t.diagnostic(`${keys.size} writes of ${valueBytes} bytes were taken`);
   await assertHolds(wire, keys);
 
-  // What frees room is taken: it has a reserve.
+  // Deletes are accepted, using the reserved space.
   const { deleted } = await wire.kv.deleteRange({ key: bytes("before 0") });
   assert.equal(deleted, 1n);
   keys.delete("before 0");
   await wire.kv.compact({ revision: 3n });
-  // So is what keeps leases alive and lets them end.
+  // Leases can be renewed and revoked, but not granted.
   await assert.rejects(wire.lease.leaseGrant({ TTL: 60n }), { code: Status.RESOURCE_EXHAUSTED });
   await assertHolds(wire, keys);
 
-  // A crash meanwhile, and a start without room.
+  // Crash and restart while the disk is full.
   member.child.signal("SIGKILL");
   await member.ended;
   wire.close();
@@ -130,7 +130,7 @@ test("a full disk: writes are refused, reads and deletes go on, nothing is lost,
   wire.close();
 });
 
-test("a store that runs full in the middle of a batch says so, keeps what it had, and takes the batch later", async (t) => {
+test("a batch that fills the disk fails without data loss and can be retried", async (t) => {
   const folder = mountSmallDisk(t, 24 * mebibyte);
   if (folder === undefined) return;
   const ballast = join(folder, "ballast");
@@ -140,7 +140,7 @@ test("a store that runs full in the middle of a batch says so, keeps what it had
     return [...encodeChanges(rows)];
   };
   await store.write(rowsOf(100, Buffer.from("first")), () => undefined);
-  // Rows of odd sizes, and room that ends anywhere: also within what is written at once.
+  // Vary the free space, so that it also runs out in the middle of a write.
   for (const leftBytes of [0, 5000, 70_000, 300_000, 1_000_000, 3_000_000]) {
     writeUntilFull(ballast);
     truncateSync(ballast, statSync(ballast).size - leftBytes);
@@ -164,7 +164,7 @@ test("a store that runs full in the middle of a batch says so, keeps what it had
   await store.close();
 });
 
-test("a new member without room says so and ends with status 1", async (t) => {
+test("a new member on a full disk logs the error and exits with status 1", async (t) => {
   const folder = mountSmallDisk(t, 10 * mebibyte);
   if (folder === undefined) return;
   const { status, signal, log } = await (await startProcess(t, join(folder, "d"))).ended;

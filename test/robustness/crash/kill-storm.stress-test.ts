@@ -1,10 +1,10 @@
-// Kills at random moments, and what must hold after them. `QUORATE_KILLS=500` for a long evening.
+// Kills a member at random times. Set `QUORATE_KILLS=500` for a long run.
 import { test } from "node:test";
 import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { runKillStorm } from "./kill-storm.ts";
 
-test("a member that is killed again and again loses nothing, comes back by itself and keeps its promises", async (t) => {
+test("a member that is killed repeatedly recovers every acknowledged write", async (t) => {
   const seed = seedFromEnvironment();
   const kills = Number(process.env["QUORATE_KILLS"] ?? iterations(8, 50));
   t.diagnostic(`QUORATE_SEED=${seed} QUORATE_KILLS=${kills}`);

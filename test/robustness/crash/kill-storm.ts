@@ -1,5 +1,5 @@
-// A member as a process that is killed again and again while clients write, read, watch, compact and keep leases, and
-// that has to come back by itself each time with everything it ever acknowledged.
+// Repeatedly kills a member while clients write, read, watch, compact and renew leases. It must recover all
+// acknowledged data each time.
 import assert from "node:assert/strict";
 import { ClientError, Status } from "nice-grpc";
 import { Compare_CompareResult, Compare_CompareTarget } from "../../../proto/gen/etcdserverpb/rpc.ts";
@@ -30,7 +30,7 @@ const electionTimeoutMs = 200;
 const memberArgs = [
   `--election-timeout=${electionTimeoutMs}`,
   "--heartbeat-interval=20",
-  // Files of the log are given up as soon as they may be.
+  // Release WAL segments as early as possible.
   "--snapshot-catchup-entries=10",
 ];
 const writers = 6;
@@ -38,10 +38,10 @@ const keysPerWriter = 12;
 const bigBytes = 192 * 1024;
 const leaseTtlSeconds = 1;
 const leaseEndMsMax = 60_000;
-/** That leases end is held against the member, not how soon: the machine may be busy. */
+/** Generous: the test checks that leases expire, not how promptly. */
 const leaseSlackMs = 15_000;
 
-/** What a client may be told when its member dies. */
+/** The status codes that a client may get when its member dies. */
 const deathCodes = new Set([Status.UNAVAILABLE, Status.CANCELLED]);
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
@@ -60,7 +60,7 @@ class Storm {
   readonly #random: Random;
   readonly #ledger = new Ledger();
   readonly #leases = new LeaseBook();
-  /** What each writer's txn pair holds, as far as it knows. */
+  /** The last known value of each writer's key pair. */
   readonly #pairs: (string | "unknown" | undefined)[] = Array.from({ length: writers }, () => undefined);
   #wire: Wire;
   #isAlive = true;
@@ -79,16 +79,16 @@ class Storm {
   async run(kills: number): Promise<StormReport> {
     await this.#grantForEver();
     for (let kill = 1; kill <= kills; kill++) {
-      // One life in the middle is long enough for leases to end in it.
+      // Let the member run long enough once for leases to expire.
       const lifeMs = kill === Math.ceil(kills / 2) ? 1600 : 20 + this.#random.below(160);
       const work = this.#work();
-      // Work that ends by itself has failed.
+      // The workload only returns early if it has failed.
       await Promise.race([this.#untilBusy().then(() => sleep(lifeMs)), work]).catch(() => undefined);
       await this.#server.kill();
       this.#isAlive = false;
       this.#wire.close();
       await work;
-      // Some are killed again before they serve.
+      // Sometimes kill the member again during startup.
       if (this.#random.below(5) === 0 && kill < kills) {
         kill++;
         this.#killedWhileStarting++;
@@ -114,7 +114,7 @@ class Storm {
     assert(revision >= this.#ledger.told, `the revision went back from ${this.#ledger.told} to ${revision}`);
   }
 
-  /** While the member was dead, anybody on this machine may have taken its ports for a while. */
+  /** Retries, because another process may have taken the ports while the member was down. */
   async #startServer(): Promise<void> {
     for (let attempt = 1; ; attempt++) {
       try {
@@ -128,13 +128,13 @@ class Storm {
     }
   }
 
-  /** Resolves once everybody is connected and some writes of this life were acknowledged, so that a kill meets work. */
+  /** Waits for some acknowledged writes, so that the kill interrupts an active workload. */
   async #untilBusy(): Promise<void> {
     const before = this.#ledger.told;
     while (this.#ledger.told < before + 10) await sleep(5);
   }
 
-  /** Everything that clients do in one life. Ends with it. */
+  /** Runs the workload until the member is killed. */
   async #work(): Promise<void> {
     const workers = Array.from({ length: writers }, (_, writer) => this.#loop(() => this.#writeSomething(writer)));
     const others = [
@@ -146,7 +146,7 @@ class Storm {
     await Promise.all([...workers, ...others]);
   }
 
-  /** Does something again and again, until the member is gone; any other error ends the test. */
+  /** Repeats `step` until the member is killed. Any other error fails the test. */
   async #loop(step: () => Promise<void>): Promise<void> {
     while (this.#isAlive) {
       try {
@@ -154,7 +154,7 @@ class Storm {
       } catch (error) {
         const isClosed = !this.#isAlive && (error as Error).message === "Channel has been shut down";
         if (!isClosed && !(error instanceof ClientError && deathCodes.has(error.code))) throw error;
-        // It may take a moment until everybody notices.
+        // Other clients may not have noticed the kill yet.
         await sleep(10);
       }
     }
@@ -186,7 +186,7 @@ class Storm {
     this.#ledger.end(attempt, deleted === 0n ? undefined : Number(header?.revision));
   }
 
-  /** Changes two keys together, if they are as this writer left them. */
+  /** Updates two keys atomically if they still have this writer's last value. */
   async #txn(writer: number): Promise<void> {
     const keys = [`pair/${writer}/a`, `pair/${writer}/b`] as const;
     const expected = this.#pairs[writer];
@@ -231,7 +231,7 @@ class Storm {
     this.#ledger.noteReading({ key, floor, revision: Number(header?.revision), state });
   }
 
-  /** Watches everything, from where the watches of earlier lives ended. */
+  /** Watches all keys, resuming after the last revision received. */
   async #watch(): Promise<void> {
     const startRevision = BigInt(this.#ledger.nextRevision);
     const createRequest = { $case: "createRequest", value: { ...allKeys, startRevision } } as const;
@@ -260,11 +260,11 @@ class Storm {
     try {
       await this.#attachKey(id);
     } catch (error) {
-      // On a machine that stood still it has run out meanwhile.
+      // The lease may have expired if the machine stalled.
       if (error instanceof ClientError && error.code === Status.NOT_FOUND) return;
       throw error;
     }
-    // Without its key nobody would see it end.
+    // The expiry is only observable through the lease's key.
     this.#leases.noteGrant(id, leaseTtlSeconds, this.#random.below(2) === 0, asked);
     for (let round = 0; round < 3; round++) {
       await this.#leases.renewAll((lease) => this.#renew(lease));
@@ -286,12 +286,12 @@ class Storm {
     await this.#put("for-ever", this.#newValue(), 7n);
   }
 
-  /** Compacts what the watch has seen already, down to the disk: that makes the store flush. */
+  /** Physically compacts the revisions that the watch has received, which forces a flush. */
   async #compact(): Promise<void> {
     await sleep(this.#random.below(40));
     const revision = this.#ledger.nextRevision - 1 - this.#random.below(10);
     if (revision <= this.#compactedTo) return;
-    // Also when no answer comes: it may have been done.
+    // Record it before the response: the compaction may be applied even if the call fails.
     this.#compactedTo = revision;
     await this.#wire.kv.compact({ revision: BigInt(revision), physical: true });
   }
@@ -299,7 +299,7 @@ class Storm {
   async #finish(): Promise<StormReport> {
     const watching = this.#loop(() => this.#watch());
     await this.#leases.untilEnded(leaseEndMsMax);
-    // Those whose grant nobody was told of are in no book, and take their keys with them all the same.
+    // Leases whose grant response was lost are not tracked, but their expiry still deletes keys.
     let { leases } = await this.#wire.lease.leaseLeases({});
     for (const endMs = performance.now() + leaseEndMsMax; leases.length > 1 && performance.now() < endMs; ) {
       await sleep(20);

@@ -1,4 +1,4 @@
-// Leases over many lives of a member: some are kept alive, the others left to end.
+// Tracks leases across restarts of a member. Some are renewed and the rest are left to expire.
 
 import { sleep } from "../../support/wait.ts";
 import { checkLease, type LeaseRecord } from "../linearizability/lease-check.ts";
@@ -40,13 +40,16 @@ export class LeaseBook {
     this.#books.set(leaseKeyOf(id), { id, ttlSeconds, isKept, grantedAt, renewals: [], end: undefined });
   }
 
-  /** The watch saw that a lease's key is gone. */
+  /** Records the deletion of a lease's key. */
   noteEnd(key: string): void {
     const book = this.#books.get(key);
     if (book !== undefined) book.end ??= { at: performance.now(), kind: "expired" };
   }
 
-  /** Renews those that are to be kept, one round. @param renew Resolves with the TTL that was answered. */
+  /**
+   * Renews each kept lease once.
+   * @param renew Resolves with the TTL from the response.
+   */
   async renewAll(renew: (id: bigint) => Promise<number>): Promise<void> {
     for (const { id, isKept, renewals, end } of this.#books.values()) {
       if (!isKept || end !== undefined) continue;
@@ -61,14 +64,14 @@ export class LeaseBook {
     }
   }
 
-  /** Waits until all of them have ended, or `withinMs` are over. */
+  /** Waits up to `withinMs` for all leases to expire. */
   async untilEnded(withinMs: number): Promise<void> {
     const endMs = performance.now() + withinMs;
     const live = (): boolean => [...this.#books.values()].some(({ end }) => end === undefined);
     while (live() && performance.now() < endMs) await sleep(20);
   }
 
-  /** @param stableSince Since when the last life of the member served. */
+  /** @param stableSince When the member became ready after its last restart. */
   violations(stableSince: number, electionTimeoutMs: number): readonly string[] {
     const bounds = { now: performance.now(), stableSince, electionTimeoutMs };
     return [...this.#books.values()].flatMap((book) => checkLease(book, bounds));

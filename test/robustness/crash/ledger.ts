@@ -1,5 +1,5 @@
-// What clients asked for, what they were told, and what a watch on everything saw: the books that a member's answers over
-// many lives are held against. Every value that is written is unique, so every change can be told whose it was.
+// Records requests, responses and watch events across restarts of a member, and checks them for consistency. Values are
+// unique, so each event identifies its write.
 import assert from "node:assert/strict";
 
 export interface Change {
@@ -11,9 +11,9 @@ export interface Change {
 /** A write that was sent. */
 export interface Attempt {
   readonly changes: readonly Change[];
-  /** The highest revision that any client had been told when it was sent. */
+  /** The highest revision in any response when the write was sent. */
   readonly floor: number;
-  /** `unknown` until an answer comes. `void`: the answer said that nothing was changed. */
+  /** `unknown` until there is a response. `void` if the response reports no change. */
   outcome: "unknown" | "void" | { readonly revision: number };
 }
 
@@ -24,7 +24,7 @@ export interface KeyState {
   readonly version: number;
 }
 
-/** A read that was answered. `state` is what it found. */
+/** A completed read and the state that it returned. */
 export interface Reading {
   readonly key: string;
   readonly floor: number;
@@ -39,12 +39,12 @@ export class Ledger {
   readonly #watched: (readonly Change[])[] = [];
   #told = 1;
 
-  /** The revision that the watch has to go on from. */
+  /** The revision from which the watch must resume. */
   get nextRevision(): number {
     return this.#watched.length + 2;
   }
 
-  /** The highest revision that any client was told of. */
+  /** The highest revision in any response. */
   get told(): number {
     return this.#told;
   }
@@ -54,7 +54,7 @@ export class Ledger {
     return { attempts: this.#attempts.length, unknown, readings: this.#readings.length };
   }
 
-  /** A client was told that the store is at this revision. */
+  /** Records a revision from a response. */
   noteRevision(revision: number): void {
     this.#told = Math.max(this.#told, revision);
   }
@@ -65,7 +65,7 @@ export class Ledger {
     return attempt;
   }
 
-  /** `revision` undefined: nothing was changed. */
+  /** Pass an undefined `revision` if the write changed nothing. */
   end(attempt: Attempt, revision: number | undefined): void {
     attempt.outcome = revision === undefined ? "void" : { revision };
     if (revision === undefined) return;
@@ -78,7 +78,7 @@ export class Ledger {
     this.noteRevision(reading.revision);
   }
 
-  /** The watch delivered a revision, whole. */
+  /** Records all events of a revision. */
   noteWatched(revision: number, changes: readonly Change[]): void {
     assert.equal(revision, this.nextRevision, "a watch skipped or repeated a revision");
     this.#watched.push(changes);
@@ -86,9 +86,9 @@ export class Ledger {
   }
 
   /**
-   * Checks it all.
-   * @param isFree Keys of which deletes need nobody to have asked for them.
-   * @returns The state that the store must have.
+   * Runs all checks.
+   * @param isFree Whether a key may be deleted without a request.
+   * @returns The expected state of the store.
    */
   check(isFree: (key: string) => boolean): ReadonlyMap<string, KeyState> {
     assert.equal(this.nextRevision, this.#told + 1, "the watch has not seen all that clients were told of");
@@ -96,7 +96,7 @@ export class Ledger {
     return this.#replay();
   }
 
-  /** Acknowledged writes are there, where they were said to be; nothing is there that nobody asked for, or twice. */
+  /** Checks that acknowledged writes appear at their revisions, and that no change is unrequested or duplicated. */
   #checkAttempts(isFree: (key: string) => boolean): void {
     const owners = new Map<number, Attempt>();
     const open = new Map<string, Attempt[]>();
@@ -125,7 +125,7 @@ export class Ledger {
     return this.#watched[revision - 2] ?? [];
   }
 
-  /** Follows the changes, and checks what was read on the way. */
+  /** Replays the changes and checks each read at its revision. */
   #replay(): ReadonlyMap<string, KeyState> {
     const readings = [...this.#readings].sort((a, b) => a.revision - b.revision);
     const state = new Map<string, KeyState>();

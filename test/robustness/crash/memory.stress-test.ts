@@ -1,5 +1,4 @@
-// A member with little memory meets clients that ask for much of it. What it keeps for them is counted in bytes: it
-// refuses where it has to, and serves on.
+// A member with little memory accounts for client requests in bytes, rejects those over its budget, and keeps serving.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
@@ -7,13 +6,13 @@ import { KVDefinition, WatchDefinition, type WatchRequest } from "../../../proto
 import { targets } from "../../support/server-under-test.ts";
 
 const heapMegabytes = 400;
-/** Each costs 1.8 MB to name, each watcher half of that. */
+/** Each read request is 1.8 MB, and each watch request half that. */
 const reads = 240;
 const watchers = 200;
 const longKey = Buffer.alloc(900_000, "k");
 const numbered = (index: number): Buffer => Buffer.concat([longKey, Buffer.from(String(index).padStart(6, "0"))]);
 
-test("many reads and watchers of long keys that are not there", { timeout: 300_000 }, async (t) => {
+test("a member survives many reads and watches of very long, absent keys", { timeout: 300_000 }, async (t) => {
   const quorate = targets().find(({ name }) => name === "quorate");
   assert(quorate !== undefined);
   await using server = await quorate.start({ env: { NODE_OPTIONS: `--max-old-space-size=${heapMegabytes}` } });

@@ -1,4 +1,4 @@
-// Settings that contradict a member's data: the data counts, and the log says so.
+// Bootstrap flags that contradict the data directory are ignored with a warning.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -6,7 +6,7 @@ import { type Logger, silentLogger } from "../../../server/lib/logger.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
-test("a member that is started with the settings of another cluster says that its data counts", async (t) => {
+test("a member logs that it ignores the bootstrap flags of another cluster", async (t) => {
   const dataDir = join(tempDir(t), "data");
   const start = async (...flags: readonly string[]): Promise<string> => {
     const warnings: string[] = [];

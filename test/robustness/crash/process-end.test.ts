@@ -1,4 +1,4 @@
-// How a member's process ends when it cannot go on, and how it refuses to start.
+// The exit behavior of a member on fatal errors and failed starts.
 import assert from "node:assert/strict";
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,14 +16,14 @@ import { type Ended, linesOf, type ProcessMember, startProcess } from "./process
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const tooLongMs = 60_000;
 
-/** Waits for a process to end by itself. */
+/** Waits for the process to exit without being signaled. */
 async function endOf(member: ProcessMember): Promise<Ended> {
   const ended = await Promise.race([member.ended, sleep(tooLongMs, undefined, { ref: false })]);
   assert(ended !== undefined, `still running after ${tooLongMs} ms:\n${member.log()}`);
   return ended;
 }
 
-/** A folder with keys "a" and "b" in the store, the row of "a" being damaged. */
+/** Creates a data directory with keys "a" and "b", in which the row of "a" is corrupt. */
 async function damagedFolder(t: TestContext): Promise<string> {
   const dataDir = join(tempDir(t), "d");
   const member = await startLocalMember(dataDir);
@@ -43,13 +43,13 @@ async function damagedFolder(t: TestContext): Promise<string> {
   return dataDir;
 }
 
-/** A member takes so many large writes, then meets the damage and ends. Returns its folder. */
+/** Sends `largeWrites` large writes, then makes the member hit the corruption and exit. Returns its data directory. */
 async function endByDamage(t: TestContext, largeWrites: number): Promise<string> {
   const dataDir = await damagedFolder(t);
   const member = await startProcess(t, dataDir);
   const wire = openWire(member.url);
   await wire.kv.put({ key: bytes("b"), value: bytes("y") });
-  // Waited for, or the small request might overtake them.
+  // Wait for the writes, or the small request could overtake them.
   await Promise.all(
     Array.from({ length: largeWrites }, (_, i) => wire.kv.put({ key: bytes(`c${i}`), value: Buffer.alloc(200_000) })),
   );
@@ -65,30 +65,30 @@ async function endByDamage(t: TestContext, largeWrites: number): Promise<string>
   return dataDir;
 }
 
-/** The command is in the log, so the next start meets the damage again. */
+/** The command is in the WAL, so replay hits the corruption again. */
 async function expectNoStart(t: TestContext, dataDir: string): Promise<void> {
   const again = await endOf(await startProcess(t, dataDir));
   assert.deepEqual([again.status, again.signal], [1, null]);
   assert.match(linesOf(again.log).at(-1)?.msg ?? "", /failed to start member: the data in .* is corrupt/);
 }
 
-test("a member that meets damage while it applies ends at once, for certain, saying why", async (t) => {
-  // A little more than waits in memory: the thread that writes the store is there, and at work.
+test("a member that hits corruption during apply logs the cause and exits immediately", async (t) => {
+  // Write slightly more than the flush threshold, so that the writer thread is active.
   await expectNoStart(t, await endByDamage(t, 45));
 });
 
-test("a start that meets damage leaves the store as it is", async (t) => {
-  // Too little for an ordinary flush of what is replayed before the damage.
+test("a start that hits corruption does not modify the store", async (t) => {
+  // Write too little for the replay to trigger a regular flush before the corruption.
   const dataDir = await endByDamage(t, 2);
   const before = contentOf(join(dataDir, "member", "store"));
   await expectNoStart(t, dataDir);
   assert.equal(contentOf(join(dataDir, "member", "store")), before);
 });
 
-test("a data directory that is in use is refused with status 1, and its holder does not notice", async (t) => {
+test("a start on a locked data directory exits with status 1 and does not affect the holder", async (t) => {
   const dataDir = join(tempDir(t), "d");
   const holder = await startProcess(t, dataDir);
-  // It must not change anything by itself meanwhile; its lock holds while it stands still.
+  // Suspend the holder, so that it does not modify the directory. It keeps the lock.
   await holder.child.suspend();
   const before = contentOf(dataDir);
   const second = await endOf(await startProcess(t, dataDir));
@@ -101,7 +101,7 @@ test("a data directory that is in use is refused with status 1, and its holder d
   wire.close();
 });
 
-test("a data directory that cannot be used is refused with status 1, and nothing is changed", async (t) => {
+test("a start on an unusable data directory exits with status 1 and modifies nothing", async (t) => {
   const folder = tempDir(t);
   const file = join(folder, "file");
   writeFileSync(file, "not a folder");
@@ -110,7 +110,7 @@ test("a data directory that cannot be used is refused with status 1, and nothing
   const unreadable = join(folder, "unreadable");
   mkdirSync(unreadable);
   chmodSync(unreadable, 0);
-  // Root may read everything; for others the folder's mode decides.
+  // Permission bits do not restrict root.
   const dirs = [file, join(file, "below"), etcds, "/proc/quorate", ...(process.getuid?.() === 0 ? [] : [unreadable])];
   for (const dataDir of dirs) {
     const before = contentOf(folder);

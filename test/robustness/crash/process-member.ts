@@ -1,4 +1,4 @@
-// A member as a process of its own, of which the test wants to see how it ends and what it says.
+// Runs a member as a child process, for tests that inspect its exit status and log.
 import type { TestContext } from "node:test";
 import { freePorts } from "../../support/free-ports.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -8,7 +8,7 @@ import { readyText } from "../../support/server-under-test.ts";
 export interface Ended {
   readonly status: number | null;
   readonly signal: NodeJS.Signals | null;
-  /** What it wrote to standard error. */
+  /** Its stderr. */
   readonly log: string;
 }
 
@@ -21,8 +21,8 @@ export interface ProcessMember {
 }
 
 /**
- * Starts a member and resolves once it serves, or has ended.
- * @param openFilesMax As `ulimit -n` sets it.
+ * Starts a member and resolves when it is ready or has exited.
+ * @param openFilesMax The limit for `ulimit -n`.
  */
 export async function startProcess(t: TestContext, dataDir: string, openFilesMax?: number): Promise<ProcessMember> {
   const [clientPort, peerPort] = await freePorts(2);
@@ -41,7 +41,7 @@ export async function startProcess(t: TestContext, dataDir: string, openFilesMax
   return { child, url, peerUrl, ended, log: () => child.stderr };
 }
 
-/** The lines of a log, without those that a runtime may write between them. */
+/** Parses the JSON lines of a log, skipping any output of the runtime. */
 export function linesOf(log: string): readonly { readonly level: string; readonly msg: string }[] {
   return log
     .split("\n")

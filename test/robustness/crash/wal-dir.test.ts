@@ -1,4 +1,4 @@
-// A log on a disk of its own: it survives with the rest, and the log of somebody else, or none, is not taken for it.
+// Tests `--wal-dir`. A missing WAL, or that of another member, must be rejected.
 import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { openWire } from "../../support/wire.ts";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
-/** Starts a member, with its log in a folder of its own if there is one, and does something with it. */
+/** Starts a member, optionally with a separate WAL directory, and runs a callback against it. */
 async function run(
   dataDir: string,
   walDir: string | undefined,
@@ -32,7 +32,7 @@ const has = (key: string) => async (wire: ReturnType<typeof openWire>) => {
   assert.equal((await wire.kv.range({ key: bytes(key) })).kvs.length, 1);
 };
 
-test("a log in a folder of its own survives a crash, and is known from any other", async (t) => {
+test("a separate WAL directory survives a crash, and a foreign one is rejected", async (t) => {
   const folder = tempDir(t);
   const at = (name: string): string => join(folder, name);
   const isRefused = (dataDir: string, walDir: string | undefined, message: RegExp): Promise<void> =>
@@ -41,7 +41,7 @@ test("a log in a folder of its own survives a crash, and is known from any other
   await run(at("a"), at("a-log"), async (wire) => {
     await put("a")(wire);
     assert(!readdirSync(join(at("a"), "member")).includes("log"), "nothing of it is in the data directory");
-    // As a crash would leave it: the store has nothing, the log everything.
+    // Simulate a crash: the writes are in the WAL but not in the store.
     copyOf(at("a"), at("crashed"));
     copyOf(at("a-log"), at("crashed-log"));
     await isRefused(at("b"), at("a-log"), /in use by this process/);
@@ -59,7 +59,7 @@ test("a log in a folder of its own survives a crash, and is known from any other
   await run(at("a"), at("a-log"), has("a"));
 });
 
-test("a log can be moved to a disk of its own, and back", async (t) => {
+test("the WAL can be moved to a separate directory and back", async (t) => {
   const folder = tempDir(t);
   const [dataDir, walDir] = [join(folder, "d"), join(folder, "log")];
   const usual = join(dataDir, "member", "log");

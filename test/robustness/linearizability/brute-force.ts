@@ -1,5 +1,5 @@
-// Decides small histories by trying everything: every choice of the operations of unknown outcome, in every order that
-// respects real time. Slow, short, and shares nothing with the checker but the model of the store.
+// A reference checker for small histories. It tries every subset of the operations with unknown outcome, in every order
+// consistent with real time. It shares only the store model with the real checker.
 import type { Operation } from "./operation.ts";
 import { isSameResult } from "./same-result.ts";
 import { StoreModel } from "./store-model.ts";

@@ -1,5 +1,5 @@
-// The checker's front: is there an order of these operations that a single store could have followed, with every answer
-// as its client got it and no operation before it was asked for or after it was answered?
+// The linearizability checker. It looks for a sequential order that explains every response and places each operation
+// between its invocation and its return.
 import { type Counterexample, findCounterexample } from "./counterexample.ts";
 import { entriesOf } from "./entry.ts";
 import type { Operation, RevisionChanges } from "./operation.ts";
@@ -8,19 +8,19 @@ import { Search, type SearchVerdict } from "./search.ts";
 
 export interface HistoryOptions {
   /**
-   * `told` (the default): headers, creation and modification revisions must be right, store-wide. `ignored`: they are
-   * not looked at, for histories of clients that do not get to see them; what has no key and no lease in common is
-   * then checked apart, which is sound since linearizability is a property of each object.
+   * `told` (the default): header, create and mod revisions are checked across the whole store. `ignored`: revisions are
+   * not checked, and operations that share no key or lease are checked separately. That is sound because
+   * linearizability is a local property.
    */
   readonly revisions?: "told" | "ignored";
-  /** What watchers saw, if all of it is known: every revision must then be explained, by an operation that fits. */
+  /** The complete watch history, if known. Every revision must then be explained by a matching operation. */
   readonly changes?: ReadonlyMap<number, RevisionChanges>;
-  /** Choices that the search tries before it gives up. 1,000,000 by default. */
+  /** The maximum number of search steps. Default: 1,000,000. */
   readonly triesMax?: number;
 }
 
 export type HistoryVerdict =
-  /** `order` is one that explains the history; operations of unknown outcome that are not in it did not happen. */
+  /** `order` is a valid linearization. Operations with unknown outcome that it omits did not take effect. */
   | { readonly kind: "legal"; readonly order: readonly Operation[] }
   | { readonly kind: "illegal"; readonly counterexample: Counterexample }
   | { readonly kind: "undecided" };
@@ -56,7 +56,7 @@ function checkPart(history: readonly Operation[], options: HistoryOptions): Hist
   const quick = check(history, false, explainedTo);
   if (quick.kind === "legal") return { kind: "legal", order: quick.order.map(({ operation }) => operation) };
   if (quick.kind === "undecided") return quick;
-  // The quick search leaves some orders out, so its no is confirmed by one that does not, on the little that matters.
+  // The fast search is incomplete, so confirm a violation with an exhaustive search of the minimized history.
   const counterexample = findCounterexample(
     history,
     (operations, isExhaustive) => check(operations, isExhaustive, 0),

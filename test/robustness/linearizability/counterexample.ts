@@ -1,39 +1,40 @@
-// Makes a violation small enough to read: leaves out what the violation does not need, and says what is left.
-//
-// Only steps are taken that keep a legal history legal, so what is illegal in the end proves the whole illegal: reads
-// and refusals go; of a write it is forgotten that it was carried out, but not what it came to; the end is cut off.
-// What changes leases or compacts stays as it is: of unknown outcome it could come anywhere and make the search long.
+// Shrinks a non-linearizable history and formats it. Every step preserves linearizability, so a violation in the result
+// proves one in the original. The steps drop reads and rejections, mark writes as unknown while keeping their results,
+// and truncate the history. Lease operations and compactions are left unchanged: with an unknown outcome they could be
+// placed anywhere, which makes the search slow.
 import { drawOperation, drawResult } from "./draw.ts";
 import type { Operation, Request } from "./operation.ts";
 import type { DeadEnd, SearchVerdict } from "./search.ts";
 import { haveInCommon, touchedBy } from "./touched.ts";
 
 export interface Counterexample {
-  /** What is left of the history. */
+  /** The minimized history. */
   readonly operations: readonly Operation[];
   readonly deadEnd: DeadEnd;
-  /** Whether every order was tried. Otherwise so many operations have an unknown outcome that the likely ones were. */
+  /**
+   * Whether the search was exhaustive. If not, there were too many unknown outcomes and only likely orders were tried.
+   */
   readonly isProven: boolean;
 }
 
 type Check = (operations: readonly Operation[], isExhaustive: boolean) => SearchVerdict;
 
-/** Lines of one kind to show. */
+/** The maximum number of lines per section. */
 const drawnMax = 12;
 
-/** Undefined when it turns out that there is an order after all. */
+/** Returns undefined if the history turns out to be linearizable. */
 export function findCounterexample(
   history: readonly Operation[],
   check: Check,
   checkWithAllExplained: Check,
 ): Counterexample | undefined {
   const isIllegal = (operations: readonly Operation[]): boolean => check(operations, false).kind === "illegal";
-  // Without the demand that all revisions are explained nothing is wrong: then that is the violation, of the whole.
+  // If the history is legal on its own, the violation is an unexplained revision, so report the whole history.
   if (!isIllegal(history)) return confirm(history, checkWithAllExplained);
   return confirm(weaken(cutEnd(history, isIllegal), isIllegal), check);
 }
 
-/** Tries again with every order, unless the quick search has done so: it passes over silent operations only. */
+/** Repeats the search exhaustively if needed. The fast search only skips placements of silent operations. */
 function confirm(operations: readonly Operation[], check: Check): Counterexample | undefined {
   const quick = check(operations, false);
   if (quick.kind !== "illegal") return undefined;
@@ -49,7 +50,7 @@ function isSilent({ kind }: Request): boolean {
   return kind === "compact" || kind.startsWith("lease-");
 }
 
-/** The shortest beginning that is illegal. */
+/** Returns the shortest illegal prefix. */
 function cutEnd(
   history: readonly Operation[],
   isIllegal: (operations: readonly Operation[]) => boolean,
@@ -77,7 +78,7 @@ function hasReturnedBy({ outcome }: Operation, end: number): boolean {
   return outcome.kind !== "returned" || outcome.time <= end;
 }
 
-/** Weakens pieces of the history, larger ones first, as long as it stays illegal. */
+/** Weakens chunks of the history, largest first, as long as it stays illegal. */
 function weaken(
   history: readonly Operation[],
   isIllegal: (operations: readonly Operation[]) => boolean,
@@ -92,7 +93,7 @@ function weaken(
       ];
       const isWeaker = weaker.length < rest.length || weaker.some((operation, at) => operation !== rest[at]);
       const isTaken = isWeaker && isIllegal(weaker);
-      // What stays, if only weaker, is passed over; what went makes room for the next piece.
+      // Advance unless operations were removed, in which case the next chunk has moved into this position.
       if (!isTaken || weaker.length === rest.length) from += size;
       if (isTaken) rest = weaker;
     }
@@ -108,7 +109,6 @@ function weakerThan(operation: Operation): readonly Operation[] {
   return [{ ...operation, outcome: { kind: "unknown", told: outcome.result } }];
 }
 
-/** The violation as a text to read. */
 export function drawCounterexample({ operations, deadEnd, isProven }: Counterexample): string {
   const waiting = deadEnd.blocked.map(({ entry }) => touchedBy(entry.request));
   const isAbout = ({ request }: Operation): boolean => {

@@ -1,4 +1,4 @@
-// Operations and answers as lines to read.
+// Formats operations and results for reports.
 import type {
   Change,
   Compare,

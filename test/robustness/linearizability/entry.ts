@@ -1,14 +1,14 @@
-// Operations prepared for the search: what is known of each before any order is tried.
+// Precomputes the properties of each operation that the search needs.
 import { drawRequest, drawResult } from "./draw.ts";
 import type { Operation, Request, Result, TxnStepResult } from "./operation.ts";
 import { touchedBy } from "./touched.ts";
 
 /**
- * What taking an operation does:
- * - `none`: it reads, or was refused, or found nothing to change.
- * - `revision`: it makes the next revision.
- * - `silent`: it changes leases or the compact revision, and no key.
- * - `unclear`: what came back does not tell; trying it does.
+ * The effect of an operation:
+ * - `none`: a read, a rejection or a no-op.
+ * - `revision`: it creates the next revision.
+ * - `silent`: it changes leases or the compact revision, but no key.
+ * - `unclear`: the effect cannot be derived from the response and depends on the state.
  */
 export type Effect = "none" | "revision" | "silent" | "unclear";
 
@@ -18,24 +18,24 @@ export interface Entry {
   readonly operation: Operation;
   readonly request: Request;
   readonly invokedAt: number;
-  /** Whether it was carried out for sure, since its client was told so. */
+  /** Whether the client received a response, so that the operation definitely took place. */
   readonly isCertain: boolean;
-  /** Infinity unless it is certain. */
+  /** Infinity if the outcome is unknown. */
   readonly returnedAt: number;
-  /** What it came to, if that is known. */
+  /** The result, if known. */
   readonly told: Result | undefined;
-  /** The store's revision after it, as the client was told. */
+  /** The revision in the response header. */
   readonly revision: number | undefined;
   readonly effect: Effect;
-  /** Leases that it names. */
+  /** The leases that the request refers to. */
   readonly leases: ReadonlySet<bigint>;
-  /** The request, written out: equal for equal requests. */
+  /** The formatted request, for detecting equal requests. */
   readonly text: string;
-  /** How much else it might come to, in another state. */
+  /** An estimate of how many different effects it could have in other states. */
   readonly breadth: number;
 }
 
-/** Entries of a history, in the order they were invoked. What certainly did not happen is left out. */
+/** Returns the entries in invocation order. Operations that definitely failed are omitted. */
 export function entriesOf(history: readonly Operation[], usesRevisions: boolean): Entry[] {
   return history
     .filter(({ outcome }) => outcome.kind !== "failed")

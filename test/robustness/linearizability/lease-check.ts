@@ -1,32 +1,31 @@
-// The rules of leases, as a client with a clock of its own can hold the cluster to them: a lease does not end before its
-// time, not even when its client's clock and the server's differ in rate; it does end, soon after its time, once there
-// is a leader to see to it; and who is told that it lives is not told so after its end.
+// Checks the lease guarantees against a client's clock. A lease never expires early, even with clock drift. It expires
+// soon after its TTL if there is a leader. No renewal succeeds after it has expired.
 
 /** One lease, with times in milliseconds on its client's clock. */
 export interface LeaseRecord {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** When it was asked for, and when the answer came. */
+  /** When the grant request was sent and its response received. */
   readonly grantedAt: { readonly asked: number; readonly answered: number };
-  /** `ttlSeconds` is the answer's: 0 for a lease that is gone. Renewals that were not answered have none. */
+  /** `ttlSeconds` is from the response: 0 if the lease no longer exists, and absent if there was no response. */
   readonly renewals: readonly {
     readonly asked: number;
     readonly answered: number | undefined;
     readonly ttlSeconds: number | undefined;
   }[];
-  /** When its end was carried out, wherever that was first; undefined while it lives. */
+  /** When the first member applied its expiry or revocation. Undefined while the lease exists. */
   readonly end: { readonly at: number; readonly kind: "expired" | "revoked" } | undefined;
 }
 
 export interface LeaseBounds {
-  /** When the record ends. */
+  /** The end of the observation period. */
   readonly now: number;
-  /** Since when there has been one leader without faults; undefined if there is none. */
+  /** The start of the final period with a stable leader and no faults, if any. */
   readonly stableSince: number | undefined;
   readonly electionTimeoutMs: number;
 }
 
-/** What rates of clocks may differ by, and what a server adds for it. */
+/** The tolerated clock drift, which the server adds to the TTL. */
 const driftMax = 0.1;
 const slackMs = 1000;
 
@@ -36,7 +35,7 @@ export function checkLease(lease: LeaseRecord, bounds: LeaseBounds): readonly st
   const ttlMs = lease.ttlSeconds * 1000;
   const answered = lease.renewals.filter(({ ttlSeconds }) => (ttlSeconds ?? 0) > 0);
   const { end } = lease;
-  // A client counts from when it asked; it may not have got the answer yet when the lease ends.
+  // The TTL counts from when the request was sent; the response may arrive after the expiry.
   for (const { asked } of [lease.grantedAt, ...answered]) {
     if (end?.kind === "expired" && asked <= end.at && end.at < asked + ttlMs)
       fail(`ended ${end.at - asked} ms after it was asked for what was granted`);
@@ -46,7 +45,7 @@ export function checkLease(lease: LeaseRecord, bounds: LeaseBounds): readonly st
     if (ttlSeconds !== lease.ttlSeconds) fail(`was renewed for ${ttlSeconds} s`);
   }
   if (bounds.stableSince === undefined) return violations;
-  // A member goes on trying for five seconds and two elections, whether anybody waits for the answer or not.
+  // A member retries a renewal for five seconds plus two election timeouts, even if the client has given up.
   const triedMs = 5000 + 2 * bounds.electionTimeoutMs;
   const touched = lease.renewals.map(({ asked, answered: told }) => told ?? asked + triedMs);
   const latest = Math.max(lease.grantedAt.answered, ...touched, bounds.stableSince);

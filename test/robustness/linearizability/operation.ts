@@ -1,5 +1,5 @@
-// What a history is made of: requests of clients, what came back, and when. Keys and values are byte strings. Whoever
-// records a history (the simulator, the chaos program, a test) writes it down in these words; nothing here knows how.
+// The types of a history: requests, results and their times. Keys and values are byte strings. The simulator, the chaos
+// test and unit tests all record histories in this form.
 
 /** A single key, or the keys in [from, to); no `to` means to the end. */
 export type Keys =
@@ -19,7 +19,7 @@ export interface PutRequest {
   readonly kind: "put";
   readonly key: string;
   readonly value: string;
-  /** 0n attaches to none. */
+  /** 0n means no lease. */
   readonly lease: bigint;
   readonly wantsPrevious?: boolean;
   readonly ignoresValue?: boolean;
@@ -35,14 +35,14 @@ export interface DeleteRequest {
 export interface RangeRequest {
   readonly kind: "range";
   readonly keys: Keys;
-  /** 0 or absent for the current one. */
+  /** 0 or absent means the current revision. */
   readonly revision?: number;
-  /** 0 or absent for all. */
+  /** 0 or absent means no limit. */
   readonly limit?: number;
   readonly isCountOnly?: boolean;
   readonly isKeysOnly?: boolean;
   readonly sort?: { readonly target: "key" | "version" | "create" | "mod" | "value"; readonly isDescending: boolean };
-  /** May answer from what its member has applied. Checked apart, see serializable-check.ts. */
+  /** May be served from the member's local state. Checked separately in serializable-check.ts. */
   readonly isSerializable?: boolean;
 }
 
@@ -68,11 +68,11 @@ export type Request =
   | TxnStep
   | { readonly kind: "lease-grant"; readonly id: bigint; readonly ttlSeconds: number }
   | { readonly kind: "lease-revoke"; readonly id: bigint }
-  /** What the cluster does by itself when a lease has run out. Nobody waits for it, so its outcome is never known. */
+  /** The revocation of an expired lease by the cluster. It has no client, so its outcome is always unknown. */
   | { readonly kind: "lease-expiry"; readonly id: bigint }
   | { readonly kind: "compact"; readonly revision: number };
 
-/** `revision` is the header's: the store's revision after the request. Undefined when the client was not told. */
+/** `revision` is the store revision from the response header, or undefined if the client did not receive it. */
 export interface PutResult {
   readonly kind: "put";
   readonly revision: number | undefined;
@@ -103,7 +103,7 @@ export interface TxnResult {
 
 export type TxnStepResult = PutResult | DeleteResult | RangeResult | TxnResult;
 
-/** The request was carried out as far as saying no: a fact about the state at one moment, like a read. */
+/** A rejection that depends on the state. It must be linearizable, like a read. */
 export type Refusal = "key-not-found" | "lease-not-found" | "lease-exists" | "compacted" | "future-revision";
 
 export type Result =
@@ -114,23 +114,23 @@ export type Result =
   | { readonly kind: "refused"; readonly reason: Refusal };
 
 /**
- * - `returned`: the answer came at `time`.
- * - `unknown`: no answer, or one that says nothing: it may have been carried out, may be still, or never.
- * - `failed`: it was told for sure that nothing was done, nor will be.
+ * - `returned`: the response arrived at `time`.
+ * - `unknown`: the request may have been applied, may be applied later, or may never be.
+ * - `failed`: the request was not applied and never will be.
  */
 export type Outcome =
   | { readonly kind: "returned"; readonly time: number; readonly result: Result }
-  /** `told`: if it was carried out, this is what it came to. For counterexamples, which leave out that it was. */
+  /** `told` is the result if the request was applied. Used when a counterexample is shrunk. */
   | { readonly kind: "unknown"; readonly told?: Result }
   | { readonly kind: "failed" };
 
 export interface Operation {
   /** Unique in its history. */
   readonly id: number;
-  /** Who asked, and whom; for reports only. */
+  /** The client and member, for reports only. */
   readonly client: string;
   readonly request: Request;
-  /** When it was asked, on the one clock of the history. What returned at the same moment is taken for concurrent. */
+  /** The invocation time on the history's clock. An operation that returned at the same time counts as concurrent. */
   readonly invokedAt: number;
   readonly outcome: Outcome;
 }

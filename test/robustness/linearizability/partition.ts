@@ -1,16 +1,16 @@
-// Cuts a history into parts that have nothing to do with each other: no key, no range of keys and no lease in common.
+// Splits a history into independent parts that share no key, range or lease.
 import { includesKey, type Keys, type Operation, type Request } from "./operation.ts";
 import { type Touched, touchedBy } from "./touched.ts";
 
 /**
- * Parts whose union is the history. Sound only where revisions are not compared: those are the whole store's. A history
- * with anything that names a revision, or a comparison with one, stays in one piece.
+ * Sound only if revisions are ignored, because they are global. A history with a request that refers to a revision is
+ * not split.
  */
 export function partition(history: readonly Operation[]): readonly (readonly Operation[])[] {
   if (history.some(({ request }) => namesRevision(request))) return [history];
   const touched = history.map(({ request }) => touchedBy(request));
   const intervals = touched.flatMap(({ keys }) => keys.filter((range) => range.kind === "interval"));
-  // A range joins every key in it, whether it exists or not; one such range over everything is not worth more thought.
+  // A range connects all keys in it, including absent ones. A range over all keys simply yields one part.
   const groups = new Groups();
   for (const { keys, leases } of touched) {
     const names = [...keys.map((range) => nameOf(range, intervals)), ...[...leases].map((id) => `lease ${id}`)];
@@ -43,7 +43,7 @@ function namesRevision(request: Request): boolean {
   return comparesRevision || [...success, ...failure].some(namesRevision);
 }
 
-/** Sets that are joined. */
+/** A union-find structure. */
 class Groups {
   readonly #parents = new Map<string, string>();
 

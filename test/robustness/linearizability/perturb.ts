@@ -1,5 +1,5 @@
-// Damages a legal history in one place, in the ways that real violations look: a wrong answer, a stale one, a lost or a
-// doubled write, an answer out of its time. The result may still be legal; whoever uses it must ask.
+// Perturbs a legal history to imitate a real violation: a wrong or stale response, a lost or duplicated write, or a
+// shifted time. The result may still be linearizable.
 import type { Random } from "../../../server/lib/random.ts";
 import type { KeyValue, Operation, Result } from "./operation.ts";
 import { pick } from "./random-requests.ts";
@@ -57,7 +57,7 @@ export const damages: { readonly [name: string]: Damage } = {
   },
 };
 
-/** One kind of damage, drawn. */
+/** Applies one random perturbation. */
 export function damage(random: Random, history: readonly Operation[]): readonly Operation[] {
   return pick(random, Object.values(damages))(random, history);
 }

@@ -1,5 +1,5 @@
-// Histories that are legal because of how they come about: clients ask one store that does one thing at a time, some
-// answers get lost, and so do some requests, or they are carried out long after their client gave up.
+// Generates histories that are linearizable by construction, by running clients against the sequential model. Some
+// requests and responses are lost, and some requests are applied long after the client gave up.
 import type { Random } from "../../../server/lib/random.ts";
 import type { Operation, Request, Result, RevisionChanges } from "./operation.ts";
 import { pick, RequestDrawer, type RequestMix } from "./random-requests.ts";
@@ -8,7 +8,7 @@ import { StoreModel } from "./store-model.ts";
 export interface HistoryMix extends RequestMix {
   readonly clients: number;
   readonly operations: number;
-  /** Chance that an operation's outcome stays unknown. */
+  /** The probability that an outcome is unknown. */
   readonly lossChance: number;
 }
 
@@ -33,7 +33,7 @@ export function drawHistory(random: Random, mix: HistoryMix): RandomHistory {
   const leases: bigint[] = [];
   const done: Operation[] = [];
   const running: Running[] = [];
-  /** Asked by clients that do not wait any more. */
+  /** Pending requests whose clients have given up. */
   let limbo: Running[] = [];
   let time = 0;
   let values = 0;
@@ -58,7 +58,7 @@ export function drawHistory(random: Random, mix: HistoryMix): RandomHistory {
     done.push({ id, client, request, invokedAt, outcome });
   };
   while (started < mix.operations || running.length > 0) {
-    // Not always: what happens at one moment is concurrent.
+    // Time does not always advance, so that some operations share a timestamp.
     time += random.below(3);
     if (limbo.length > 0 && random.below(20) === 0) {
       const late = pick(random, limbo);

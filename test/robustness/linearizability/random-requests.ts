@@ -1,9 +1,8 @@
-// Draws requests of every kind, for histories and for the simulated clients. Values are never drawn twice, so that what
-// is read tells who wrote it.
+// Generates random requests. Values are unique, so each read identifies the write that it observed.
 import type { Random } from "../../../server/lib/random.ts";
 import type { Compare, Keys, RangeRequest, Request, TxnRequest, TxnStep } from "./operation.ts";
 
-/** What the requests are about, and how often each kind comes. Weights of 0 switch a kind off. */
+/** The key space and the weight of each kind of request. A weight of 0 disables the kind. */
 export interface RequestMix {
   readonly keys: readonly string[];
   readonly weights: {
@@ -15,21 +14,21 @@ export interface RequestMix {
     readonly revoke: number;
     readonly compact: number;
   };
-  /** Of ranges, how many are serializable; from 0 to 1. */
+  /** The fraction of ranges that are serializable. */
   readonly serializableShare: number;
-  /** Bytes that values are filled up to. */
+  /** Values are padded to this size. */
   readonly valueBytes: number;
   readonly minTtlSeconds: number;
   readonly ttlSecondsMax: number;
 }
 
-/** What the drawing client knows. */
+/** The client state that requests are generated from. */
 export interface Surroundings {
   /** A recent revision of the store. */
   readonly revision: number;
-  /** Leases that may exist, or not any more. */
+  /** Lease IDs, which may have expired. */
   readonly leases: readonly bigint[];
-  /** Something no other value contains. */
+  /** Returns a unique value. */
   nextValue(): string;
   nextLease(): bigint;
 }
@@ -71,7 +70,7 @@ export class RequestDrawer {
       case "grant":
         return {
           kind: "lease-grant",
-          // Now and then one that exists, or did.
+          // Sometimes reuse an existing or expired lease ID.
           id:
             this.#chance(0.05) && surroundings.leases.length > 0
               ? this.#anyLease(surroundings)
@@ -129,7 +128,7 @@ export class RequestDrawer {
     return { kind: "interval", from, to: this.#chance(0.2) ? undefined : `${to}\0` };
   }
 
-  /** Both branches put keys of a part of their own, so that no key is put twice or deleted and put. */
+  /** Writes in a branch use disjoint keys, because etcd rejects a transaction that writes a key twice. */
   #drawTxn(keys: readonly string[], surroundings: Surroundings, depth: number): TxnRequest {
     const compares = Array.from({ length: this.#random.below(3) }, () => this.#drawCompare(keys, surroundings));
     const branch = (): TxnStep[] => this.#drawBranch(keys, surroundings, depth);

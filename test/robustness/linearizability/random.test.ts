@@ -1,4 +1,5 @@
-// Histories drawn by chance: legal ones must pass, and of small damaged ones the verdict must be that of brute force.
+// Tests the checker on random histories: legal ones must pass, and on small perturbed ones it must agree with brute
+// force.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -37,19 +38,19 @@ function expectLegal(history: readonly Operation[], options: HistoryOptions, nam
   assert.equal(verdict.kind, "legal", name);
 }
 
-test(`legal histories pass, with and without what watchers saw (seed ${seed})`, () => {
+test(`legal histories pass, with and without the watch history (seed ${seed})`, () => {
   for (let round = 0; round < iterations(60, 200); round++) {
     const random = createRandom(seed).fork(`legal ${round}`);
     const mix = { ...smallMix, keys: ["a", "b", "c"], operations: 10 + random.below(60), clients: 1 + random.below(5) };
     const { operations, changes } = drawHistory(random, mix);
     expectLegal(operations, { changes }, `round ${round}`);
-    // Every lost answer doubles what may have been, so without the watchers' help there must be few.
+    // Each lost response doubles the search space, so keep them rare when there is no watch history.
     const clear = drawHistory(random, { ...mix, lossChance: 2 / mix.operations }).operations;
     expectLegal(clear, {}, `round ${round}, without changes`);
   }
 });
 
-test(`small histories, damaged or not, are judged as brute force judges them (seed ${seed})`, () => {
+test(`the checker agrees with brute force on small histories (seed ${seed})`, () => {
   const verdicts = { legal: 0, illegal: 0 };
   for (let round = 0; round < iterations(1000, 3000); round++) {
     const random = createRandom(seed).fork(`small ${round}`);
@@ -64,7 +65,7 @@ test(`small histories, damaged or not, are judged as brute force judges them (se
   assert(verdicts.legal > 200 && verdicts.illegal > 200, `too one-sided to say much: ${JSON.stringify(verdicts)}`);
 });
 
-test(`without revisions, cut into parts, the verdict is that of brute force as well (seed ${seed})`, () => {
+test(`the checker agrees with brute force on partitioned histories without revisions (seed ${seed})`, () => {
   const verdicts = { legal: 0, illegal: 0 };
   for (let round = 0; round < iterations(400, 1600); round++) {
     const random = createRandom(seed).fork(`unversioned ${round}`);
@@ -82,7 +83,7 @@ test(`without revisions, cut into parts, the verdict is that of brute force as w
   assert(verdicts.legal > 25 && verdicts.illegal > 25, `too one-sided to say much: ${JSON.stringify(verdicts)}`);
 });
 
-test(`what is left of a violation is a violation, and small (seed ${seed})`, () => {
+test(`a shrunk counterexample is small and still a violation (seed ${seed})`, () => {
   let sizes = 0;
   let found = 0;
   for (let round = 0; found < 25; round++) {
@@ -98,7 +99,7 @@ test(`what is left of a violation is a violation, and small (seed ${seed})`, () 
   assert(sizes / found < 8, `violations are shown with ${sizes / found} answered operations on average`);
 });
 
-test(`thirty thousand operations are checked in moments (seed ${seed})`, () => {
+test(`30,000 operations are checked quickly (seed ${seed})`, () => {
   const random: Random = createRandom(seed).fork("large");
   const keys = Array.from({ length: 40 }, (_, at) => `key${String(at).padStart(2, "0")}`);
   const mix = {
@@ -113,7 +114,7 @@ test(`thirty thousand operations are checked in moments (seed ${seed})`, () => {
   expectLegal(operations, { changes }, "large");
 });
 
-/** The client is not told revisions, and does not ask by revision. */
+/** Removes revisions from the request and the result. */
 function withoutRevisions(operation: Operation): Operation {
   const { request } = operation;
   return request.kind === "range" ? { ...operation, request: { ...request, revision: 0 } } : operation;

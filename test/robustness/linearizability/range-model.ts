@@ -1,4 +1,4 @@
-// What a range answers, given the versions it looks at: sorted, cut and stripped as asked for.
+// The model of a range response: sorting, limit and projection.
 import type { KeyValue, RangeRequest, RangeResult } from "./operation.ts";
 
 type Sort = NonNullable<RangeRequest["sort"]>;
@@ -20,7 +20,7 @@ export function readRange(
 
 function sortBy({ target, isDescending }: Sort, found: readonly KeyValue[]): readonly KeyValue[] {
   const sign = isDescending ? -1 : 1;
-  // Sorting is stable: equal ones stay in key order, descending too.
+  // The sort is stable: ties stay in key order, even when descending.
   return [...found].sort((a, b) => {
     const [left, right] = [partOf(a, target), partOf(b, target)];
     return left < right ? -sign : left > right ? sign : 0;

@@ -1,8 +1,8 @@
-// Whether what a client was told is what the model says. What a client was not told, or did not ask for, is not compared.
+// Compares a client's result with the model's. Fields that the client did not request or receive are ignored.
 import type { KeyValue, Result, TxnStepResult } from "./operation.ts";
 
 export interface Comparison {
-  /** Leaves revisions out: of the header, and those of creation and change of a key. */
+  /** Ignores the header, create and mod revisions. */
   readonly ignoresRevisions: boolean;
 }
 

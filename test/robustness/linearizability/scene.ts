@@ -1,4 +1,4 @@
-// Short words for writing histories down by hand.
+// Builders for hand-written histories.
 import type {
   Compare,
   Keys,
@@ -15,7 +15,7 @@ import type {
 } from "./operation.ts";
 import type { WatchedChange, WatchRecord, WatchRequest, WatchResponse } from "./watch-check.ts";
 
-/** When an operation was asked for, and when answered; no second time for one that never was. */
+/** The invocation and return times. The second is absent if there was no response. */
 type Span = readonly [asked: number, answered?: number];
 
 let nextId = 1;
@@ -73,7 +73,7 @@ export function revoke(span: Span, id: bigint, revision = 1): Operation {
   return operation(span, { kind: "lease-revoke", id }, { kind: "lease-revoke", revision });
 }
 
-/** Ran out at some time from `asked` on. */
+/** A lease expiry at or after the time `asked`. */
 export function expire(asked: number, id: bigint): Operation {
   return operation([asked], { kind: "lease-expiry", id }, { kind: "lease-revoke", revision: 0 });
 }
@@ -82,14 +82,14 @@ export function compact(span: Span, revision: number, header: number): Operation
   return operation(span, { kind: "compact", revision }, { kind: "compact", revision: header });
 }
 
-/** The same operation, refused. */
+/** Returns the operation with a rejection as its result. */
 export function refused(source: Operation, reason: Refusal): Operation {
   return source.outcome.kind === "returned"
     ? { ...source, outcome: { ...source.outcome, result: { kind: "refused", reason } } }
     : source;
 }
 
-/** The same operation, of which its client knows that it was not carried out. */
+/** Returns the operation marked as definitely not applied. */
 export function failed(source: Operation): Operation {
   return { ...source, outcome: { kind: "failed" } };
 }
@@ -102,7 +102,7 @@ export const isAt = (name: string, version: number): Compare => ({
   operand: { target: "version", number: version },
 });
 
-/** What watchers see of revisions 2, 3, ...: a list of changes each. */
+/** Builds a watch history from one list of changes per revision, starting at revision 2. */
 export function changesOf(...revisions: readonly (readonly (KeyValue | string)[])[]): Map<number, RevisionChanges> {
   return new Map(
     revisions.map((changes, at) => [
@@ -112,7 +112,7 @@ export function changesOf(...revisions: readonly (readonly (KeyValue | string)[]
   );
 }
 
-/** A key's name stands for its deletion. */
+/** A bare key denotes its deletion. */
 function changeOf(change: KeyValue | string, revision: number, previous?: KeyValue): WatchedChange {
   if (typeof change !== "string") return { kind: "put", keyValue: change, previous };
   return { kind: "delete", keyValue: { ...kv(change, "", revision), createRevision: 0, version: 0 }, previous };
@@ -126,7 +126,7 @@ export const created = (revision: number): WatchResponse => ({ kind: "created", 
 export const progress = (revision: number): WatchResponse => ({ kind: "progress", revision });
 export const canceled = (compactRevision: number): WatchResponse => ({ kind: "canceled", compactRevision });
 
-/** Changes under a header of their last revision. A deletion is `["a", 7]`. */
+/** Builds a watch response whose header has the last revision. A deletion is written `["a", 7]`. */
 export function seen(...changes: readonly (KeyValue | readonly [string, number])[]): WatchResponse {
   const list = changes.map((change) =>
     "key" in change ? changeOf(change, change.modRevision) : changeOf(change[0], change[1]),

@@ -1,10 +1,9 @@
-// Looks for an order of a history's operations that a store doing one thing at a time could have followed: the method
-// of Wing and Gong with Lowe's just-in-time choice and memory of what was tried.
+// Searches for a linearization with the Wing-Gong algorithm, using Lowe's just-in-time linearization and memoization.
+// Each step takes an operation that was invoked before the earliest pending return and whose result matches the model.
 //
-// A step takes an operation that was invoked before the first outstanding return, and that would answer, now, what its
-// client was told. Two things keep the choice small. What changes nothing is taken as soon as it fits: it can only
-// widen what may come next. And a client that was told a revision has named the place of its operation, so that mostly
-// one candidate is left; the place is never believed, since operation, real time and answer must all fit there.
+// Two rules limit branching. An operation without effect is taken as soon as it matches, which never excludes a later
+// choice. A revision in a response fixes the operation's position, which usually leaves one candidate; the timing and
+// the result are still verified there.
 import type { Entry } from "./entry.ts";
 import type { Change, RevisionChanges } from "./operation.ts";
 import { isSameResult } from "./same-result.ts";
@@ -12,25 +11,25 @@ import { StoreModel } from "./store-model.ts";
 
 export interface SearchOptions {
   readonly ignoresRevisions: boolean;
-  /** What watchers saw of each revision. Of operations with unknown outcome only those are tried that fit. */
+  /** The watch history. An operation with unknown outcome is tried only if it matches the revision's changes. */
   readonly changes: ReadonlyMap<number, RevisionChanges> | undefined;
   /** Every revision up to here must be explained by some operation. */
   readonly explainedTo: number;
   /**
-   * Tries operations of unknown outcome that change leases or compact at every point. Otherwise only where one that
-   * waits would fit after it, or nothing else is left to try.
+   * Tries lease operations and compactions with unknown outcome at every position. Otherwise they are tried only if
+   * they unblock a pending operation, or as a last resort.
    */
   readonly isExhaustive: boolean;
-  /** Choices to try before giving up. */
+  /** The maximum number of search steps. */
   readonly triesMax: number;
 }
 
-/** Where the search came furthest. */
+/** The deepest state that the search reached. */
 export interface DeadEnd {
-  /** In the order they were taken. */
+  /** The linearized prefix. */
   readonly taken: readonly Entry[];
   readonly revision: number;
-  /** What might have come next, had it been told what it would have answered. */
+  /** The candidates for the next step, each with the result that the model expected. */
   readonly blocked: readonly { readonly entry: Entry; readonly wouldAnswer: StoreModelAnswer }[];
 }
 
@@ -41,7 +40,7 @@ export type SearchVerdict =
   | { readonly kind: "illegal"; readonly deadEnd: DeadEnd }
   | { readonly kind: "undecided" };
 
-/** A moment with more than one way on. */
+/** A choice point for backtracking. */
 interface Fork {
   readonly mark: number;
   readonly takenCount: number;
@@ -56,20 +55,20 @@ export class Search {
   readonly #model = new StoreModel();
   readonly #isTaken: Uint8Array;
   readonly #taken: Entry[] = [];
-  /** Entries that returned, in the order they did; those before `#firstReturn` are taken. */
+  /** Completed entries in return order. Those before `#firstReturn` are linearized. */
   readonly #byReturn: readonly Entry[];
   #firstReturn = 0;
-  /** Entries that returned without naming a revision, as invoked; those before `#firstUnplaced` are taken. */
+  /** Completed entries without a revision, in invocation order. Those before `#firstUnplaced` are linearized. */
   readonly #unplaced: readonly Entry[];
   #firstUnplaced = 0;
-  /** Entries by the revision their client was told. */
+  /** Entries by the revision in their response. */
   readonly #byRevision = new Map<number, Entry[]>();
   readonly #untakenAt = new Map<number, number>();
   readonly #unknown: readonly Entry[];
-  /** Those of unknown outcome that may change something without a key. */
+  /** Entries with unknown outcome that may change leases or the compact revision. */
   readonly #silent: readonly Entry[];
   #outstanding = 0;
-  /** Stands for the set of what is taken. */
+  /** A hash of the set of linearized entries. */
   #setHash = 0;
   readonly #forks: Fork[] = [];
   readonly #tried = new Set<string>();
@@ -115,7 +114,7 @@ export class Search {
     return { kind: "undecided" };
   }
 
-  /** The first return that is still to come: what was invoked after it must wait. */
+  /** The earliest pending return time. Entries invoked after it cannot be linearized yet. */
   get #bound(): number {
     while (this.#firstReturn < this.#byReturn.length && this.#isTaken[this.#byReturn[this.#firstReturn]!.at] === 1)
       this.#firstReturn++;
@@ -126,7 +125,7 @@ export class Search {
     return this.#isTaken[entry.at] === 0 && entry.invokedAt <= this.#bound;
   }
 
-  /** Entries without a revision that may come now. */
+  /** Returns the eligible entries that have no revision. */
   #openUnplaced(): Entry[] {
     while (this.#isTaken[this.#unplaced[this.#firstUnplaced]?.at ?? -1] === 1) this.#firstUnplaced++;
     const open: Entry[] = [];
@@ -168,12 +167,12 @@ export class Search {
     return seen.changes.every((change, at) => isSameChange(change, made.changes[at] as Change));
   }
 
-  /** What may be taken next and changes something, the likeliest first. */
+  /** Returns the eligible entries that change the state, most likely first. */
   #ways(): Entry[] {
     const { revision } = this.#model;
     const here = [...this.#openAt(revision), ...this.#openUnplaced()];
     const ways = here.filter((entry) => this.#changes(entry));
-    // Whoever was told the present revision must come before the next one is made.
+    // All entries that reported the current revision must be linearized before the next revision is created.
     if ((this.#untakenAt.get(revision) ?? 0) === 0) {
       ways.push(...this.#openAt(revision + 1).filter((entry) => this.#changes(entry)));
       if (!this.#isClaimed(revision + 1)) ways.push(...this.#unknownMakers(revision + 1));
@@ -182,7 +181,7 @@ export class Search {
     return ways;
   }
 
-  /** Whether a client was told that its operation made this revision, so that no other can have. */
+  /** Whether a response attributes this revision to its operation, which excludes all others. */
   #isClaimed(revision: number): boolean {
     const told = this.#byRevision.get(revision) ?? [];
     return told.some((entry) => entry.effect === "revision" && this.#isTaken[entry.at] === 0);
@@ -195,8 +194,8 @@ export class Search {
   }
 
   /**
-   * Operations of unknown outcome that could have made a revision, those first that could make the fewest others. Of
-   * equal requests one will do: whichever is left can still come at any later time.
+   * Returns the operations with unknown outcome that could have created a revision, most constrained first. Equal
+   * requests are interchangeable, so only one of them is returned.
    */
   #unknownMakers(revision: number): Entry[] {
     const seen = this.#options.changes?.get(revision);
@@ -210,8 +209,8 @@ export class Search {
   }
 
   /**
-   * Operations of unknown outcome that change no key, if one that waits would fit after them. When nothing else is left
-   * to try, those that have a lease in common with one that waits.
+   * Returns the silent operations with unknown outcome that would unblock a pending one. As a last resort, returns
+   * those that share a lease with a pending one.
    */
   #unknownSilent(waiting: readonly Entry[], isLastResort: boolean): Entry[] {
     const { isExhaustive } = this.#options;
@@ -228,7 +227,7 @@ export class Search {
     });
   }
 
-  /** Whether an operation changes something and no key, and makes one of those that wait fit, if that is asked for. */
+  /** Whether an operation has a silent effect and, where required, unblocks a pending operation. */
   #helps(entry: Entry, waiting: readonly Entry[], isEnough: boolean): boolean {
     const mark = this.#model.mark();
     const answer = this.#model.apply(entry.request);
@@ -269,7 +268,7 @@ export class Search {
     });
   }
 
-  /** Returns to the last fork with a way left, and gives that way. */
+  /** Backtracks to the last choice point with an untried candidate, and returns that candidate. */
   #goBack(): Entry | undefined {
     for (;;) {
       const fork = this.#forks.at(-1);
@@ -299,13 +298,13 @@ export class Search {
   }
 }
 
-/** Whether it matters to an entry what was compacted. */
+/** Whether the entry's result depends on the compact revision. */
 function canBeCompacted({ told, request }: Entry): boolean {
   if (told?.kind === "refused") return told.reason === "compacted";
   return request.kind === "compact";
 }
 
-/** A quick look, before the model is asked. */
+/** A cheap filter that runs before the model. */
 function couldMake({ request }: Entry, seen: RevisionChanges | undefined): boolean {
   if (request.kind === "range" || request.kind === "compact" || request.kind === "lease-grant") return false;
   if (seen === undefined || request.kind === "txn") return true;

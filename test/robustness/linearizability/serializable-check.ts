@@ -1,5 +1,5 @@
-// Reads that may be answered from what their member has applied: never older than that was when they were asked for,
-// never going back within a life of the member, and always a state that really was.
+// Checks serializable reads. Each must return a state that existed and is no older than what the member had applied
+// when the read was sent. Reads are monotonic until the member restarts.
 import { drawOperation, drawResult } from "./draw.ts";
 import type { Operation } from "./operation.ts";
 import { readRange } from "./range-model.ts";
@@ -7,25 +7,25 @@ import { isSameResult } from "./same-result.ts";
 import { StoreModel } from "./store-model.ts";
 
 export interface SerializableRead {
-  /** A range that asks for the current revision. */
+  /** A range request at the current revision. */
   readonly operation: Operation;
-  /** The member that answered, and which of its lives. */
+  /** Identifies the member and its incarnation. */
   readonly life: string;
-  /** What the member had applied when it was asked; undefined when nobody could look. */
+  /** The member's applied revision when the read was sent, if known. */
   readonly appliedRevision: number | undefined;
 }
 
-/** The store as it is after operations that are known to have happened in this order. */
+/** Applies a linearization to a new store model. */
 export function replay(order: readonly Operation[]): StoreModel {
   const store = new StoreModel();
   for (const { request } of order) store.apply(request);
   return store;
 }
 
-/** @param store What {@link replay} gave; it knows every older state. */
+/** @param store The result of {@link replay}, which retains all earlier revisions. */
 export function checkSerializableReads(reads: readonly SerializableRead[], store: StoreModel): readonly string[] {
   const violations: string[] = [];
-  /** The newest answered read of each life, by when it was answered. */
+  /** Recent reads by incarnation, with their return times. */
   const seen = new Map<string, { readonly time: number; readonly revision: number }[]>();
   const sorted = reads
     .flatMap((read) => (read.operation.outcome.kind === "returned" ? [{ ...read, ...read.operation.outcome }] : []))
@@ -35,7 +35,7 @@ export function checkSerializableReads(reads: readonly SerializableRead[], store
     const { revision } = result;
     const before = (seen.get(life) ?? []).filter((earlier) => earlier.time < operation.invokedAt);
     const newest = Math.max(0, ...before.map((earlier) => earlier.revision));
-    // Of what was answered before this was asked only the newest counts from here on.
+    // Of the reads that returned before this one was sent, only the newest needs to be kept.
     const later = (seen.get(life) ?? []).filter((earlier) => earlier.time >= operation.invokedAt);
     seen.set(life, [...later, { time: operation.invokedAt, revision: newest }, { time, revision }]);
     const read = drawOperation(operation);

@@ -1,5 +1,5 @@
-// The store as it should be, written for clarity: every version of every key in a map. It answers requests one at a
-// time, and can go back to an earlier moment, so that a checker can try one order after another.
+// The sequential model of the store, which keeps every version of every key in a map. It supports undo, so that the
+// checker can backtrack.
 import type {
   Change,
   Compare,
@@ -22,16 +22,16 @@ interface Version {
   readonly keyValue: KeyValue | undefined;
 }
 
-/** What a request comes to. */
+/** The result and effect of a request. */
 export interface Answer {
   readonly result: Result;
-  /** What it changed; undefined when the revision stays. */
+  /** Undefined if no revision was created. */
   readonly changes: RevisionChanges | undefined;
-  /** Whether anything is different now: changes of keys, leases or the compact revision. */
+  /** Whether keys, leases or the compact revision changed. */
   readonly isChanged: boolean;
 }
 
-/** Thrown to leave a request that is refused. No Error: a search refuses millions, and a stack trace each is most of its time. */
+/** Thrown to reject a request. Not an Error: a search throws millions, and stack traces would dominate its time. */
 class Refused {
   readonly reason: Refusal;
 
@@ -40,7 +40,7 @@ class Refused {
   }
 }
 
-/** A txn with its branch chosen, inner ones too, before anything is written. */
+/** The selected branch of a transaction and its nested transactions, resolved before any write. */
 interface Path {
   readonly succeeded: boolean;
   readonly steps: readonly TxnStep[];
@@ -49,7 +49,7 @@ interface Path {
 
 type PutStep = Extract<TxnStep, { kind: "put" }>;
 
-/** Those of inner txns in the place of these. */
+/** Flattens the steps of nested transactions. */
 function allSteps({ steps, inner }: Path): readonly TxnStep[] {
   return steps.flatMap((step) => (step.kind === "txn" ? allSteps(inner.get(step) as Path) : [step]));
 }
@@ -57,13 +57,13 @@ function allSteps({ steps, inner }: Path): readonly TxnStep[] {
 const noValue = { value: "", createRevision: 0, version: 0, lease: 0n } as const;
 
 export class StoreModel {
-  /** A fresh store is at 1; the first change makes 2. */
+  /** An empty store is at revision 1. */
   #revision: number;
   #compactRevision = -1;
-  /** Two halves of a number that stands for all changes of keys, in order. */
+  /** The two halves of a running hash of all key changes. */
   #digestHigh = 0;
   #digestLow = 0;
-  /** Stands for the set of leases. */
+  /** A hash of the set of leases. */
   #leaseDigest = 0;
   readonly #versions = new Map<string, Version[]>();
   /** Keys that ever existed, in byte order. */
@@ -84,7 +84,7 @@ export class StoreModel {
     return this.#compactRevision;
   }
 
-  /** Equal for equal states: those that came about by the same changes in the same order. */
+  /** Identical for states produced by the same sequence of changes. */
   get digest(): string {
     return `${this.#digestHigh}/${this.#digestLow}/${this.#leaseDigest}/${this.#compactRevision}`;
   }
@@ -93,7 +93,7 @@ export class StoreModel {
     return this.#leases.has(id);
   }
 
-  /** Names the present moment for {@link goBack}. */
+  /** Returns a savepoint for {@link goBack}. */
   mark(): number {
     return this.#undo.length;
   }
@@ -103,12 +103,11 @@ export class StoreModel {
     while (this.#undo.length > mark) (this.#undo.pop() as () => void)();
   }
 
-  /** Nobody will go back behind the present any more. */
+  /** Discards the undo log. */
   forgetPast(): void {
     this.#undo = [];
   }
 
-  /** Carries a request out. */
   apply(request: Request): Answer {
     const compactBefore = this.#compactRevision;
     const leasesBefore = this.#leases.size;
@@ -125,7 +124,7 @@ export class StoreModel {
     return { result, changes, isChanged };
   }
 
-  /** What a request would come to, without doing it. */
+  /** Evaluates a request without changing the state. */
   preview(request: Request): Answer {
     const mark = this.mark();
     const answer = this.apply(request);
@@ -169,7 +168,7 @@ export class StoreModel {
     }
   }
 
-  /** Every comparison, those of inner txns too, looks at the state before the first write. */
+  /** All comparisons, including nested ones, see the state before the first write. */
   #choosePath(txn: TxnRequest): Path {
     const succeeded = txn.compares.every((compare) => this.#holds(compare));
     const steps = succeeded ? txn.success : txn.failure;
@@ -178,7 +177,7 @@ export class StoreModel {
     return { succeeded, steps, inner };
   }
 
-  /** The first put that cannot run refuses the whole; if all can, the first range. */
+  /** Rejects the transaction at the first invalid put or, if all puts are valid, at the first invalid range. */
   #checkPath(path: Path): void {
     const steps = allSteps(path);
     for (const step of steps) {
@@ -249,7 +248,7 @@ export class StoreModel {
     });
   }
 
-  /** The revision that reads see: that of the running txn once it has changed something. */
+  /** The revision that reads see. After its first write, a transaction reads its own revision. */
   get #readRevision(): number {
     return this.#changes.length > 0 ? this.#revision + 1 : this.#revision;
   }
@@ -272,11 +271,11 @@ export class StoreModel {
   #holds(compare: Compare): boolean {
     const found = this.#live(compare.keys);
     if (found.length > 0) return found.every((keyValue) => holdsFor(compare, keyValue));
-    // A missing key counts as zeros; it has no value to compare with.
+    // A missing key compares as zero, except that value comparisons always fail.
     return compare.operand.target !== "value" && holdsFor(compare, undefined);
   }
 
-  /** Versions of keys as they were at a revision, in key order; those of now when there is none. */
+  /** Returns the key-value pairs at a revision, in key order. Default: the current revision. */
   at(keys: Keys, revision?: number): KeyValue[] {
     if (revision === undefined || revision <= 0) return this.#live(keys);
     return this.#keysIn(keys)
@@ -301,7 +300,7 @@ export class StoreModel {
   #write(key: string, keyValue: KeyValue | undefined): void {
     let versions = this.#versions.get(key);
     if (versions === undefined) {
-      // Stays in the list when undone: a key without versions is no key.
+      // Undo leaves the key in the list; a key without versions is treated as absent.
       versions = [];
       this.#versions.set(key, versions);
       const at = this.#keys.findIndex((other) => other > key);
@@ -330,7 +329,7 @@ export class StoreModel {
     });
   }
 
-  /** Two FNV-1a hashes that start apart. */
+  /** Updates two FNV-1a hashes with different offsets. */
   #mix(text: string): void {
     const high = this.#digestHigh;
     const low = this.#digestLow;

@@ -1,4 +1,4 @@
-// What a request has to do with: the keys it reads or writes, and the leases it names.
+// Computes the keys and leases that a request accesses.
 import { includesKey, type Keys, type Request, type TxnStep } from "./operation.ts";
 
 export interface Touched {
@@ -26,7 +26,7 @@ export function touchedBy(request: Request): Touched {
   return { keys, leases };
 }
 
-/** Whether two requests can have to do with each other, but for the order of revisions. */
+/** Whether two requests share a key or lease. */
 export function haveInCommon(a: Touched, b: Touched): boolean {
   return a.keys.some((x) => b.keys.some((y) => overlap(x, y))) || [...a.leases].some((id) => b.leases.has(id));
 }

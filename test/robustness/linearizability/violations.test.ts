@@ -1,5 +1,4 @@
-// Violations made by hand, one for each way in which stores of this kind have gone wrong: each must be found. Beside
-// most of them stands a history that looks alike and is legal: it must pass.
+// Hand-written violations that the checker must detect. Most are paired with a similar legal history that must pass.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkHistory, type HistoryOptions } from "./check-history.ts";
@@ -388,7 +387,7 @@ for (const { title, bad, good, options } of violations) {
   });
 }
 
-test("a counterexample shows what matters and no more", () => {
+test("a counterexample contains only the relevant operations", () => {
   const noise = Array.from({ length: 30 }, (_, at) => put([10 + 2 * at, 11 + 2 * at], "x", `n${at}`, 4 + at));
   const history = [put([0, 1], "a", "1", 2), put([2, 3], "a", "2", 3), ...noise, get([100, 101], key("a"), [a1], 33)];
   const verdict = checkHistory(history);

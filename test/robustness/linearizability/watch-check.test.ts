@@ -1,4 +1,4 @@
-// Watches, leases and serializable reads: each rule broken once by hand, beside one that is kept.
+// Hand-written legal and illegal histories for each rule of watches, leases and serializable reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkLease, type LeaseBounds, type LeaseRecord } from "./lease-check.ts";
@@ -203,7 +203,7 @@ for (const [title, { bad, good, bounds: more }] of Object.entries(leases)) {
   });
 }
 
-test("serializable reads: old, going back, from the future, of a state that never was", () => {
+test("serializable reads: stale, non-monotonic, future and fabricated results are detected", () => {
   const store = replay([put([0, 1], "a", "1", 2), put([2, 3], "a", "2", 3)]);
   const serializable = { isSerializable: true };
   const old = { operation: get([4, 5], key("a"), [a2], 2, serializable), life: "1/1", appliedRevision: 2 };

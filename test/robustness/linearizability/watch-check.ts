@@ -1,12 +1,12 @@
-// Holds what a watch delivered against what happened: nothing missing, nothing twice, nothing old, in order, every
-// revision whole, progress never ahead of events, previous versions right, and no end without a reason.
+// Checks a watch against the true history. Events must be complete, unique, ordered and atomic per revision. Progress
+// notifications must not overtake events, previous values must be correct, and a cancellation needs a reason.
 import { drawChange, drawKeys, drawKeyValue } from "./draw.ts";
 import { type Change, includesKey, type Keys, type KeyValue, type RevisionChanges } from "./operation.ts";
 import { isSameKeyValue } from "./same-result.ts";
 
 export interface WatchRequest {
   readonly keys: Keys;
-  /** 0: from the revision after the one that the answer to the creation names. */
+  /** 0 means the revision after the one in the creation response. */
   readonly startRevision: number;
   readonly wantsPuts: boolean;
   readonly wantsDeletes: boolean;
@@ -17,10 +17,10 @@ export interface WatchedChange extends Change {
   readonly previous: KeyValue | undefined;
 }
 
-/** `revision` is the header's. */
+/** `revision` is from the response header. */
 export type WatchResponse =
   | { readonly kind: "created"; readonly revision: number }
-  /** `isPart`: a revision is split, and goes on in the next response. */
+  /** `isPart` marks a fragment: the revision continues in the next response. */
   | {
       readonly kind: "changes";
       readonly revision: number;
@@ -28,7 +28,7 @@ export type WatchResponse =
       readonly isPart: boolean;
     }
   | { readonly kind: "progress"; readonly revision: number }
-  /** The server ended the watch. `compactRevision` says why, or is 0 for another reason. */
+  /** The server canceled the watch. `compactRevision` is 0 unless the cause was a compaction. */
   | { readonly kind: "canceled"; readonly compactRevision: number };
 
 /** One watcher on one member, from creation to its end. */
@@ -38,24 +38,23 @@ export interface WatchRecord {
   readonly responses: readonly { readonly time: number; readonly response: WatchResponse }[];
 }
 
-/** What really happened. */
+/** The true history of the store. */
 export interface WatchTruth {
-  /** Of every revision, without a hole, from 2 on. */
+  /** The changes of every revision from 2 on, without gaps. */
   readonly changes: ReadonlyMap<number, RevisionChanges>;
-  /** Every compaction that may have happened, with the time from which on. */
+  /** Every compaction that may have been applied, with its earliest possible time. */
   readonly compactions: readonly { readonly revision: number; readonly time: number }[];
   /** A key as it was at a revision. */
   keyAt(key: string, revision: number): KeyValue | undefined;
 }
 
-/** A watch and where it stands: all that concerns it before `nextRevision` was delivered, nothing from it on. */
+/** A watch and its position: exactly the matching events before `nextRevision` have been delivered. */
 export interface WatchState {
   readonly violations: readonly string[];
   readonly nextRevision: number | undefined;
   readonly isOver: boolean;
 }
 
-/** Checks one watcher. */
 export function checkWatch(record: WatchRecord, truth: WatchTruth): WatchState {
   const check = new WatchCheck(record, truth);
   for (const { time, response } of record.responses) check.take(time, response);
@@ -63,9 +62,8 @@ export function checkWatch(record: WatchRecord, truth: WatchTruth): WatchState {
 }
 
 /**
- * Checks a watch that went on across members: every watcher by itself, and each one asked for from where the one before
- * it stood, so that together they are one watch without a seam.
- * @param isSettled Everything that happened must have been delivered by now.
+ * Checks a watch that moved between members. Each watcher must be valid and resume where the previous one stopped.
+ * @param isSettled Requires all events to have been delivered.
  */
 export function checkWatchAcross(
   records: readonly WatchRecord[],
@@ -97,7 +95,7 @@ class WatchCheck {
   readonly #violations: string[] = [];
   #next: number | undefined;
   #isOver = false;
-  /** Of a revision that is split over responses: what came so far. */
+  /** The fragments received so far of a split revision. */
   #part: WatchedChange[] = [];
 
   constructor(record: WatchRecord, truth: WatchTruth) {
@@ -199,7 +197,7 @@ class WatchCheck {
       return;
     }
     const expected = this.#truth.keyAt(keyValue.key, revision - 1);
-    // A previous version may be gone, but only by a compaction that reaches it.
+    // The previous value may be missing only if it was compacted.
     const mayBeGone = this.#truth.compactions.some((known) => known.revision >= revision && known.time <= time);
     if (previous === undefined && mayBeGone) return;
     if (isSameKeyValue(previous, expected, { ignoresRevisions: false })) return;
@@ -219,12 +217,12 @@ function concerning(request: WatchRequest, revision: RevisionChanges | undefined
   );
 }
 
-/** Changes of the revisions from `from` to `to` that concern a watch. */
+/** Returns the changes between revisions `from` and `to` that match a watch. */
 function missedIn(request: WatchRequest, { changes }: WatchTruth, from: number, to: number): readonly string[] {
   const missed: string[] = [];
   for (let revision = from; revision <= to; revision++) {
     const there = changes.get(revision);
-    // Revisions have no hole: the first one that is not known is one that never happened.
+    // Revisions have no gaps, so the first unknown one marks the end of the history.
     if (there === undefined && revision > 1) break;
     for (const change of concerning(request, there)) missed.push(drawChange(change));
   }

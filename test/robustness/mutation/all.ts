@@ -1,4 +1,3 @@
-// Every bug that can be planted.
 import type { Mutant } from "./mutant.ts";
 import { peersMutants } from "./peers.ts";
 import { raftMutants } from "./raft.ts";
@@ -22,7 +21,7 @@ export const allMutants: readonly Mutant[] = [
   ...watchMutants,
 ];
 
-/** @throws Error when there is none of this name. */
+/** @throws Error if the name is unknown. */
 export function findMutant(name: string): Mutant {
   const bug = allMutants.find((candidate) => candidate.name === name);
   if (bug === undefined) throw new Error(`no planted bug ${name}; known: ${allMutants.map((each) => each.name)}`);

@@ -1,21 +1,20 @@
-/** Text of a source file, and what stands there instead when a bug is planted. */
+/** A text replacement in a source file. */
 export interface Edit {
-  /** From the top of the checkout: `server/raft/raft.ts`. */
+  /** Relative to the repository root: `server/raft/raft.ts`. */
   readonly file: string;
-  /** A line, part of one, or several, as in the file. It must be there exactly once. */
+  /** The text to replace. It may span lines and must occur exactly once. */
   readonly line: string;
-  /** Plain JavaScript or TypeScript; types are not checked. */
+  /** The replacement. It is not type-checked. */
   readonly broken: string;
 }
 
 export interface Mutant extends Edit {
-  /** The room and the rule that it breaks: `raft/votes-twice-in-term`. */
+  /** The module and the violated rule: `raft/votes-twice-in-term`. */
   readonly name: string;
-  /** What goes wrong. */
+  /** One sentence that describes the bug. */
   readonly description: string;
-  /** More places, for a bug that needs them. */
+  /** Additional edits. */
   readonly and?: readonly Edit[];
 }
 
-/** All places that a bug changes. */
 export const editsOf = (bug: Mutant): readonly Edit[] => [bug, ...(bug.and ?? [])];

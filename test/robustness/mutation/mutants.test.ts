@@ -1,4 +1,4 @@
-// The tables of planted bugs keep up with the product: whoever changes a line that one replaces changes both.
+// Keeps the mutants in sync with the source: a change to a mutated line must update the mutant too.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { allMutants } from "./all.ts";
 import { editsOf } from "./mutant.ts";
 import { mutate } from "./mutate.ts";
 
-test("each line that a planted bug replaces is in its file exactly once", () => {
+test("the text that a mutant replaces occurs exactly once", () => {
   const wrong: string[] = [];
   for (const bug of allMutants) {
     for (const { file, line, broken } of editsOf(bug)) {
@@ -20,7 +20,7 @@ test("each line that a planted bug replaces is in its file exactly once", () => 
   assert.deepEqual(wrong, []);
 });
 
-test("each planted bug has a name of its own, a room and a sentence", () => {
+test("each mutant has a unique, module-prefixed name and a description", () => {
   const names = allMutants.map(({ name }) => name);
   assert.deepEqual(
     names.filter((name, at) => names.indexOf(name) !== at),
@@ -32,7 +32,7 @@ test("each planted bug has a name of its own, a room and a sentence", () => {
   }
 });
 
-test("a bug is in the build that it was planted in, and in no other", async () => {
+test("a mutant affects only its own build", async () => {
   const url = (build: URL): string => new URL("server/raft/inflights.js", build).href;
   const isFull = async (build: URL): Promise<boolean> => {
     const { Inflights }: typeof import("../../../server/raft/inflights.ts") = await import(url(build));

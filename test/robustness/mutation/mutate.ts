@@ -1,6 +1,6 @@
-// Plants bugs: makes a copy of the build in which their lines, and nothing else, differ. Whoever hunts one imports the
-// copy's modules, or starts a thread or a process from there. Copies lie below dist/, where packages are found, and go
-// when the process ends that made them; what a killed one leaves goes with the next build.
+// Builds mutants: copies of the build that differ only in the mutated lines. Tests import modules from a copy, or start
+// a worker or process from it. Copies are placed under dist/, so that packages resolve, and are removed at exit. The
+// next build removes any that a killed process left behind.
 import { spawnSync } from "node:child_process";
 import {
   copyFileSync,
@@ -23,21 +23,21 @@ const ownBuild = new URL("../../../", import.meta.url);
 const ownFolder = fileURLToPath(ownBuild);
 
 /**
- * Plants these bugs together and returns the top of that build: `new URL("server/cli/main.js", mutate(names))`.
- * Without a name it is the build as it is.
- * @throws Error for a name that is not known, or a line that is not in its file exactly once.
+ * Applies all named mutants to one build and returns its root: `new URL("server/cli/main.js", mutate(names))`. With no
+ * names, returns the unmodified build.
+ * @throws Error if a name is unknown, or the text to replace does not occur exactly once.
  */
 export function mutate(names: readonly string[]): URL {
   return names.length === 0 ? ownBuild : (buildWithEdits([names.map(findMutant).flatMap(editsOf)])[0] as URL);
 }
 
-/** Plants each of these bugs in a build of its own, which is much quicker than one call for each. */
+/** Creates one build per mutant. Much faster than calling {@link mutate} for each. */
 export function mutateEach(names: readonly string[]): ReadonlyMap<string, URL> {
   const builds = buildWithEdits(names.map((name) => editsOf(findMutant(name))));
   return new Map(names.map((name, at) => [name, builds[at] as URL]));
 }
 
-/** Makes one copy of the build for each list of edits, and returns the top of each. */
+/** Creates one copy of the build per list of edits, and returns their roots. */
 export function buildWithEdits(plans: readonly (readonly Edit[])[]): URL[] {
   if (plans.length === 0) return [];
   const scratch = mkdtempSync(join(ownScratch(), "plans-"));
@@ -71,7 +71,7 @@ function ownScratch(): string {
   return scratch;
 }
 
-/** The files that bugs change, as they are with them. */
+/** Returns the edited sources by path. */
 function brokenSources(edits: readonly Edit[]): ReadonlyMap<string, string> {
   const sources = new Map<string, string>();
   for (const { file, line, broken } of edits) {
@@ -82,7 +82,7 @@ function brokenSources(edits: readonly Edit[]): ReadonlyMap<string, string> {
   return sources;
 }
 
-/** Compiles each source below a folder in its place, by itself: what it imports is not looked at. */
+/** Compiles each source file under a directory in place, without resolving imports. */
 function compile(folder: string): void {
   const config = {
     extends: join(repositoryRoot, "tsconfig.json"),
@@ -99,7 +99,7 @@ function compile(folder: string): void {
   if (status !== 0) throw new Error(`a planted bug does not compile:\n${stdout}${stderr}`);
 }
 
-/** What a build needs to run, from its top. */
+/** Lists the runtime files of the build, relative to its root. */
 function compiledFiles(): string[] {
   return ["server", "sdk", "recipes", "proto", "test"].flatMap((top) =>
     readdirSync(join(ownFolder, top), { withFileTypes: true, recursive: true })
@@ -108,14 +108,14 @@ function compiledFiles(): string[] {
   );
 }
 
-/** One file in two places, unless something is there already. */
+/** Hard-links a file, unless the destination exists. */
 function shareFile(from: string, to: string): void {
   if (existsSync(to)) return;
   mkdirSync(dirname(to), { recursive: true });
   try {
     linkSync(from, to);
   } catch {
-    // Not every file system has links.
+    // The file system may not support hard links.
     copyFileSync(from, to);
   }
 }

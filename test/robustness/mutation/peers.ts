@@ -1,4 +1,4 @@
-// Bugs to plant in what members ask of each other before they count on one another.
+// Mutants of peer verification.
 import type { Mutant } from "./mutant.ts";
 
 export const peersMutants: readonly Mutant[] = [

@@ -1,4 +1,4 @@
-// Bugs to plant in consensus, each named after the rule that it breaks.
+// Mutants of Raft, each named after the rule that it violates.
 import type { Mutant } from "./mutant.ts";
 
 export const raftMutants: readonly Mutant[] = [

@@ -1,4 +1,5 @@
-// Bugs in the recipes are found by the tests that are there for them anyway. Each run draws a few; `npm run test:long` hunts all.
+// Checks that the regular recipe tests kill the recipe mutants. A short run samples three; `npm run test:long` runs
+// all.
 import { copyFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { describe, test } from "node:test";
@@ -17,19 +18,19 @@ const draws = recipeMutants
   .sort((a, b) => a.draw - b.draw);
 const hunted = draws.slice(0, iterations(3, recipeMutants.length)).map(({ bug }) => bug);
 const builds = mutateEach(hunted.map(({ name }) => name));
-// The child is a run of its own, and no part of this one. Without etcd on its path it uses our own member alone.
+// The child is an independent test run. With etcd removed from its environment, it tests only Quorate.
 const { NODE_TEST_CONTEXT: _, QUORATE_ETCD_DIR: __, QUORATE_ETCD_ONLY: ___, ...environment } = process.env;
 const env = { ...environment, PATH: dirname(process.execPath) };
 
-describe(`planted bugs in recipes, seed ${seed}`, { concurrency: 2 }, () => {
+describe(`recipe mutants, seed ${seed}`, { concurrency: 2 }, () => {
   for (const { name: bug, killedBy } of hunted) {
-    test(`${bug} is found`, async () => {
+    test(`${bug} is killed`, async () => {
       const [file, name] = killedBy;
       const path = `test/recipes/${file}.test.js`;
       const planted = new URL(path, builds.get(bug));
       copyFileSync(new URL(`../../../${path}`, import.meta.url), planted);
       const args = ["--test-reporter=tap", `--test-name-pattern=${name}`, planted.pathname];
-      // A group of its own, so that its servers end with it however it ends.
+      // Use a process group, so that the child's servers are killed with it.
       const child = launchNode(args, { env, detached: true, stderr: "inherit" });
       try {
         // Match the title: a test file that fails to load does not kill the mutant.

@@ -1,14 +1,14 @@
-// Bugs to plant in the recipes, each named after the rule that it breaks, with the test that has to find it.
+// Mutants of the recipes, each with the test that must kill it.
 import type { Mutant } from "./mutant.ts";
 
-/** A bug, and who finds it: a file of `test/recipes` and the beginning of a test's name. */
+/** `killedBy` names a file in `test/recipes` and the prefix of a test title. */
 export type RecipeMutant = Mutant & {
   readonly killedBy: readonly [file: string, test: string];
-  /** The test waits for something that does not come. */
+  /** The test fails only by timing out. */
   readonly isSlow?: true;
 };
 
-// Lines of the recipes have placeholders of their own.
+// The source lines contain template placeholders.
 // biome-ignore-start lint/suspicious/noTemplateCurlyInString: text of another file
 export const recipeMutants: readonly RecipeMutant[] = [
   {

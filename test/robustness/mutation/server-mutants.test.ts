@@ -1,4 +1,4 @@
-// Bugs in what looks after a member's data are found by tests that are there for it anyway.
+// Checks that the regular tests kill the mutants of storage and corruption detection.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { copyFileSync } from "node:fs";
@@ -17,11 +17,11 @@ const hunts: readonly (readonly [bug: string, file: string, test: string])[] = [
 ];
 
 const builds = mutateEach(hunts.map(([bug]) => bug));
-// The child is a run of its own, and no part of this one.
+// The child is an independent test run.
 const { NODE_TEST_CONTEXT: _, ...environment } = process.env;
 
 for (const [bug, file, name] of hunts) {
-  test(`${bug} is found`, () => {
+  test(`${bug} is killed`, () => {
     const path = `test/${file}.test.js`;
     const planted = new URL(path, builds.get(bug));
     copyFileSync(new URL(`../../../${path}`, import.meta.url), planted);
@@ -31,7 +31,7 @@ for (const [bug, file, name] of hunts) {
       { encoding: "utf8", env: environment },
     );
     assert.equal(status, 1, stdout);
-    // Not one that failed because it could not be run.
+    // The test must fail on an assertion, not because it failed to load.
     assert.match(stdout, new RegExp(`^not ok \\d+ - ${name}`, "m"));
     assert.match(stdout, /code: 'ERR_ASSERTION'/);
   });

@@ -1,4 +1,4 @@
-// Bugs to plant in the services, each named after the rule that it breaks.
+// Mutants of the gRPC services.
 import type { Mutant } from "./mutant.ts";
 
 export const servicesMutants: readonly Mutant[] = [

@@ -1,4 +1,4 @@
-// Bugs to plant in the state machine, each named after the rule that it breaks.
+// Mutants of the state machine, each named after the rule that it violates.
 import type { Mutant } from "./mutant.ts";
 
 export const stateMutants: readonly Mutant[] = [

@@ -1,4 +1,4 @@
-// Bugs to plant in storage, each named after the rule that it breaks.
+// Mutants of the storage backend, each named after the rule that it violates.
 import type { Mutant } from "./mutant.ts";
 
 export const storageMutants: readonly Mutant[] = [

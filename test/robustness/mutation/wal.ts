@@ -1,4 +1,4 @@
-// Bugs to plant in the durable log, each named after the rule that it breaks.
+// Mutants of the WAL, each named after the rule that it violates.
 import type { Mutant } from "./mutant.ts";
 
 export const walMutants: readonly Mutant[] = [

@@ -1,4 +1,4 @@
-// Bugs to plant in watching, each named after the rule that it breaks.
+// Mutants of watch delivery, each named after the rule that it violates.
 import type { Mutant } from "./mutant.ts";
 
 export const watchMutants: readonly Mutant[] = [

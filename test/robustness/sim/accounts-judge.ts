@@ -1,5 +1,5 @@
-// A plain judge of who might write what: it follows the accounts in the log, and says of simple writes whether their author had
-// the right where they stand in it. Every member, in every life, must have decided the same.
+// A reference model of authorization. It tracks the auth commands in the log and decides whether a simple write was
+// permitted at its log position. Every member must reach the same decision, also on replay.
 import type { ByteString } from "../../../server/lib/byte-string.ts";
 import type { Principal } from "../../../server/state/auth/auth-command.ts";
 import { rootName } from "../../../server/state/auth/auth-store.ts";
@@ -15,7 +15,7 @@ export class AccountsJudge {
   readonly #users = new Map<ByteString, Set<ByteString>>();
   #isEnabled = false;
 
-  /** An account command has had its effect. Commands come in the order of the log. */
+  /** Records a successful auth command. Must be called in log order. */
   follow(command: Command): void {
     switch (command.kind) {
       case "auth-enable":
@@ -44,9 +44,9 @@ export class AccountsJudge {
     }
   }
 
-  /** Whether the author may do it now; undefined for what is not simple enough to say. */
+  /** Whether the principal may run the command now. Undefined for commands that the model does not cover. */
   allows(command: Command, author: Principal): boolean | undefined {
-    // Proposed while accounts did not count, it has no author: whoever asked must ask again.
+    // A command proposed while auth was disabled has no principal, so the client must retry it.
     if (command.kind !== "put" || command.lease !== 0n || command.wantsPrevious) return undefined;
     if (!this.#isEnabled) return true;
     if (author === undefined) return false;

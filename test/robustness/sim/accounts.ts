@@ -1,4 +1,4 @@
-// Accounts that change while others work.
+// Changes users, roles and permissions concurrently with the workload.
 import type { ByteString } from "../../../server/lib/byte-string.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import type { AuthCommand } from "../../../server/state/auth/auth-command.ts";
@@ -10,13 +10,13 @@ const users = ["user1", "user2", "user3"] as const;
 const roles = ["role1", "role2"] as const;
 const everything: KeyRange = { kind: "interval", from: "\0", to: undefined };
 
-/** In whose name a client works. */
+/** The user that a client authenticates as. */
 export const userOfClient = (index: number): ByteString => users[index % users.length]!;
 
-/** Sets accounts up, switches them on, and goes on changing who may do what. */
+/** Creates users and roles, enables auth, and then keeps changing permissions. */
 export async function runAdministrator(world: World, random: Random, keys: readonly string[]): Promise<void> {
   const { scheduler, door, isStormy, note } = world;
-  /** Returns whether the command was carried out, as far as is known. */
+  /** Returns true if the command is known to have been applied. */
   const tell = async (command: AuthCommand): Promise<boolean> => {
     const member = pick(random, serving(world));
     if (member === undefined) return false;

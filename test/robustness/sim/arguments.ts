@@ -1,10 +1,10 @@
-// The few flags of the simulator's programs.
+// Command-line flags of the simulator.
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { type FaultKind, faultKinds } from "./fault-profile.ts";
 
 export interface SimArguments {
-  /** How many seeds, and the first of them. */
+  /** The number of seeds, and the first seed. */
   readonly seeds: number;
   readonly seed: number;
   readonly workers: number;
@@ -12,11 +12,11 @@ export interface SimArguments {
   readonly mutation: string | undefined;
   /** The kind of fault to make frequent. */
   readonly favourite: FaultKind | undefined;
-  /** Part of the names that are meant. */
+  /** Selects the mutants whose name contains this string. */
   readonly only: string;
 }
 
-/** @throws Error for a flag that makes no sense; the message says which. */
+/** @throws Error for an invalid flag. */
 export function parseSimArguments(args: readonly string[], seedsDefault: number): SimArguments {
   const { values } = parseArgs({
     args: [...args],

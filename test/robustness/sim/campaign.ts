@@ -1,4 +1,4 @@
-// Many runs, spread over threads. Who hands out the work decides what comes next when a run is over.
+// Runs many simulations on worker threads. The caller supplies the next task whenever a worker is idle.
 import { Worker } from "node:worker_threads";
 import { mutate, mutateEach } from "../mutation/mutate.ts";
 import type { Report, Task } from "./sim-worker.ts";
@@ -6,14 +6,14 @@ import type { RunCounts } from "./simulation.ts";
 
 export interface CampaignOptions {
   readonly workers: number;
-  /** The planted bugs that runs may have. */
+  /** The mutants that tasks may use. */
   readonly mutations?: readonly string[];
   /** The next run, or undefined when there is none. */
   readonly next: () => Task | undefined;
   readonly onReport: (report: Report) => void;
 }
 
-/** Longest that one run may take on a busy machine; one that takes longer does not end at all. */
+/** A run that takes longer than this, even on a busy machine, is considered hung. */
 const runMsMax = 180_000;
 
 const noCounts: RunCounts = {
@@ -30,7 +30,6 @@ const noCounts: RunCounts = {
   traceHash: 0,
 };
 
-/** Resolves when all work is done. */
 export async function runCampaign(options: CampaignOptions): Promise<void> {
   const builds = mutateEach(options.mutations ?? []);
   await Promise.all(Array.from({ length: options.workers }, () => runThread(options, builds)));
@@ -78,7 +77,7 @@ function runTask(worker: Worker, task: Task): Promise<{ readonly report: Report;
   });
 }
 
-/** Sums of what runs have counted. */
+/** Counters summed over all runs. */
 export class CampaignCounts {
   runs = 0;
   operations = 0;

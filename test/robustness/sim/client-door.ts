@@ -1,5 +1,5 @@
-// The way of clients to a member: a request that takes its time to get there, may find nobody, and whose answer may
-// never come back. Does there what the services do between the wire and the replica.
+// The simulated connection from clients to a member. Requests are delayed and may be dropped, as may responses. On the
+// member, it stands in for the gRPC services and calls the replica.
 import type { ByteString } from "../../../server/lib/byte-string.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
@@ -17,8 +17,8 @@ import type { Scheduler } from "./scheduler.ts";
 import type { Life, SimMember } from "./sim-member.ts";
 
 /**
- * - `unreached`: it never got to the member.
- * - `lost`: no answer came; nobody knows.
+ * - `unreached`: the member never received the request.
+ * - `lost`: there was no response, so the outcome is unknown.
  */
 export type Answer<T> =
   | { readonly kind: "value"; readonly value: T }
@@ -30,31 +30,31 @@ export interface ClientDoorOptions {
   readonly scheduler: Scheduler;
   readonly random: Random;
   readonly onOperation: (operation: Operation) => void;
-  /** A read came back that may be old. */
+  /** Called when a serializable read returns. */
   readonly onSerializableRead: (operation: Operation) => void;
   readonly note: (probe: Probe) => void;
   readonly onViolation: (what: string, cause: unknown) => void;
 }
 
-/** Errors that leave open whether something was done, as replica/errors.ts has it. */
+/** Errors after which the outcome is unknown; see replica/errors.ts. */
 const openErrors: ReadonlySet<ReplicaErrorCode> = new Set([
   "timed-out",
   "transfer-timed-out",
   "leader-changed",
   "stopped-waiting",
 ]);
-/** Rows that a range reads before others get a turn; few, so that much can happen meanwhile. */
+/** Rows that a range reads before it yields. Kept small to maximize interleaving. */
 const stepRows = 2;
 
 export class ClientDoor {
   readonly #options: ClientDoorOptions;
   #lastId = 0;
-  /** Reads that may be old, to be checked against what was. */
+  /** Recorded for the serializability check. */
   readonly serializableReads: SerializableRead[] = [];
-  /** Requests that were asked for, and writes that were acknowledged. */
+  /** Counts of requests sent and writes acknowledged. */
   asked = 0;
   acknowledgedWrites = 0;
-  /** Txns that wait for their answers. */
+  /** The number of transactions in flight. */
   txnsUnderWay = 0;
 
   constructor(options: ClientDoorOptions) {
@@ -65,7 +65,7 @@ export class ClientDoor {
     return 0.1 + this.#options.random.next() * 2;
   }
 
-  /** Has `work` done at a member, and comes back with how it ended for the client. */
+  /** Runs `work` on a member and returns the outcome that the client observes. */
   ask<T>(member: SimMember, timeoutMs: number, work: (core: MemberCore, life: Life) => Promise<T>): Promise<Answer<T>> {
     const { scheduler } = this.#options;
     const { life } = member;
@@ -98,7 +98,10 @@ export class ClientDoor {
     });
   }
 
-  /** Asks a member for what goes into the history. @param user In whose name, where accounts count. */
+  /**
+   * Sends a request and records it in the history.
+   * @param user The principal, if auth is enabled.
+   */
   async execute(
     client: string,
     member: SimMember,
@@ -132,7 +135,7 @@ export class ClientDoor {
   #outcomeOf(answer: Answer<Result | undefined>, mayChange: boolean): Outcome {
     switch (answer.kind) {
       case "value":
-        // Such an answer says that nothing was done: an alarm, for one.
+        // The request was rejected without effect, for example because of an alarm.
         if (answer.value === undefined) return { kind: "failed" };
         return { kind: "returned", time: this.#options.scheduler.nowMs, result: answer.value };
       case "unreached":

@@ -1,5 +1,4 @@
-// Clients of the key-value store and of leases: each asks one thing after the other, of whichever member it is at, and
-// writes down what it was told and when.
+// Simulated KV and lease clients. Each sends one request at a time and records the responses with their times.
 import type { ByteString } from "../../../server/lib/byte-string.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import type { LeaseRecord } from "../linearizability/lease-check.ts";
@@ -7,10 +6,10 @@ import { RequestDrawer } from "../linearizability/random-requests.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, pick, serving, type World } from "./world.ts";
 
-/** What clients know together: they read the same documentation of the same application. */
+/** State shared by all clients. */
 export interface Common {
   readonly keys: readonly string[];
-  /** Leases that were asked for lately. */
+  /** Recently requested lease IDs. */
   readonly leases: bigint[];
   nextValue(): string;
   nextLease(): bigint;
@@ -30,7 +29,7 @@ export function createCommon(world: World): Common {
   };
 }
 
-/** Which member a client talks to: the same one until something goes wrong, and then another. */
+/** Selects a client's member. The client stays with one member until a request fails. */
 class Contact {
   readonly #world: World;
   readonly #random: Random;
@@ -56,7 +55,7 @@ class Contact {
   }
 }
 
-/** Asks for this and that until the storm is over. */
+/** Sends random requests until the fault phase ends. */
 export async function runKvClient(
   world: World,
   { name, user }: { readonly name: string; readonly user: ByteString },
@@ -103,14 +102,14 @@ export async function runKvClient(
   }
 }
 
-/** Takes leases, hangs keys on them, keeps them alive for a while, and lets most of them run out. */
+/** Grants leases, attaches keys, renews them for a while, and lets most of them expire. */
 export class LeaseHolder {
   readonly #world: World;
   readonly #random: Random;
   readonly #common: Common;
   readonly #name: string;
   readonly #contact: Contact;
-  /** Times of leases that were granted, without their ends. */
+  /** The grant and renewal times of each granted lease. */
   readonly records: Omit<LeaseRecord, "end">[] = [];
 
   constructor(world: World, name: string, random: Random, common: Common) {
@@ -160,7 +159,7 @@ export class LeaseHolder {
       await door.execute(this.#name, last, { kind: "lease-revoke", id }, 3000);
   }
 
-  /** Returns whether the lease may still live. */
+  /** Returns whether the lease may still exist. */
   async #renew(id: bigint, renewals: LeaseRecord["renewals"][number][]): Promise<boolean> {
     const { scheduler, door } = this.#world;
     const member = this.#contact.next();

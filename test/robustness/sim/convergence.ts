@@ -1,5 +1,5 @@
-// The calm after the storm: everything is mended, and the cluster has to come to rest by itself. All members must run,
-// serve, have applied the same and hold the same, every lease must run out, and writes and reads work at each of them.
+// The recovery phase: all faults are removed, and the cluster must converge. Every member must be serving with the same
+// applied index and state, every lease must expire, and reads and writes must succeed on each member.
 
 import type { InitialPeer } from "../../../server/datadir/identity.ts";
 import type { Random } from "../../../server/lib/random.ts";
@@ -11,10 +11,10 @@ import type { SimMember } from "./sim-member.ts";
 import { allVersions, countRows, describeState, hashLines } from "./state-hash.ts";
 import { leaderOf, running, type World } from "./world.ts";
 
-/** How long it may take, with generous times for what waits for a timeout. */
+/** The time limit for convergence. Generous, because some steps wait for timeouts. */
 const calmMsMax = 120_000;
 const lookMs = 250;
-/** How long a watch may take to deliver what there is. */
+/** The time allowed for watches to catch up. */
 const deliverMs = 4000;
 
 export class Convergence {
@@ -31,7 +31,7 @@ export class Convergence {
     this.#addMember = addMember;
   }
 
-  /** Resolves with what leases are to be judged by. Rejects with what did not come about. */
+  /** Resolves with the bounds for the lease check. Rejects with the condition that was not reached. */
   async run(): Promise<LeaseBounds> {
     const { scheduler, network, members } = this.#world;
     network.calm();
@@ -60,20 +60,20 @@ export class Convergence {
     return { now: scheduler.nowMs, stableSince: this.#stableSince, electionTimeoutMs };
   }
 
-  /** Starts what is down, and whoever was added while nobody heard of it. */
+  /** Starts stopped members, and members whose MemberAdd response was lost. */
   #mend(): void {
     const { members } = this.#world;
     for (const member of members.values()) if (!member.isUp && !member.isGone) member.start();
     const table = leaderOf(this.#world)?.core?.replica.machine.members;
     const known = table?.list().map(({ id }) => id) ?? [];
-    // Without the one that was added there may be no leader, so whoever knows of it will do.
+    // There may be no leader until the added member starts, so use any member that knows about it.
     for (const { core } of running(this.#world)) {
       const listed = core?.replica.machine.members.list() ?? [];
       for (const { id } of listed) if (!members.has(id)) this.#addMember(id, listed);
     }
     for (const id of known) {
       if (members.get(id)?.isGone !== true) continue;
-      // An operator replaces what is lost for good.
+      // Replace permanently lost members, as an operator would.
       leaderOf(this.#world)
         ?.core?.replica.changeMembership({ kind: "member-remove", id }, rootName)
         .catch(() => undefined);
@@ -84,23 +84,23 @@ export class Convergence {
   #lookAtLeader(): void {
     const leader = leaderOf(this.#world);
     const { roleState, machine } = leader?.core?.replica ?? {};
-    // One that cannot get anything applied does not decide about leases yet.
+    // A leader does not expire leases until it has applied an entry of its term.
     const id = machine !== undefined && machine.appliedTerm === roleState?.term ? leader?.id : undefined;
     const { commit = 0, lastIndex = 0 } = leader?.core?.replica.raftStatus() ?? {};
-    // Nor one whose entries find no quorum, since the others are still catching up, or wait for its store.
+    // Nor can it while its commit index is stuck because followers are catching up or its store is blocking apply.
     const isStuck = (commit < lastIndex && commit === this.#commit) || (leader?.waitingToApply ?? 0) > 0;
     this.#commit = commit;
     if (id !== this.#leader || isStuck) this.#stableSince = id === undefined ? undefined : this.#world.scheduler.nowMs;
     this.#leader = id;
   }
 
-  /** Who belongs to the cluster now. */
+  /** Returns the members of the current configuration. */
   #belonging(): readonly SimMember[] {
     const table = leaderOf(this.#world)?.core?.replica.machine.members;
     return (table?.list() ?? []).flatMap(({ id }) => this.#world.members.get(id) ?? []);
   }
 
-  /** What is still to come about. */
+  /** Describes the first unmet condition, if any. */
   #missing(): string | undefined {
     const leader = leaderOf(this.#world);
     if (leader?.core === undefined) return "there is no leader";
@@ -110,7 +110,7 @@ export class Convergence {
     for (const member of this.#belonging()) {
       if (member.isGone) return `member ${member.id} was lost, and is to be removed`;
       if (member.life?.isServing !== true || member.core === undefined) return `member ${member.name} does not serve`;
-      // One that began on a slow disk takes as long as that disk did, and its member applies little meanwhile.
+      // A flush that started on a slow disk stays slow, and the member applies little until it finishes.
       if (member.isFlushing) return `member ${member.name} writes to its store`;
       const { replica } = member.core;
       const { appliedIndex, mvcc, leases } = replica.machine;
@@ -133,7 +133,7 @@ export class Convergence {
     }
   }
 
-  /** A disk that was full may be thought so for a moment longer. */
+  /** Retries, because a member may still report a full disk shortly after space is freed. */
   async #try(member: SimMember, request: Request): Promise<void> {
     for (let left = 8; left > 0; left--) {
       if ((await this.#world.door.execute("calm", member, request, 10_000)) !== undefined) return;

@@ -1,4 +1,4 @@
-// What a disk does in time: a bit of a log is not what was written.
+// Simulates bit rot in the WAL.
 
 import type { Random } from "../../../server/lib/random.ts";
 import { emptyHardState, noEntryId } from "../../../server/raft/types.ts";
@@ -6,14 +6,14 @@ import { recoverWal } from "../../../server/wal/recover.ts";
 import type { SimMember } from "./sim-member.ts";
 import { pick } from "./world.ts";
 
-/** Flips a bit in a place of the log that was written. */
+/** Flips a random bit in the written part of the WAL. */
 export function damageLog(member: SimMember, random: Random): boolean {
   const folder = "/member/log";
   let names: string[];
   try {
     names = member.disk.list(folder).filter((name) => name.endsWith(".log"));
   } catch {
-    // It has not come so far as to have a log.
+    // The member has not created its WAL yet.
     return false;
   }
   const path = `${folder}/${random.below(2) === 0 ? names.at(-1) : pick(random, names)}`;

@@ -1,5 +1,6 @@
-// The rare coincidence in which a forgetful voter costs an acknowledged write: it has acknowledged what a minority never
-// heard of, loses its disk, and is back with that minority before the others are. If it counted, they would be a quorum.
+// Stages the rare case in which a wiped voter could lose an acknowledged write. The voter acknowledges an entry that a
+// minority never received, loses its disk, and restarts together with that minority before the other members. If its
+// vote counted, they would form a quorum.
 import type { Random } from "../../../server/lib/random.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, running, type World } from "./world.ts";

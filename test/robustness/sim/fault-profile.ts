@@ -1,10 +1,10 @@
-// What a seed draws before anything happens: how large the cluster is, how it is set, how bad network and disks are,
-// which faults there will be and how often. Many seeds leave whole kinds of faults out: what one fault hides, a run
-// without it may show.
+// The parameters that a seed draws before the run: cluster size and configuration, network and disk quality, and the
+// kinds and frequency of faults. Many seeds disable some kinds entirely, because one fault can mask a bug that another
+// exposes (swarm testing).
 import type { Random } from "../../../server/lib/random.ts";
 import type { WatchLimits } from "../../../server/watch/watch-stream.ts";
 
-/** What the world does to the members, each with its weight; 0 for never. */
+/** The kinds of fault. Each run assigns them weights; 0 disables a kind. */
 export const faultKinds = [
   "crash",
   "crash-all",
@@ -51,8 +51,8 @@ export interface Weather {
   readonly segmentBytes: number;
   readonly cacheBytes: number;
   /**
-   * How many bytes each byte counts that waits for the store. Heavy ones are flushed after a few writes, and a store
-   * that is slow makes applying wait, as it does with hundreds of megabytes.
+   * Multiplier for the size of unflushed data. A high value triggers a flush after a few writes and lets a slow store
+   * block apply, which otherwise takes hundreds of megabytes.
    */
   readonly storeWeight: number;
   readonly watchLimits: WatchLimits;
@@ -61,10 +61,10 @@ export interface Weather {
     readonly delayMaxMs: number;
     readonly lossChance: number;
     readonly duplicateChance: number;
-    /** Of messages that come much later than those sent after them, and by how much. */
+    /** The probability that a message is delayed far behind later ones, and the maximum delay. */
     readonly lateChance: number;
     readonly lateMaxMs: number;
-    /** Messages go through the peers' codec. */
+    /** Whether messages pass through the peer codec. */
     readonly isEncoded: boolean;
   };
   readonly disk: { readonly delayMinMs: number; readonly delayMaxMs: number };
@@ -74,7 +74,7 @@ export interface Weather {
   readonly stormMs: number;
   readonly clients: number;
   readonly thinkMs: number;
-  /** After this many requests clients get slow: a run is not to be long only because its disks are fast. */
+  /** Clients slow down after this many requests, so that fast disks do not lengthen the run. */
   readonly requestsMax: number;
   readonly leaseHolders: number;
   readonly watchers: number;
@@ -82,7 +82,7 @@ export interface Weather {
   readonly hasLongKeys: boolean;
   readonly valueBytes: number;
   readonly compactWeight: number;
-  /** Users come and go with their rights. */
+  /** Whether auth is enabled, with permissions changing during the run. */
   readonly hasAccounts: boolean;
 }
 
@@ -123,7 +123,7 @@ const usualWeights: { readonly [K in FaultKind]: number } = {
   "wake-apart": 3,
 };
 
-/** @param favourite The kind of fault to make frequent, instead of one by chance. */
+/** @param favourite The kind of fault to make frequent. Default: random. */
 export function drawWeather(random: Random, favourite?: FaultKind): Weather {
   const [heartbeatIntervalMs, electionTimeoutMs] = oneOf(random, [
     [100, 1000],
@@ -182,7 +182,7 @@ export function drawWeather(random: Random, favourite?: FaultKind): Weather {
   };
 }
 
-/** Leaves each kind of fault out now and then, and makes one of them frequent. */
+/** Disables random kinds of fault and makes one kind frequent. */
 function drawWeights(random: Random, chosen: FaultKind | undefined): { readonly [K in FaultKind]: number } {
   const drawn = oneOf(random, faultKinds);
   const favourite = chosen ?? drawn;

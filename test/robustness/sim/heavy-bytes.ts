@@ -1,8 +1,8 @@
-// Bytes that wait for the store, made heavier than they are: what takes hundreds of megabytes in earnest, that so much
-// waits for a slow disk that applying pauses, happens here after a few writes.
+// Inflates the accounted size of unflushed data, so that backpressure on apply starts after a few writes instead of
+// hundreds of megabytes.
 import type { Backend } from "../../../server/storage/backend.ts";
 
-/** Lets each byte that waits in memory for the store count `weight` times. */
+/** Makes each unflushed byte count `weight` times. */
 export function weigh(backend: Backend, weight: number): void {
   for (const name of ["bufferedBytes", "memoryBytes"] as const) {
     const own = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(backend), name)?.get;

@@ -1,6 +1,6 @@
-// npm run sim -- --seeds N [--seed S] [--workers W]: runs seeds S to S + N - 1 and says what it has seen.
-// With --verbose one seed is run here and tells its story; --mutation plants a bug,
-// --favourite makes one kind of fault frequent.
+// npm run sim -- --seeds N [--seed S] [--workers W]: runs seeds S to S + N - 1 and prints a summary. --verbose runs one
+// seed in this thread and prints its trace, --mutation applies a mutant, and --favourite makes one kind of fault
+// frequent.
 
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { mutate } from "../mutation/mutate.ts";
@@ -8,11 +8,11 @@ import { parseSimArguments, type SimArguments } from "./arguments.ts";
 import { CampaignCounts, runCampaign } from "./campaign.ts";
 import { ProbeCounts, probes } from "./probes.ts";
 
-/** Fewer seeds than this are not expected to come to every rare place. */
+/** Runs with fewer seeds are not required to hit every probe. */
 const probedSeedsMin = 500;
 const failuresShown = 10;
 
-/** The line that runs a seed again. */
+/** Returns the command that reproduces a seed. */
 function replayLine(seed: number, { mutation, favourite }: SimArguments): string {
   const armed = mutation === undefined ? "" : ` --mutation ${mutation}`;
   const made = favourite === undefined ? "" : ` --favourite ${favourite}`;

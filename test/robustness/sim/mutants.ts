@@ -1,5 +1,5 @@
-// npm run sim:mutants [-- --seeds N --only part]: plants each bug in turn and counts the seeds until it is found.
-// A bug that no seed finds fails the program: then either the bug is none, or the simulation misses a whole kind.
+// npm run sim:mutants [-- --seeds N --only part]: counts the seeds needed to kill each mutant. A surviving mutant fails
+// the run: either it is equivalent, or the simulator misses a class of bugs.
 
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { parseSimArguments } from "./arguments.ts";
@@ -23,7 +23,7 @@ const isOpen = (hunt: Hunt): boolean => hunt.found === undefined && hunt.seed < 
 await runCampaign({
   workers,
   mutations: hunts.map(({ mutant }) => mutant.name),
-  // One thread a bug, so that the seeds it needs are counted in order.
+  // Run at most one task per mutant at a time, so that its seeds are tried in order.
   next: () => {
     const hunt = hunts.find((candidate) => !candidate.isRunning && isOpen(candidate));
     if (hunt === undefined) return undefined;

@@ -1,6 +1,5 @@
-// Who does harm to the cluster while the storm lasts: crashes, cuts wires, stops processes, breaks disks, and now and
-// then acts as a clumsy operator. It never takes away what the contract says must be there: one copy of what was
-// acknowledged on the disks of a majority.
+// Injects faults: crashes, partitions, process pauses, disk failures and ill-timed operator actions. It never violates
+// the durability assumption that a majority of disks keep their acknowledged data.
 import type { InitialPeer } from "../../../server/datadir/identity.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import type { Message } from "../../../server/raft/message.ts";
@@ -16,7 +15,7 @@ import { leaderOf, pick, running, serving, type World } from "./world.ts";
 export interface NemesisOptions {
   readonly world: World;
   readonly random: Random;
-  /** Makes a member that knows `peers`, and starts it. */
+  /** Creates and starts a member with the given initial peers. */
   readonly addMember: (id: bigint, peers: readonly InitialPeer[]) => SimMember;
   readonly nextId: () => bigint;
 }
@@ -27,11 +26,11 @@ export class Nemesis {
   readonly #world: World;
   readonly #random: Random;
   readonly #options: NemesisOptions;
-  /** How often each kind of fault was done, not only drawn. */
+  /** The number of faults actually injected, by kind. */
   readonly counts = new Map<FaultKind, number>();
-  /** Members that may have lost what they acknowledged: their disk is gone, or damaged. At most a minority, ever. */
+  /** Members whose disk was wiped or corrupted, and which may have lost acknowledged data. Always a minority. */
   readonly #spoiled = new Set<bigint>();
-  /** Changes of membership whose operator waits for the answer. */
+  /** The number of membership changes in flight. */
   #operations = 0;
 
   constructor(options: NemesisOptions) {
@@ -56,7 +55,7 @@ export class Nemesis {
     return faultKinds.find((kind) => (at -= faultWeights[kind]) < 0);
   }
 
-  /** Each does its harm if it can be done now, and says whether it was. */
+  /** Each function injects its fault if it is currently possible, and returns whether it did. */
   readonly #faults: { readonly [K in FaultKind]: () => boolean } = {
     crash: () => this.#crash(this.#victim(), "power"),
     kill: () => this.#crash(this.#victim(), "kill"),
@@ -66,7 +65,7 @@ export class Nemesis {
       const members = running(this.#world).filter((member) => member !== leaderOf(this.#world));
       const member = pick(this.#random, members);
       if (member === undefined) return false;
-      // What it was sent and told to be committed is not on its disk yet when it falls behind.
+      // Make the member fall behind while committed entries that it received are not yet durable.
       member.diskDelayMs = 9000;
       this.#later(200 + this.#random.next() * 500, () => this.#cutOff(member));
       this.#later(9000, () => (member.diskDelayMs = 0));
@@ -96,7 +95,7 @@ export class Nemesis {
       if (member?.life?.isServing !== true) return false;
       const { life } = member;
       this.#later(5000, () => {
-        // It did not stop in time; whoever runs it has no more patience.
+        // The graceful shutdown timed out, so kill the process as a supervisor would.
         if (member.life === life) member.crash("kill");
       });
       this.#inBackground(member.stop().then(() => this.#startLater(member)));
@@ -139,7 +138,7 @@ export class Nemesis {
       const process = leader?.life?.process;
       const { electionTimeoutMs } = this.#world.weather;
       if (leader === undefined || process === undefined || process.isPaused) return false;
-      // It sleeps while another one is elected, and wakes up where no word of that reaches it.
+      // The leader is paused while another is elected, and resumes in a partition where it cannot learn of that.
       process.pause();
       this.#cutOff(leader, electionTimeoutMs * 8);
       this.#later(electionTimeoutMs * (1.5 + this.#random.next() * 2), () => {
@@ -176,7 +175,7 @@ export class Nemesis {
       );
       if (leader?.core === undefined || target === undefined) return false;
       const { replica } = leader.core;
-      // Its target may die in the middle of it.
+      // Sometimes crash the transferee during the transfer.
       if (this.#random.below(5) === 0) this.#crash(this.#world.members.get(target), "power");
       this.#operate(replica.leaderTransfer.moveTo(target));
       return true;
@@ -193,7 +192,7 @@ export class Nemesis {
     promote: () => {
       const member = this.#operator();
       const learners = member?.core?.replica.machine.members.list().filter(({ isLearner }) => isLearner) ?? [];
-      // Nobody makes a voter of one that is lost: without strict checks that may cost the quorum.
+      // Do not promote a lost learner: without strict reconfiguration checks, that could cost the quorum.
       const whole = learners.filter(({ id }) => !this.#isLost(id));
       const learner = pick(this.#random, whole);
       if (member?.core === undefined || learner === undefined) return false;
@@ -237,9 +236,8 @@ export class Nemesis {
       const others = core?.replica.raftStatus().confState.voters.filter((id) => id !== own) ?? [];
       const [first, second] = this.#random.below(2) === 0 ? others : [...others].reverse();
       if (core === undefined || first === undefined || second === undefined) return false;
-      // Two are told to take over, as by a leader that is asked twice in a moment, and neither hears of the other: both
-      // ask for votes in the same term. Whoever has voted for the first crashes, forgets it if it can, and is back when
-      // the second asks.
+      // Two followers are told to campaign at once and request votes in the same term. A member that votes for the
+      // first crashes, losing the vote unless it was durable, and restarts in time for the second request.
       network.extraDelayMs = 15 + this.#random.next() * 60;
       let crashes = 1 + this.#random.below(3);
       hooks.onVote = (voter) => {
@@ -274,13 +272,13 @@ export class Nemesis {
     },
   };
 
-  /** Rather the leader than another. */
+  /** Picks a member, preferring the leader. */
   #victim(): SimMember | undefined {
     const leader = leaderOf(this.#world);
     return leader !== undefined && this.#random.below(2) === 0 ? leader : pick(this.#random, running(this.#world));
   }
 
-  /** A member to which operators turn. */
+  /** Picks the member that receives operator requests. */
   #operator(): SimMember | undefined {
     const leader = leaderOf(this.#world);
     return leader?.life?.isServing === true && this.#random.below(3) > 0
@@ -293,11 +291,11 @@ export class Nemesis {
   }
 
   #inBackground(work: Promise<unknown>): void {
-    // What goes wrong in a process is its member's to report; this is only about waiting for it.
+    // The member reports its own failures. This code only waits for completion.
     work.catch(() => undefined);
   }
 
-  /** What an operator asks for may be refused, for many a good reason. */
+  /** Runs an operator request. Rejections are expected and ignored. */
   #operate(work: Promise<unknown>): void {
     this.#operations++;
     work
@@ -364,7 +362,7 @@ export class Nemesis {
     return true;
   }
 
-  /** Adds a learner that the seed begins with. */
+  /** Adds one of the run's initial learners. */
   addLearner(): void {
     this.#addMember(true);
   }
@@ -380,7 +378,7 @@ export class Nemesis {
     const adding = replica.changeMembership({ kind: "member-add", member, learnersMax: 2 }, rootName);
     this.#operate(
       adding.then(({ result }) => {
-        // Whoever mends the cluster may have found it among the members before its operator heard that it is one.
+        // The recovery phase may already have started this member before the MemberAdd response arrived.
         if (result.kind !== "membership" || this.#world.members.has(id)) return;
         this.#options.addMember(id, known);
       }),
@@ -388,7 +386,7 @@ export class Nemesis {
     return true;
   }
 
-  /** Cuts a follower off, long enough for the others to give up the part of the log that it lacks. */
+  /** Partitions a follower long enough for the others to release the entries that it lacks. */
   #cutOff(chosen?: SimMember, forMs = 3000 + this.#random.next() * 3000): SimMember | undefined {
     const members = running(this.#world).filter((member) => member !== leaderOf(this.#world));
     const laggard = chosen ?? pick(this.#random, members);
@@ -402,8 +400,8 @@ export class Nemesis {
   }
 
   /**
-   * Waits until a member's log keeps up while applying waits for its store, and cuts it off until what it lacks is gone:
-   * a snapshot is to come before it has applied what it has.
+   * Waits until a member's apply is blocked on its store while its WAL is current, then partitions it until it needs a
+   * snapshot. The snapshot then arrives before the member has applied its own entries.
    */
   async #overtake(member: SimMember): Promise<void> {
     if (!(await this.#until(member, () => member.waitingToApply > 2))) return;
@@ -411,7 +409,7 @@ export class Nemesis {
     await this.#healWhenBehind(member);
   }
 
-  /** Ends a partition as soon as the others have given up the part of the log that a member lacks. */
+  /** Heals a partition as soon as the others have released the entries that the member lacks. */
   async #healWhenBehind(member: SimMember): Promise<void> {
     const lastIndex = member.core?.replica.raftStatus().lastIndex ?? 0;
     const isBehind = await this.#until(member, () => {
@@ -421,7 +419,7 @@ export class Nemesis {
     if (isBehind) this.#world.network.healAll();
   }
 
-  /** Waits for something while a member runs; false when it did not come about. */
+  /** Waits for a condition while the member is running. Returns false if it is not reached. */
   async #until(member: SimMember, isDone: () => boolean): Promise<boolean> {
     const { scheduler, isStormy } = this.#world;
     const { life } = member;
@@ -439,8 +437,8 @@ export class Nemesis {
   }
 
   /**
-   * Whether the disks that stay whole are those of a majority, whatever becomes of this one. Of those that belong now: a
-   * leader that is slow to apply does not know yet who was removed, though that counts already.
+   * Whether a majority would keep intact disks if this member lost its own. A slow leader may not have applied a
+   * removal that is already in effect, so this uses the current configuration.
    */
   #maySpoil(member: SimMember): boolean {
     if (this.#operations > 0 || leaderOf(this.#world) === undefined) return false;
@@ -452,17 +450,17 @@ export class Nemesis {
     });
   }
 
-  /** Whether its disk is lost or damaged, be it that nobody has noticed yet. */
+  /** Whether the member's disk is wiped or corrupt, even if that has not been detected yet. */
   #isLost(id: bigint): boolean {
     return this.#spoiled.has(id) || this.#world.members.get(id)?.isGone !== false;
   }
 
-  /** One that is new does not count yet either: it may need the very member that is to be lost. */
+  /** A new member does not count as intact either: it may depend on the member that is about to be lost. */
   #isSpoiled(id: bigint): boolean {
     return this.#isLost(id) || this.#world.members.get(id)?.isIntroduced !== true;
   }
 
-  /** Flips a bit in the log of a member that is down, as a disk does in time. */
+  /** Flips a bit in the WAL of a stopped member. */
   #damage(): boolean {
     const member = this.#victim();
     if (member === undefined || !this.#maySpoil(member)) return false;
@@ -473,7 +471,7 @@ export class Nemesis {
     return true;
   }
 
-  /** One leader after the other is cut off, so that few of them get anything done. */
+  /** Partitions successive leaders, so that few of them commit anything. */
   async #churn(): Promise<void> {
     const { scheduler, network } = this.#world;
     for (let count = 2 + this.#random.below(4); count > 0; count--) {

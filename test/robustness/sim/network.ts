@@ -1,5 +1,4 @@
-// The wires between members: how long a message takes, which ones get lost, doubled or late, and who cannot reach whom
-// at the moment. It knows nothing of what messages mean.
+// The simulated peer network: latency, loss, duplication, reordering and partitions. It does not inspect messages.
 import type { Random } from "../../../server/lib/random.ts";
 import type { Weather } from "./fault-profile.ts";
 import type { Scheduler } from "./scheduler.ts";
@@ -8,11 +7,11 @@ export class Network {
   readonly #scheduler: Scheduler;
   readonly #random: Random;
   readonly #weather: Weather["network"];
-  /** Directions that let nothing through: `from>to`. */
+  /** Blocked directions, as `from>to`. */
   readonly #cut = new Set<string>();
-  /** When the way between two members last broke. */
+  /** When each link was last interrupted. */
   readonly #brokenMs = new Map<string, number>();
-  /** Everything takes this much longer. */
+  /** Added to the latency of every message. */
   extraDelayMs = 0;
   #isCalm = false;
   lost = 0;
@@ -25,7 +24,7 @@ export class Network {
     this.#weather = weather;
   }
 
-  /** From now on nothing is lost, and nothing is slow. */
+  /** Disables loss and extra latency. */
   calm(): void {
     this.#isCalm = true;
     this.extraDelayMs = 0;
@@ -53,25 +52,25 @@ export class Network {
     return this.#cut.size === 0;
   }
 
-  /** A connection needs both directions, whichever of them broke. */
+  /** Blocking either direction breaks the connection. */
   #break(a: bigint, b: bigint): void {
     this.#brokenMs.set(a < b ? `${a}-${b}` : `${b}-${a}`, this.#scheduler.nowMs);
   }
 
-  /** When two members, both of them up, were last cut off from each other; undefined when they are now. */
+  /** When the link between two members was last interrupted. Undefined while they are partitioned. */
   brokenMs(a: bigint, b: bigint): number | undefined {
     if (this.isCut(a, b) || this.isCut(b, a)) return undefined;
     return this.#brokenMs.get(a < b ? `${a}-${b}` : `${b}-${a}`) ?? 0;
   }
 
-  /** How long one message takes. */
+  /** Draws the latency of one message. */
   delayMs(): number {
     const { delayMinMs, delayMaxMs } = this.#weather;
     const base = delayMinMs + this.#random.next() ** 3 * delayMaxMs;
     return this.#isCalm ? delayMinMs : base + this.extraDelayMs;
   }
 
-  /** After how long each copy of a message arrives: none when it is lost. */
+  /** Returns the delay of each delivered copy of a message. Empty if the message is lost. */
   fate(from: bigint, to: bigint): readonly number[] {
     if (this.isCut(from, to)) return [];
     const { lossChance, duplicateChance, lateChance, lateMaxMs } = this.#weather;

@@ -1,4 +1,4 @@
-// Looks on while a state machine applies the log, at once or in steps: one report for each entry, once it is over.
+// Observes a state machine and reports each entry once it is fully applied, including entries applied incrementally.
 import type { Principal } from "../../../server/state/auth/auth-command.ts";
 import type { Command } from "../../../server/state/command.ts";
 import type { ApplyOutcome } from "../../../server/state/outcome.ts";
@@ -10,9 +10,9 @@ export interface Applied {
   readonly command: Command | undefined;
   readonly author: Principal;
   readonly outcome: ApplyOutcome;
-  /** Since when it counts for readers. */
+  /** When the entry became visible to readers. */
   readonly atMs: number;
-  /** Positions of the state right after it, whatever was applied since. */
+  /** The state machine's indexes and revisions immediately after this entry. */
   readonly state: string;
 }
 

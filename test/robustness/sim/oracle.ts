@@ -1,5 +1,5 @@
-// What really happened: every entry that was applied anywhere, every revision and what it changed, every lease that
-// ended. It sees all members at once, and complains as soon as two of them do not apply the same to the same effect.
+// The ground truth of a run: every applied entry, every revision with its changes, and every lease expiry. It observes
+// all members and reports a violation as soon as two differ in an entry or its effect.
 import { crc32 } from "../../../server/lib/crc32.ts";
 import type { Event } from "../../../server/state/mvcc/events.ts";
 import type { StateMachine } from "../../../server/state/state-machine.ts";
@@ -11,7 +11,7 @@ import { toKeyValue } from "./requests.ts";
 
 interface AppliedEntry {
   readonly digest: string;
-  /** Who applied it first. */
+  /** The member that applied the entry first. */
   readonly by: string;
 }
 
@@ -24,7 +24,7 @@ export class Truth implements WatchTruth {
   readonly changes = new Map<number, RevisionChanges>();
   readonly compactions: { readonly revision: number; readonly time: number }[] = [];
   readonly leaseEnds = new Map<bigint, LeaseEnd>();
-  /** Of each lease that expired, the revision of the store after it. */
+  /** The store revision after each lease expiry, by lease ID. */
   readonly expiries = new Map<bigint, number>();
   readonly #nowMs: () => number;
   readonly #entries = new Map<number, AppliedEntry>();
@@ -34,19 +34,19 @@ export class Truth implements WatchTruth {
   readonly #onViolation: (what: string) => void;
   readonly #onRefusedWriter: () => void;
   readonly #accounts = new AccountsJudge();
-  /** The newest entry that was applied anywhere. */
+  /** The highest index applied by any member. */
   appliedIndex = 0;
   revision = 1;
   appliedCount = 0;
 
-  /** @param onRefusedWriter Somebody wanted to write what it had no right to. */
+  /** @param onRefusedWriter Called when a write is denied for lack of permission. */
   constructor(nowMs: () => number, onViolation: (what: string) => void, onRefusedWriter: () => void) {
     this.#nowMs = nowMs;
     this.#onViolation = onViolation;
     this.#onRefusedWriter = onRefusedWriter;
   }
 
-  /** Looks on while a member's state machine applies the log. */
+  /** Starts observing a member's state machine. */
   watch(machine: StateMachine, name: string): void {
     observeApplies(machine, this.#nowMs, (applied) => this.#onApply(name, applied));
   }
@@ -83,7 +83,7 @@ export class Truth implements WatchTruth {
     if (result.kind !== "rejected") this.#accounts.follow(command);
   }
 
-  /** A member told its watchers of a revision. */
+  /** Called when a member publishes a revision to its watchers. */
   onEvents(name: string, revision: number, events: readonly Event[]): void {
     const digest = events.reduce((sum, { keyValue }) => crc32(keyValue, 0, keyValue.length, sum), 0);
     const known = this.#digestOfRevision.get(revision);
@@ -108,13 +108,13 @@ export class Truth implements WatchTruth {
     return this.#versions.get(key)?.findLast((version) => version.revision <= revision)?.keyValue;
   }
 
-  /** All keys as they are now, in order. */
+  /** Returns the current key-value pairs in key order. */
   live(): readonly KeyValue[] {
     return [...this.#versions.keys()].sort().flatMap((key) => this.keyAt(key, this.revision) ?? []);
   }
 }
 
-/** Everything in which members that apply the same entry must agree. */
+/** Digests everything that must be identical on all members that apply the entry. */
 function digestOf({ term, command, outcome: { result, events }, state }: Applied): string {
   const told = result.kind === "rejected" ? result.error.code : "revision" in result ? result.revision : "";
   const kept = events?.events ?? [];

@@ -1,7 +1,6 @@
-// What a campaign must have seen at least once. A simulator that never comes to the places where bugs live proves
-// nothing, so each such place is named here and counted, and a large campaign in which one stays at 0 fails.
+// Coverage probes count the rare situations in which bugs are likely. A large run fails if any probe is never hit.
 
-/** Names of the probes, each with what it stands for. */
+/** Probe descriptions by name. */
 export const probes = {
   "leader changed": "A member other than the last leader came to lead.",
   "leader changed with a txn in flight": "A client's txn was waiting for its answer when leadership moved.",

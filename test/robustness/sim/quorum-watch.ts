@@ -1,17 +1,18 @@
-// Sees to it that nobody goes on leading without a quorum: clients of such a leader would wait in vain, and its reads
-// and leases would lean on nothing.
+// Checks that a leader without a quorum steps down. Otherwise its clients would hang, and its reads and lease renewals
+// would be unsafe.
 import type { SimMember } from "./sim-member.ts";
 import type { World } from "./world.ts";
 
 const lookMs = 100;
 
-/** Looks until told to stop. Rejects when a leader without a quorum does not step down. */
+/** Polls until `isOver`. Rejects if a leader without a quorum does not step down. */
 export async function watchQuorums(world: World, isOver: () => boolean): Promise<void> {
   const { scheduler, weather } = world;
-  // One timeout until the others give it up and say nothing more in its term, one until it notices, and what is late.
+  // Allow one election timeout for the followers to stop responding, one for the leader to notice, and time for delayed
+  // messages.
   const { lateChance, lateMaxMs } = weather.network;
   const aloneMsMax = weather.electionTimeoutMs * 3 + 500 + (lateChance > 0 ? lateMaxMs : 0);
-  /** Since when each leader's life has been without a quorum. */
+  /** When each leader lost its quorum, by incarnation. */
   const aloneSince = new Map<string, number>();
   while (!isOver()) {
     await scheduler.sleep(lookMs);

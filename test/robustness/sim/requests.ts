@@ -1,5 +1,4 @@
-// Between the words of the checker and those of the server: a request of a history as the bytes and the command that
-// the KV service makes of it, and what came of it back as a result that the checker can judge.
+// Converts the checker's requests to server commands, as the KV service would, and converts the results back.
 import {
   CompactionRequest,
   DeleteRangeRequest,
@@ -122,7 +121,7 @@ function wireTxn(txn: Extract<TxnStep, { kind: "txn" }>): WireTxn {
   };
 }
 
-/** A request that goes through the log, as the KV service hands it to the replica. */
+/** Converts a request that goes through Raft to the command that the replica receives. */
 export function toCommand(request: Extract<Request, { kind: "put" | "delete" | "txn" | "compact" }>): {
   readonly command: WireCommand;
   readonly bytes: Uint8Array;
@@ -148,12 +147,11 @@ export function toCommand(request: Extract<Request, { kind: "put" | "delete" | "
   }
 }
 
-/** A range, as the KV service reads it. */
 export function toRange(request: RangeRequest): RangeOperation {
   return decodeRange(new WireReader(WireRange.encode(wireRange(request)).finish()));
 }
 
-/** A key with its value as the checker has it. */
+/** Decodes a stored key-value pair into the checker's type. */
 export function toKeyValue(bytes: Uint8Array): KeyValue {
   const { key, value, ...rest } = decodeKeyValue(bytes);
   return { key, value: Buffer.from(value).toString("latin1"), ...rest };
@@ -199,12 +197,12 @@ const refusals: readonly string[] = [
   "future-revision",
 ] satisfies Refusal[];
 
-/** Undefined for a refusal that is none of the store's own. */
+/** Returns undefined for a rejection that the store model does not cover. */
 export function fromRefusal(error: StateError): Result | undefined {
   return refusals.includes(error.code) ? { kind: "refused", reason: error.code as Refusal } : undefined;
 }
 
-/** What a command came to, or undefined if the checker has no word for it. */
+/** Returns undefined for a result that the checker cannot represent. */
 export function fromResult(result: CommandResult): Result | undefined {
   switch (result.kind) {
     case "put":

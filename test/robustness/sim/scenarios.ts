@@ -1,13 +1,13 @@
-// Disturbances with a known end, in calm weather. One follower is cut off, or hears nothing, or does not reach the
-// leader: it asks before it campaigns, cannot win, and must not cost the others their leader. Or the leader is cut off:
-// then it must stop leading, and another one begin. Or it is to hand leadership to a member that it cannot reach.
+// Scripted faults with a known outcome, run without other faults. A follower with a full or one-way partition must not
+// depose the leader (pre-vote). A partitioned leader must step down and be replaced. A leadership transfer to an
+// unreachable member must be aborted.
 import type { Random } from "../../../server/lib/random.ts";
 import type { SimMember } from "./sim-member.ts";
 import { leaderOf, pick, type World } from "./world.ts";
 
 const drills = ["follower-cut-off", "follower-deaf", "follower-without-leader", "leader-cut-off", "transfer"] as const;
 
-/** Rejects when the cluster did not behave. */
+/** Rejects if the cluster does not behave as expected. */
 export async function drill(world: World, random: Random): Promise<void> {
   const leader = leaderOf(world);
   const { voters } = leader?.core?.replica.raftStatus().confState ?? { voters: [] };
@@ -51,7 +51,7 @@ async function disturb(
   check("after");
 }
 
-/** A transfer to a member that is out of reach is given up, and the leader works on. */
+/** Checks that a transfer to an unreachable member is aborted and the leader keeps serving. */
 async function transferToNobody(world: World, leader: SimMember, target: bigint): Promise<void> {
   const { weather, scheduler, network, door } = world;
   for (const [from, to] of [
@@ -59,10 +59,10 @@ async function transferToNobody(world: World, leader: SimMember, target: bigint)
     [target, leader.id],
   ] as const)
     network.cut(from, to);
-  // That it did not come about is what is wanted here.
+  // The transfer is expected to fail.
   leader.core?.replica.leaderTransfer.moveTo(target).catch(() => undefined);
   await scheduler.sleep(weather.electionTimeoutMs * 2.5);
-  // Without asking first, one that is cut off may win over whoever hears it.
+  // Without pre-vote, a partitioned member may disrupt the members that it can still reach.
   const leads = leader.core?.replica.roleState.role === "leader";
   if (leads || weather.preVote) {
     const put = { kind: "put", key: "drill", value: "works", lease: 0n } as const;
@@ -84,7 +84,7 @@ async function cutLeader(world: World, leader: SimMember): Promise<void> {
   if (leader.core?.replica.roleState.role === "leader")
     throw new Error(`member ${leader.name} was cut off, and takes itself for the leader still`);
   network.healAll();
-  // Votes may be split, so it may take more than one try.
+  // Split votes may require several elections.
   for (let left = 20; left > 0 && leaderOf(world) === undefined; left--)
     await scheduler.sleep(weather.electionTimeoutMs);
   if (leaderOf(world) === undefined) throw new Error("nobody leads after the leader was cut off");

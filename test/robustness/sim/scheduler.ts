@@ -1,8 +1,7 @@
-// The simulator's time: one queue of events for the whole world. Time passes only from one event to the next, and
-// between two events everything that waits on settled promises has run, however many of them stand in a row. So
-// promises of the real code run in an order that depends on nothing but the seed.
+// The simulator's event queue and virtual time. Time jumps from one event to the next, and the microtask queue is
+// drained between events, so the order of execution depends only on the seed.
 
-/** Something that will happen. Cancelling it twice, or after it has happened, is fine. */
+/** A scheduled event. Cancelling it twice, or after it has run, has no effect. */
 export interface Scheduled {
   cancel(): void;
 }
@@ -28,37 +27,36 @@ class Event implements Scheduled {
 }
 
 export class Scheduler {
-  /** A binary heap, the next event in front. */
+  /** A min-heap ordered by due time. */
   readonly #heap: Event[] = [];
   #order = 0;
   #nowMs = 0;
   #eventCount = 0;
 
-  /** Milliseconds since the world began. */
+  /** Milliseconds since the start of the simulation. */
   get nowMs(): number {
     return this.#nowMs;
   }
 
-  /** How many events have happened. */
+  /** The number of events run so far. */
   get eventCount(): number {
     return this.#eventCount;
   }
 
-  /** Makes something happen after `delayMs`. What is due at the same moment happens in the order it was asked for. */
+  /** Schedules `run` after `delayMs`. Events due at the same time run in FIFO order. */
   after(delayMs: number, run: () => void): Scheduled {
     const event = new Event(this.#nowMs + Math.max(0, delayMs), this.#order++, run);
     this.#push(event);
     return event;
   }
 
-  /** Resolves when `delayMs` have passed. */
   sleep(delayMs: number): Promise<void> {
     return new Promise((resolve) => this.after(delayMs, resolve));
   }
 
   /**
-   * Lets things happen until `isDone` says that it is enough, or nothing is left, or the world is `endMs` old.
-   * Rejects with what an event throws.
+   * Runs events until `isDone` returns true, the queue is empty, or the time reaches `endMs`. Rejects if an event
+   * throws.
    */
   run(endMs: number, isDone: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -78,7 +76,7 @@ export class Scheduler {
         }
         queueMicrotask(next);
       };
-      // Node runs a tick only once no microtask is left, those included that `step` has brought about.
+      // A tick queued from a microtask runs only after the microtask queue has drained.
       const next = (): void => process.nextTick(step);
       next();
     });

@@ -1,5 +1,5 @@
-// One member of the simulated cluster across all its lives: its disk and its store, which stay, and its process, which
-// comes and goes. Composed by the product's own `openMemberCore`, over doors of this world.
+// A simulated member. Its disk and store persist across incarnations ("lives") of its process. It runs the production
+// `openMemberCore` with a simulated clock, disk and transport.
 
 import { publish } from "../../../server/bootstrap/publish.ts";
 import { type InitialPeer, toInitialMember } from "../../../server/datadir/identity.ts";
@@ -25,26 +25,26 @@ import { SimProcess } from "./sim-process.ts";
 import { SimStore } from "./sim-store.ts";
 import { type Endpoint, SimTransport } from "./sim-transport.ts";
 
-/** What the world is told of its members. */
+/** Receives lifecycle events of members. */
 export interface MemberObserver {
-  /** A life has read what it finds on disk, and is about to take part. */
+  /** Called after a member has recovered from disk and before it joins Raft. */
   onOpened(member: SimMember, core: MemberCore): void;
   onEvents(member: SimMember, batch: EventBatch): void;
   onRoleState(member: SimMember, state: RoleState): void;
   onSend(member: SimMember, message: Message): void;
-  /** A snapshot sets out for another member, or has come to the end of its way: 1 or -1. */
+  /** Called with 1 when a snapshot transfer starts and with -1 when it ends. */
   onSnapshotsUnderWay(change: number): void;
   onLog(member: SimMember, level: LogLevel, message: string, fields: LogFields | undefined): void;
   note(probe: string): void;
-  /** A member did what no member must do. */
+  /** Called when a member violates an invariant. */
   onViolation(member: SimMember, what: string, cause: unknown): void;
 }
 
 export interface SimMemberOptions {
   readonly id: bigint;
-  /** For a member of the first configuration: all of it. */
+  /** For a bootstrap member: the IDs of the initial cluster. */
   readonly initialIds: readonly bigint[];
-  /** For one that joins later: who was there. */
+  /** For a member that joins later: the existing members. */
   readonly peers: readonly InitialPeer[];
   readonly scheduler: Scheduler;
   readonly network: Network;
@@ -54,17 +54,17 @@ export interface SimMemberOptions {
   readonly endpoint: (id: bigint) => Endpoint | undefined;
 }
 
-/** A life of a member that is under way. */
+/** One incarnation of a member's process, from start to exit. */
 export interface Life {
   readonly number: number;
   readonly process: SimProcess;
   core: MemberCore | undefined;
   endpoint: Endpoint | undefined;
-  /** It was current once and answers clients. */
+  /** Whether it has caught up and serves clients. */
   isServing: boolean;
-  /** Requests of clients that it has not answered. */
+  /** The number of client requests in flight. */
   underWay: number;
-  /** Resolves when the process is gone, however it ended. */
+  /** Resolves when the process exits for any reason. */
   readonly ended: Promise<void>;
 }
 
@@ -83,24 +83,24 @@ export class SimMember {
   #lives = 0;
   #ended = createDeferred<void>();
   readonly #clockRate: number;
-  /** Faults of its disk, set from outside. */
+  /** Disk faults, set by the nemesis. */
   diskDelayMs = 0;
   isDiskFull = false;
-  /** What the store alone is slowed down by. */
+  /** Extra latency that affects only the store. */
   storeDelayMs = 0;
-  /** Rows are on their way to its store. */
+  /** Whether a flush to the store is in progress. */
   isFlushing = false;
-  /** Where it is to crash the next time it gets there, and what brings the crash about. */
+  /** A failpoint: the operation during which to crash next, and the function that causes the crash. */
   doom: { readonly at: "log" | "flush" | "install"; readonly strike: () => void } | undefined;
-  /** The next operation on its log, or on its store, fails for good. */
+  /** Makes the next WAL or store operation fail permanently. */
   breaksNext: "log" | "store" | undefined;
-  /** It was removed from the cluster, or its disk is lost or beyond repair: it does not come back. */
+  /** The member was removed or its disk is unrecoverable, so it is never restarted. */
   isGone = false;
-  /** The others know its disk, so it may take part. */
+  /** Whether its data directory is registered with the other members. */
   isIntroduced = false;
-  /** It has had another disk, and remembers nothing of it. */
+  /** Whether its disk has been replaced with an empty one. */
   isEmptied = false;
-  /** Its log was damaged from outside: it may find so and refuse to start. Before that, its last entry was this one. */
+  /** The last index before its WAL was corrupted. If set, the member may detect the corruption and fail to start. */
   damagedAfter: number | undefined;
 
   constructor(options: SimMemberOptions) {
@@ -108,7 +108,7 @@ export class SimMember {
     this.#options = options;
     this.#disks = options.random.fork("disk");
     this.#disk = this.#newDisk();
-    // Rates of clocks differ, though by less than leases allow for.
+    // Clock rates vary within the drift that leases tolerate.
     this.#clockRate = 0.96 + options.random.next() * 0.085;
   }
 
@@ -116,7 +116,7 @@ export class SimMember {
     return this.#life;
   }
 
-  /** The core of the present life, once it takes part. */
+  /** The core of the current incarnation, once it has opened. */
   get core(): MemberCore | undefined {
     return this.#life?.core;
   }
@@ -140,7 +140,7 @@ export class SimMember {
         const { process } = this.#life ?? {};
         const delayMs = this.#diskDelayOf(operation.kind);
         if (operation.kind !== "write") this.#meetDoom("log", delayMs);
-        // Without a process nobody waits for the disk.
+        // If the process is gone, the operation never completes.
         process?.input(delayMs, complete);
       },
       faultOf: (operation) => {
@@ -152,7 +152,7 @@ export class SimMember {
     };
   }
 
-  /** Strikes, if it is time, while something is under way that takes `delayMs`. */
+  /** Triggers the failpoint, if armed, during an operation that takes `delayMs`. */
   #meetDoom(at: "log" | "flush" | "install", delayMs: number): void {
     if (this.doom?.at !== at) return;
     const { strike } = this.doom;
@@ -163,11 +163,11 @@ export class SimMember {
   #diskDelayOf(kind: string): number {
     const { delayMinMs, delayMaxMs } = this.#options.weather.disk;
     const base = delayMinMs + this.#disks.next() ** 3 * delayMaxMs;
-    // What is only written goes to the cache; what must last is slow when the disk is.
+    // Buffered writes go to the page cache. Only durable operations are affected by a slow disk.
     return kind === "write" ? base / 10 : base + (this.diskDelayMs === 0 ? 0 : this.#disks.next() * this.diskDelayMs);
   }
 
-  /** Starts the process on what its disk holds. */
+  /** Starts the process from the current disk contents. */
   start(): void {
     if (this.#life !== undefined || this.isGone) return;
     const { scheduler, random } = this.#options;
@@ -228,7 +228,7 @@ export class SimMember {
     const ready = createDeferred<void>();
     let transport: SimTransport | undefined;
     const core = await openMemberCore({
-      // Few keys are many here: what takes steps on a real member takes steps in a simulated one.
+      // Use tiny thresholds, so that incremental execution is exercised with few keys.
       commandSteps: { incrementalDeleteThreshold: 1, stepRows: 4, turnSteps: 1, eventsKeptMax: 2 },
       identity: {
         memberId: id,
@@ -337,7 +337,7 @@ export class SimMember {
     });
   }
 
-  /** As server.ts does before it opens its client port. */
+  /** Waits until the member has caught up, as server.ts does before serving clients. */
   async #untilCurrent({ replica }: MemberCore, { clock }: SimProcess): Promise<void> {
     for (;;) {
       try {
@@ -362,7 +362,7 @@ export class SimMember {
     return logger;
   }
 
-  /** The member says that it cannot go on. With a broken or damaged disk that is right, otherwise never. */
+  /** Handles a fatal error of the member. It is a violation unless the disk is failing or corrupt. */
   #onFailed(life: Life, error: unknown): void {
     if (this.#life !== life || life.process.isDead) return;
     const { observer } = this.#options;
@@ -378,7 +378,7 @@ export class SimMember {
         (error.code === "io" || (error.code === "corrupt" && this.damagedAfter !== undefined))) ||
       (error instanceof StorageError && error.code === "io") ||
       String((error as Error).message).startsWith("EIO") ||
-      // A member that finds no room when it starts may say so.
+      // A member may fail to start on a full disk.
       (!life.isServing && String((error as Error).message).startsWith("ENOSPC"));
     if (!isInjected) {
       observer.onViolation(this, "stopped with", error);
@@ -399,8 +399,8 @@ export class SimMember {
   }
 
   /**
-   * Ends the process without a word. `power`: the machine with it, so that only what was synced is sure to be there;
-   * `kill`: the files are as the process left them.
+   * Crashes the process. After `power`, only fsynced data is guaranteed to survive; after `kill`, all written data
+   * survives.
    */
   crash(how: "power" | "kill"): void {
     const life = this.#life;
@@ -417,7 +417,7 @@ export class SimMember {
     this.#store = undefined;
   }
 
-  /** Gives its machine a new disk. The flags that it starts with are the old ones. */
+  /** Replaces the disk with an empty one. The member keeps its flags. */
   empty(): void {
     this.crash("power");
     this.#disk = this.#newDisk();
@@ -434,7 +434,7 @@ export class SimMember {
     this.#ended.resolve();
   }
 
-  /** Stops as on SIGTERM: hands leadership over, answers what it has taken, puts its state on disk. */
+  /** Shuts down gracefully: transfers leadership, finishes pending requests and flushes the store. */
   async stop(): Promise<void> {
     const life = this.#life;
     if (life?.core === undefined) return;
@@ -449,7 +449,7 @@ export class SimMember {
     this.#store = undefined;
   }
 
-  /** Entries that are committed, durable here, and not applied. */
+  /** The number of entries that are committed and locally durable but not applied. */
   get waitingToApply(): number {
     const { replica } = this.core ?? {};
     if (replica === undefined) return 0;
@@ -461,7 +461,7 @@ export class SimMember {
     return this.#disk;
   }
 
-  /** Whether the beginning of its log is gone. */
+  /** Whether a prefix of its WAL has been released. */
   get hasReleasedLog(): boolean {
     const first = this.#disk.list(`${folder}/log`).find((name) => name.endsWith(".log"));
     return first !== undefined && first !== "000000000001.log";

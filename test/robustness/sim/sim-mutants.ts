@@ -1,18 +1,19 @@
-// The planted bugs that the simulation must find, each with the row of failure modes it stands for. Bugs of consensus
-// that need a rarer coincidence than a storm brings about are left to test/server/raft, where every one of them is found. The
-// few of other rooms that have no row need more seeds than a table has time for.
+// The mutants that the simulator must kill, each with its failure mode. Raft mutants that need rarer interleavings are
+// killed in test/server/raft. The few other unlisted mutants need too many seeds.
 import { allMutants } from "../mutation/all.ts";
 import type { FaultKind } from "./fault-profile.ts";
 
 export interface SimMutant {
   readonly name: string;
-  /** The failure mode: C for consensus, D for disks, P for snapshots, M for membership, A for accounts, K, W, L and X for data and its clients. */
+  /**
+   * The failure mode ID. C: consensus; D: disk; P: snapshots; M: membership; A: auth; K, W, L and X: data and clients.
+   */
   readonly row: string;
-  /** The kind of fault that is made frequent where it is hunted: it needs a coincidence that is rare elsewhere. */
+  /** The kind of fault to make frequent, for a mutant that needs a rare interleaving. */
   readonly favourite: FaultKind | undefined;
 }
 
-/** Rows, by the name of the planted bug. One without a row is not hunted here. */
+/** Failure modes by mutant name. Unlisted mutants are not run. */
 const rows: { readonly [name: string]: string | readonly [row: string, favourite: FaultKind] } = {
   "log/acknowledged-before-sync": "D2",
   "log/failed-sync-forgotten": ["D1", "disk-error"],

@@ -1,29 +1,28 @@
-// One life of a member's process: what happens in it happens through here. It has a clock of its own, which may run
-// fast or slow, can stand still for a while as a stopped process does, and is dead after its end: nothing that was
-// under way in it goes on.
+// A simulated process, through which all of a member's callbacks run. It has its own drifting clock and can be paused.
+// After it is killed, none of its pending callbacks run.
 import type { Clock, Timer } from "../../../server/lib/clock.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 export interface SimProcessOptions {
   readonly scheduler: Scheduler;
-  /** How fast its clock runs; 1 is as fast as the world's. */
+  /** The clock rate relative to simulation time. */
   readonly rate: number;
-  /** What its clock shows at its start. */
+  /** The initial reading of its clock. */
   readonly startMs: number;
   readonly random: Random;
-  /** Something in it threw, and nobody caught it: a real process would end. */
+  /** Called on an uncaught exception, which would terminate a real process. */
   readonly onUncaught: (error: unknown) => void;
 }
 
-/** What wakes a process: a timer of its own, or something from outside. */
+/** The source of a callback: a timer or I/O. */
 type Kind = "timer" | "input";
 
 export class SimProcess {
   readonly clock: Clock;
   readonly #options: SimProcessOptions;
   readonly #bornMs: number;
-  /** What fell due while the process stood still. Undefined when it runs. */
+  /** Callbacks that became due during a pause. Undefined while the process is running. */
   #missed: { readonly kind: Kind; readonly run: () => void }[] | undefined;
   #isDead = false;
 
@@ -49,7 +48,7 @@ export class SimProcess {
     return this.#missed !== undefined;
   }
 
-  /** Something from outside reaches the process after `delayMs` of the world's time: a message, or the disk is done. */
+  /** Delivers an I/O event, such as a message or disk completion, after `delayMs` of simulation time. */
   input(delayMs: number, run: () => void): void {
     this.#enqueue("input", delayMs, run);
   }
@@ -82,7 +81,7 @@ export class SimProcess {
     this.#missed ??= [];
   }
 
-  /** Lets it go on. It finds its timers due and its sockets full, and nobody says which it looks at first. */
+  /** Resumes the process. Overdue timers and pending I/O may run in either order. */
   resume(): void {
     const missed = this.#missed;
     this.#missed = undefined;
@@ -92,7 +91,6 @@ export class SimProcess {
     for (const { kind, run } of ordered) this.#enqueue(kind, 0, run);
   }
 
-  /** Ends it at once. */
   kill(): void {
     this.#isDead = true;
     this.#missed = undefined;

@@ -1,5 +1,5 @@
-// The state store's engine on a simulated disk: a batch takes time, reaches the disk whole or not at all, and after a
-// crash a batch that was under way may be there although nobody was told.
+// A simulated storage engine. A batch takes time and commits atomically. After a crash, a batch that was in flight may
+// be durable although it was never acknowledged.
 
 import type { StorageErrorCode } from "../../../server/storage/backend.ts";
 import { decodeChanges } from "../../../server/storage/batch-codec.ts";
@@ -8,7 +8,7 @@ import { MemoryStore } from "../../../server/storage/memory-store.ts";
 
 export interface SimStoreOptions {
   readonly image: MemoryImage;
-  /** Calls back when the disk has done its work. Never, in a life that is over. */
+  /** Calls `commit` when the disk write completes, unless the process has exited. */
   readonly schedule: (commit: () => void) => void;
   readonly faults: () => StorageErrorCode | undefined;
 }
@@ -35,7 +35,10 @@ export class SimStore extends MemoryStore {
     }
   }
 
-  /** The machine has lost power. `reachedDisk`: the batch under way is there all the same. Returns whether it was. */
+  /**
+   * Simulates a power loss. With `reachedDisk`, the batch in flight is committed. Returns whether a batch was
+   * committed.
+   */
   crash(reachedDisk: boolean): boolean {
     const batch = this.#underWay;
     if (batch === undefined || !reachedDisk) return false;

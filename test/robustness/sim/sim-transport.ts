@@ -1,5 +1,5 @@
-// The replica's transport over the simulated network: messages that arrive, or do not, and a way to ask another member
-// something. It lives as long as its process.
+// The replica's peer transport over the simulated network: Raft messages and request/response calls. There is one
+// instance per process incarnation.
 import type { Random } from "../../../server/lib/random.ts";
 import { ByteReader, ByteWriter } from "../../../server/peers/byte-buffer.ts";
 import { readMessage, writeMessage } from "../../../server/peers/message-codec.ts";
@@ -19,17 +19,16 @@ import type { Network } from "./network.ts";
 import type { Probe } from "./probes.ts";
 import type { SimProcess } from "./sim-process.ts";
 
-/** A member that runs, as others reach it. */
+/** A running member, as seen by its peers. */
 export interface Endpoint {
   readonly process: SimProcess;
   readonly handler: PeerHandler;
-  /** When its process began. */
   readonly startedMs: number;
-  /** Resolves when its process is gone. */
+  /** Resolves when its process exits. */
   readonly ended: Promise<void>;
   readonly transport: SimTransport;
   readonly peerVerifier: PeerVerifier;
-  /** Who belongs to the cluster, as far as it knows. */
+  /** Its view of the cluster membership. */
   members(): readonly Member[];
 }
 
@@ -44,7 +43,7 @@ export interface SimTransportOptions {
   readonly nowMs: () => number;
   readonly handler: () => PeerHandler;
   readonly peerVerifier: PeerVerifier;
-  /** The member of that id, if it runs. */
+  /** Returns the member with this ID if it is running. */
   readonly endpoint: (id: bigint) => Endpoint | undefined;
   readonly onSend: (message: Message) => void;
   readonly onSnapshotsUnderWay: (change: number) => void;
@@ -55,17 +54,17 @@ const timeoutMs = 5000;
 const pieceBytes = 2048;
 const greetingRetryMs = 100;
 
-/** How long it takes until a member knows that it has a new connection. */
+/** The delay until a member notices a new connection. */
 const reconnectMs = 20;
 
 export class SimTransport implements Transport {
   readonly #options: SimTransportOptions;
   readonly #peers = new Set<bigint>();
-  /** Members to which a message was lost since the last one that got through. */
+  /** Peers for which the most recent message was lost. */
   readonly #silent = new Set<bigint>();
-  /** Callers that are no peers yet, as in PeerTransport. */
+  /** Callers that are not yet known as peers, as in PeerTransport. */
   readonly #strangers = new Set<bigint>();
-  /** Members that are being greeted. */
+  /** Peers with a handshake in progress. */
   readonly #greeting = new Set<bigint>();
   #isClosed = false;
 
@@ -82,8 +81,8 @@ export class SimTransport implements Transport {
   }
 
   /**
-   * What a connection begins with, over and over until the members have made up their minds. It is not done for each
-   * connection: those who know each other are taken for connected.
+   * Repeats the handshake until it is accepted or rejected. It is not repeated per connection: members that have
+   * verified each other count as connected.
    */
   #greet(id: bigint): void {
     const { peerVerifier, process, handler } = this.#options;
@@ -106,7 +105,7 @@ export class SimTransport implements Transport {
     greeted.then(done, done);
   }
 
-  /** Whether two members have let each other in. */
+  /** Whether the two members have accepted each other's handshake. */
   #isWelcome(receiver: Endpoint): boolean {
     const { peerVerifier } = this.#options;
     if (!peerVerifier.isReady || !receiver.peerVerifier.isReady) return false;
@@ -137,7 +136,7 @@ export class SimTransport implements Transport {
     const { to } = message;
     const receiver = this.#options.endpoint(to);
     const arrivals = receiver === undefined ? [] : network.fate(from, to);
-    // A connection that broke is noticed now and then; one that only seems to work is not.
+    // Only some lost messages are reported, because a half-open connection goes unnoticed.
     if (arrivals.length === 0 && random.below(3) === 0) handler().onUnreachable(to);
     if (arrivals.length === 0) this.#silent.add(to);
     if (receiver === undefined) return;
@@ -145,7 +144,7 @@ export class SimTransport implements Transport {
       this.#greet(to);
       return;
     }
-    // What gets through again went over a new connection, or over one that had only been slow.
+    // Delivery resumes over either a new connection or the old, slow one.
     if (arrivals.length > 0 && this.#silent.delete(to) && random.below(4) === 0)
       this.#options.process.input(reconnectMs, () => handler().onConnected(to));
     for (const delayMs of arrivals) {
@@ -170,7 +169,7 @@ export class SimTransport implements Transport {
     return this.#ask(to, (receiver) => receiver.handler.onRequest(request));
   }
 
-  /** Has `work` done in another member's process. Its answer may get lost. */
+  /** Runs `work` in another member's process. The response may be lost. */
   #ask<T>(to: bigint, work: (receiver: Endpoint) => Promise<T>): Promise<T> {
     const { network, process, ownId, random } = this.#options;
     return new Promise((resolve, reject) => {
@@ -212,7 +211,7 @@ export class SimTransport implements Transport {
     const { to } = message;
     let writer: SnapshotWriter | undefined;
     let opened: Endpoint | undefined;
-    // One that is being finished is the receiver's: that nothing more comes makes no difference to it.
+    // Once the receiver is finishing the snapshot, it owns the writer and a disconnect has no effect.
     const takeWriter = (): SnapshotWriter | undefined => {
       const taken = writer;
       writer = undefined;
@@ -230,7 +229,7 @@ export class SimTransport implements Transport {
         if (this.#options.endpoint(to) !== opened) throw new Error("the connection broke");
         return writer as SnapshotWriter;
       };
-      // One in some transfers is damaged, however long they are: a large snapshot has to arrive some day.
+      // Corrupt a fixed share of transfers, regardless of size, so that large snapshots eventually arrive.
       let untilDamage = random.below(8) === 0 ? random.below(Math.ceil(file.sizeBytes / pieceBytes)) : -1;
       for await (const piece of file.raw(pieceBytes)) {
         const copy = Buffer.from(piece);
@@ -264,7 +263,7 @@ export class SimTransport implements Transport {
   }
 }
 
-/** The receiver notices that nothing more comes. */
+/** Makes the receiver abort an interrupted transfer. */
 function giveUp(receiver: Endpoint | undefined, takeWriter: () => SnapshotWriter | undefined, afterMs: number): void {
   receiver?.process.input(afterMs, () => {
     takeWriter()
@@ -273,7 +272,7 @@ function giveUp(receiver: Endpoint | undefined, takeWriter: () => SnapshotWriter
   });
 }
 
-/** What the other side reads of a message. */
+/** Round-trips a message through the peer codec. */
 function recode(message: Message): Message {
   const writer = new ByteWriter();
   writeMessage(writer, message);

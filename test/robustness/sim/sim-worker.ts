@@ -1,4 +1,4 @@
-// Runs seeds in a thread of its own, one after the other, as the campaign hands them out.
+// A worker thread that runs one seed at a time.
 import { parentPort } from "node:worker_threads";
 import type { FaultKind } from "./fault-profile.ts";
 import type { RunResult } from "./simulation.ts";
@@ -6,9 +6,9 @@ import { runSeed } from "./simulation.ts";
 
 export interface Task {
   readonly seed: number;
-  /** The planted bug that it is run with. Whoever starts the thread starts it from a build that has it. */
+  /** The mutant under test. The worker must be started from a build that contains it. */
   readonly mutation: string | undefined;
-  /** The kind of fault to make frequent; by chance without it. */
+  /** The kind of fault to make frequent. Default: random. */
   readonly favourite?: FaultKind | undefined;
 }
 

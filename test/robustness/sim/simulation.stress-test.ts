@@ -1,4 +1,4 @@
-// A few fixed seeds, for every build. Campaigns with many more are `npm run sim`.
+// Runs a few fixed seeds. Use `npm run sim` for more.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { iterations } from "../../support/iterations.ts";
@@ -6,7 +6,7 @@ import { CampaignCounts } from "./campaign.ts";
 import { runSeed } from "./simulation.ts";
 
 const seeds = iterations(8, 100);
-/** Probes that even so few seeds must hit, or the simulation has lost its teeth. */
+/** Probes that even these few seeds must hit. A miss means that the simulator has lost coverage. */
 const expected = [
   "leader changed",
   "installed snapshot",
@@ -37,7 +37,7 @@ test("the first seeds pass", async (t) => {
   for (const probe of expected) assert((total.probes.get(probe) ?? 0) > 0, `${probe} was never seen`);
 });
 
-test("a seed runs the same way twice, and another seed another way", async () => {
+test("a run is determined by its seed", async () => {
   const [first, second, other] = [await runSeed(7), await runSeed(7), await runSeed(8)];
   assert.deepEqual(first.counts, second.counts);
   assert.notEqual(first.counts.traceHash, other.counts.traceHash);

@@ -1,5 +1,5 @@
-// One run under one seed: a cluster of the real thing, a storm with clients in it, then calm weather in which all
-// members must come to the same state, and a verdict on everything that was seen.
+// One simulation run: start a cluster, run clients under faults, let the cluster converge without faults, and check the
+// recorded history.
 import type { InitialPeer } from "../../../server/datadir/identity.ts";
 import { assert } from "../../../server/lib/assert.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
@@ -20,7 +20,7 @@ import { judge } from "./verdict.ts";
 import { WatchingClient } from "./watchers.ts";
 import type { World } from "./world.ts";
 
-/** Figures of a run, to be summed up. */
+/** Counters of one run. */
 export interface RunCounts {
   readonly operations: number;
   readonly acknowledgedWrites: number;
@@ -37,15 +37,14 @@ export interface RunCounts {
 
 export interface RunResult {
   readonly seed: number;
-  /** What went wrong, if anything did. */
   readonly failure: string | undefined;
   readonly counts: RunCounts;
 }
 
 export interface RunOptions {
-  /** Gets a line for everything worth reading; for looking at one seed. */
+  /** Receives the trace, line by line, for debugging a seed. */
   readonly onLine?: (line: string) => void;
-  /** The kind of fault to make frequent; by chance without it. */
+  /** The kind of fault to make frequent. Default: random. */
   readonly favourite?: FaultKind | undefined;
 }
 
@@ -53,7 +52,7 @@ class Violation extends Error {
   override readonly name = "Violation";
 }
 
-/** Longest that a run may take to begin, and to come to rest, in its own time. */
+/** Limits for bootstrap and convergence, in simulation time. */
 const beginMsMax = 60_000;
 
 export class Simulation {
@@ -110,7 +109,6 @@ export class Simulation {
     this.#notebook = new Notebook(this.#world, fail, options.onLine);
   }
 
-  /** Runs it to its end, good or bad. */
   async run(): Promise<RunResult> {
     const onRejection = (error: unknown): void => this.#fail("a promise was rejected, and nobody looked", error);
     process.on("unhandledRejection", onRejection);
@@ -119,7 +117,7 @@ export class Simulation {
     } catch (error) {
       if (!(error instanceof Violation)) this.#fail("the simulation broke", error);
     } finally {
-      // Rejections that nobody looked at are reported at the end of the turn.
+      // Unhandled rejections are reported at the end of the event loop turn.
       await new Promise((resolve) => setImmediate(resolve));
       process.off("unhandledRejection", onRejection);
       this.#phase = "over";
@@ -131,7 +129,7 @@ export class Simulation {
     const { voters, learners, stormMs } = this.#weather;
     const ids = Array.from({ length: voters }, () => ++this.#lastId);
     for (const id of ids) this.#addMember(id, ids, []);
-    // A cluster is not born before all of them know each other.
+    // Bootstrap completes only after all members have registered with each other.
     await this.#until(beginMsMax, () =>
       [...this.#world.members.values()].every(({ life }) => life?.isServing === true),
     );
@@ -209,13 +207,13 @@ export class Simulation {
     return member;
   }
 
-  /** Lets time pass. */
+  /** Runs the simulation until `isDone`, for at most `forMs`. */
   async #until(forMs: number, isDone: () => boolean): Promise<void> {
     await this.#scheduler.run(this.#scheduler.nowMs + forMs, () => this.#failure !== undefined || isDone());
     if (this.#failure !== undefined) throw new Violation();
   }
 
-  /** Lets time pass until some work is done. */
+  /** Runs the simulation until `work` settles. */
   async #watchOver<T>(work: Promise<T>): Promise<T> {
     let isDone = false;
     const watched = work.finally(() => (isDone = true));
@@ -257,7 +255,6 @@ export class Simulation {
   }
 }
 
-/** Runs one seed. */
 export function runSeed(seed: number, options: RunOptions = {}): Promise<RunResult> {
   return new Simulation(seed, options).run();
 }

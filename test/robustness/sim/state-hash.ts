@@ -1,6 +1,6 @@
-// Everything that members must agree on when they have applied the same log, written out: keys at every revision that
-// can be read, leases and what hangs on them, members, alarms, membership, and the positions. How it is laid out in
-// tables is left out where members may rightly differ.
+// Serializes the state that must be identical on members that applied the same log: keys at every readable revision,
+// leases and their keys, members, alarms, configuration and indexes. Storage layout that may legitimately differ is
+// omitted.
 import { createHash } from "node:crypto";
 import type { KeyVersion } from "../../../server/state/mvcc/record.ts";
 import type { StateMachine } from "../../../server/state/state-machine.ts";
@@ -26,7 +26,7 @@ export function describeState(machine: StateMachine): readonly string[] {
     Number.MAX_SAFE_INTEGER,
     Number.MAX_SAFE_INTEGER,
   )) {
-    // Of the compact revision itself only what is still current stays, once it is swept.
+    // Physical compaction keeps only the live versions of the compact revision.
     if (revision <= mvcc.compactRevision) continue;
     for (const event of eventsOf(mvcc, { revision, events })) {
       const before = mvcc.previousKeyValueOf(event, revision);
@@ -47,10 +47,10 @@ export function describeState(machine: StateMachine): readonly string[] {
   return lines;
 }
 
-/** Fields in the order of their names: what was read from a store may have them in another one than what was never written. */
+/** Serializes with sorted fields, because a record decoded from the store may have a different field order. */
 const inOrder = (record: object | undefined): string => JSON.stringify(Object.entries(record ?? {}).sort());
 
-/** Numbers of rows in each table; equal on all members once everything that was compacted is swept. */
+/** Counts the rows of each table. The counts match on all members once physical compaction has finished. */
 export function countRows(backend: Backend): string {
   return tableNames
     .filter((name) => name !== "meta" && !name.startsWith("prefix"))

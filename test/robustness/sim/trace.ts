@@ -1,5 +1,4 @@
-// Looks on and writes down: which probes were hit, how the run went in one number, and, if somebody wants to read it,
-// everything that members say.
+// Records probe hits, a digest of the run for determinism checks, and optionally the members' logs.
 import type { LogFields, LogLevel } from "../../../server/lib/logger.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
 import type { Message, ProposeMessage } from "../../../server/raft/message.ts";
@@ -36,11 +35,11 @@ export class Notebook implements MemberObserver {
   #snapshotsUnderWay = 0;
   /** Proposals that a follower has sent to its leader. */
   readonly #forwarded = new Set<string>();
-  /** Who asked for votes in which term. */
+  /** The candidate of each term. */
   readonly #candidates = new Map<number, bigint>();
   /** The leader under which each lease was granted. */
   readonly #grantedBy = new Map<bigint, bigint | undefined>();
-  /** Which life of which member led a term. */
+  /** The member incarnation that led each term. */
   readonly #leaders = new Map<number, string>();
 
   constructor(
@@ -147,10 +146,10 @@ export class Notebook implements MemberObserver {
     if (leaders.some((other) => other !== member)) this.note("two leaders at once");
   }
 
-  /** One leader a term, at most (Raft §5.2). */
+  /** Election safety: at most one leader per term (Raft §5.2). */
   #checkElection(member: SimMember, term: number): void {
     const { voters = [], learners = [] } = member.core?.replica.raftStatus().confState ?? {};
-    // A member without any others may lead a term that a crash made it forget: nobody had heard of it.
+    // A sole member may reuse a term that it lost in a crash, because no other member saw it.
     if (voters.length + learners.length < 2) return;
     const other = this.#leaders.get(term);
     if (other !== undefined && other !== member.name) this.#fail(`term ${term} is led by ${other} and ${member.name}`);

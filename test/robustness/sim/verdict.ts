@@ -1,5 +1,5 @@
-// What is held against a run once it is over: could one store have given these answers, did watches and leases keep
-// their promises, is the state that all members came to the one that the history leads to.
+// The checks after a run: the history is linearizable, watches and leases met their guarantees, and the final state
+// matches the history.
 import { checkHistory } from "../linearizability/check-history.ts";
 import { drawCounterexample } from "../linearizability/counterexample.ts";
 import { checkLease, type LeaseBounds } from "../linearizability/lease-check.ts";
@@ -20,7 +20,7 @@ export interface Evidence {
   readonly bounds: LeaseBounds;
 }
 
-/** What is wrong, most telling first. */
+/** Returns the violations, most informative first. */
 export function judge(evidence: Evidence): readonly string[] {
   const { truth, door } = evidence;
   const violations: string[] = [];
@@ -38,7 +38,7 @@ export function judge(evidence: Evidence): readonly string[] {
   return checkSerializableReads(door.serializableReads, replay(verdict.order)).slice(0, 10);
 }
 
-/** What the cluster did by itself belongs to the history as well. */
+/** Converts lease expiries to operations, because they are part of the history too. */
 function expiriesOf({ truth, history }: Evidence): Operation[] {
   const asked = new Map<bigint, number>();
   for (const { request, invokedAt } of history) if (request.kind === "lease-grant") asked.set(request.id, invokedAt);

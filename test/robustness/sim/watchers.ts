@@ -1,5 +1,5 @@
-// Clients that watch: each follows a range of keys for the whole run, goes to another member when its own fails or by
-// whim, asks there for what comes after the last it heard, and writes everything down.
+// Simulated watch clients. Each watches a key range for the whole run and records every response. It switches members
+// on failure or at random, and resumes after the last revision that it received.
 import { Event } from "../../../proto/gen/mvccpb/kv.ts";
 import type { Random } from "../../../server/lib/random.ts";
 import type { MemberCore } from "../../../server/member/core.ts";
@@ -18,9 +18,8 @@ export class WatchingClient {
   readonly #name: string;
   readonly #keys: Keys;
   readonly #wants: { readonly wantsPuts: boolean; readonly wantsDeletes: boolean; readonly wantsPrevious: boolean };
-  /** How slow it reads. */
   #readDelayMs: number;
-  /** Watches without a seam, each a list of watchers on one member after another. */
+  /** Each chain is a gapless watch: a sequence of watchers on successive members. */
   readonly chains: WatchRecord[][] = [];
   #chain: WatchRecord[] = [];
   #nextRevision = 0;
@@ -42,7 +41,6 @@ export class WatchingClient {
     this.#readDelayMs = pick(random, [0, 0, 5, 200, 800]);
   }
 
-  /** Watches until told to stop. */
   async run(isOver: () => boolean): Promise<void> {
     const { scheduler } = this.#world;
     this.#begin();
@@ -54,13 +52,13 @@ export class WatchingClient {
     }
   }
 
-  /** @param resumeFrom Where a client goes on that was told that what it needs was compacted. */
+  /** @param resumeFrom The revision to restart from after a compaction error. */
   #begin(resumeFrom = 0): void {
     this.#chain = [];
     this.chains.push(this.#chain);
     this.#isOver = false;
     const { truth } = this.#world;
-    // Now, from the past that may be compacted, or from a future that is still to come.
+    // Start at the current revision, at a possibly compacted one, or at a future one.
     const choice = this.#random.below(6);
     if (resumeFrom > 0 && choice > 2) {
       this.#nextRevision = resumeFrom;
@@ -81,12 +79,12 @@ export class WatchingClient {
     const wantsLeader = random.below(2) === 0;
     const leaveAt = scheduler.nowMs + (random.below(4) === 0 ? random.next() * 3000 : random.next() * 40_000);
     while (!isOver() && !life.process.isDead && scheduler.nowMs < leaveAt && !this.#isOver) {
-      // What has left the member reaches the client, even if the member dies a moment later.
+      // A response that was sent is delivered even if the member then crashes.
       await scheduler.sleep(1 + this.#readDelayMs * random.next());
-      // In calm weather even the slowest client reads what there is.
+      // During recovery, even slow clients catch up.
       if (!this.#world.isStormy()) this.#readDelayMs = 0;
       if (life.process.isPaused) continue;
-      // Who wants a leader, as clients should, leaves a member that has none: it may have been removed and not know.
+      // A client that requires a leader leaves a member without one, which may have been removed without knowing it.
       if (hasNoLeader() && (wantsLeader || !this.#world.isStormy()) && random.below(50) === 0) break;
       for (let room = this.#readDelayMs === 0 ? 1000 : 1 + random.below(3); room > 0; room--) {
         const message = life.process.isDead ? undefined : stream.take();
@@ -112,7 +110,7 @@ export class WatchingClient {
     });
   }
 
-  /** Moves to where the watch has to go on. */
+  /** Advances the resume revision. */
   #note(response: WatchResponse): void {
     if (response.kind === "canceled") {
       this.#isOver = true;

@@ -1,4 +1,4 @@
-// What everybody in the simulation shares: time, members, wires, the truth, and a notebook for what was seen.
+// The shared state of a simulation: scheduler, members, network, oracle and trace.
 import type { Random } from "../../../server/lib/random.ts";
 import type { ClientDoor } from "./client-door.ts";
 import type { Weather } from "./fault-profile.ts";
@@ -13,17 +13,17 @@ export interface World {
   readonly network: Network;
   readonly truth: Truth;
   readonly door: ClientDoor;
-  /** Every member there ever was, by id. */
+  /** All members by ID, including removed ones. */
   readonly members: Map<bigint, SimMember>;
-  /** The storm goes on: clients keep asking, and faults keep coming. */
+  /** True during the fault phase, while clients run and faults are injected. */
   readonly isStormy: () => boolean;
-  /** Who wants to know at once when a member has sent a vote. */
+  /** `onVote` is called synchronously when a member sends a vote. */
   readonly hooks: { onVote: ((voter: SimMember) => void) | undefined };
-  /** Something worth knowing has happened. */
+  /** Records a probe hit. */
   readonly note: (probe: string) => void;
 }
 
-/** Members that answer clients now. */
+/** Returns the members that are serving clients. */
 export function serving(world: World): readonly SimMember[] {
   return [...world.members.values()].filter(({ life }) => life?.isServing === true);
 }
@@ -33,7 +33,7 @@ export function running(world: World): readonly SimMember[] {
   return [...world.members.values()].filter(({ isUp }) => isUp);
 }
 
-/** Whoever takes itself for the leader, in the highest term if there are two. */
+/** Returns the member that considers itself leader in the highest term. */
 export function leaderOf(world: World): SimMember | undefined {
   let leader: SimMember | undefined;
   let highest = -1;

@@ -1,5 +1,5 @@
-// A cluster of real members on this machine: processes, a network between them that can be broken, and a proxy in front
-// of each client port. Members can be added and removed while it runs.
+// A local cluster of member processes, with a fault-injecting peer network and a proxy in front of each client port.
+// Supports runtime reconfiguration.
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,13 +15,13 @@ import { PeerNetwork } from "./peer-network.ts";
 
 export interface ClusterOptions {
   readonly size: number;
-  /** More flags for every member. */
+  /** Additional flags for every member. */
   readonly args?: readonly string[];
-  /** The member of this name keeps its data on a small file system of its own, where one can be mounted. */
+  /** Puts the named member's data on a small tmpfs, if mounting is permitted. */
   readonly smallDisk?: { readonly name: string; readonly sizeBytes: number };
-  /** What node runs for a member, by its name; by default what users run. */
+  /** Returns the Node.js arguments that run a member. Default: the production CLI. */
   readonly program?: (name: string) => readonly string[] | undefined;
-  /** Members talk to each other through a network that can be broken. Default true. */
+  /** Whether peer traffic goes through the fault-injecting network. Default: true. */
   readonly hasNetwork?: boolean;
 }
 
@@ -30,15 +30,15 @@ export interface ClusterMember {
   readonly id: bigint;
   readonly process: MemberProcess;
   readonly volume: DataVolume;
-  /** Where clients are told to go: a proxy in front of the member. */
+  /** The proxy behind the member's advertised client URL. */
   readonly proxy: TcpProxy;
-  /** The client port itself. */
+  /** The client URL that bypasses the proxy. */
   readonly endpoint: string;
   readonly peerUrl: string;
-  /** A client of this life of the process. */
+  /** A client that is recreated when the process restarts. */
   readonly wire: WireClient;
   closeWire(): void;
-  /** Whether it runs the program with doors for trouble, see failpoint-member.ts. */
+  /** Whether the member runs with the failpoints of failpoint-member.ts. */
   readonly canTrouble: boolean;
 }
 
@@ -53,7 +53,7 @@ export interface Status {
 
 const token = "etcd-cluster";
 const startTimeoutMs = 30_000;
-/** What node runs for a member that can be troubled, see failpoint-member.ts. */
+/** The entry point of a member with failpoints. */
 export const troubledMember = fileURLToPath(new URL("./failpoint-member.js", import.meta.url));
 
 export class Cluster implements AsyncDisposable {
@@ -170,14 +170,14 @@ export class Cluster implements AsyncDisposable {
     return member;
   }
 
-  /** Adds a member to the cluster and starts it with an empty folder. Undefined when the cluster refused. */
+  /** Adds a member and starts it with an empty data directory. Returns undefined if MemberAdd fails. */
   async add(through: ClusterMember, isLearner: boolean): Promise<ClusterMember | undefined> {
     const [plan] = await this.#plan(1);
     const { name, peerUrl } = plan!;
     const request = { peerURLs: [peerUrl], isLearner };
     const added = await through.wire.call("Cluster/MemberAdd", request, { deadlineMs: 8000 });
     if (!("response" in added)) {
-      // No answer may still have been a yes.
+      // The request may have been applied despite the error.
       await this.forget([peerUrl]);
       return undefined;
     }
@@ -188,7 +188,7 @@ export class Cluster implements AsyncDisposable {
     return created;
   }
 
-  /** Sees to it that no member with these peer URLs belongs to the cluster: an addition without an answer may have been one. */
+  /** Removes any member with these peer URLs, to clean up after a MemberAdd with unknown outcome. */
   async forget(peerUrls: readonly string[], timeoutMs = 30_000): Promise<boolean> {
     const endMs = performance.now() + timeoutMs;
     while (performance.now() < endMs) {
@@ -201,7 +201,7 @@ export class Cluster implements AsyncDisposable {
     return false;
   }
 
-  /** Takes a member out of the cluster for good and stops it. True once it is gone from the list. */
+  /** Removes a member and stops it. Returns true once it is no longer listed. */
   async remove(name: string, timeoutMs = 30_000): Promise<boolean> {
     const member = this.member(name);
     member.process.expectEnd();
@@ -210,24 +210,24 @@ export class Cluster implements AsyncDisposable {
     return true;
   }
 
-  /** Ends a member that belongs to the cluster no more. */
+  /** Stops a member that has been removed. */
   async dispose(name: string): Promise<void> {
     const member = this.member(name);
     await member.process.stop();
-    // Somebody may be about to ask it still; it gets no answer, as from any member that is gone.
+    // Clients may still refer to it. Their requests fail as for any stopped member.
     this.#gone.push(member);
     await member.proxy.close();
     member.volume.dispose();
     this.#members.delete(name);
   }
 
-  /** The members as the cluster has them; undefined when nobody answers. */
+  /** Returns the member list, or undefined if no member responds. */
   async listMembers(): Promise<readonly ListedMember[] | undefined> {
     const answer = await this.callAny("Cluster/MemberList", { linearizable: true });
     return (answer as { readonly members: readonly ListedMember[] } | undefined)?.members;
   }
 
-  /** Asks one member after the other until one says yes. */
+  /** Tries each member until a call succeeds. */
   async callAny(method: string, request: object, deadlineMs = 3000): Promise<object | undefined> {
     for (const member of this.members) {
       if (member.process.state !== "running") continue;
@@ -252,7 +252,7 @@ export class Cluster implements AsyncDisposable {
     };
   }
 
-  /** Who believes to lead, in the newest term; undefined when nobody does. */
+  /** Returns the member that considers itself leader in the highest term, if any. */
   async leader(): Promise<ClusterMember | undefined> {
     const found = await Promise.all(
       this.members.map(async (member) => ({ member, status: await this.statusOf(member) })),
@@ -262,7 +262,6 @@ export class Cluster implements AsyncDisposable {
       .sort((a, b) => (b.status?.term ?? 0) - (a.status?.term ?? 0))[0]?.member;
   }
 
-  /** Waits for a leader. */
   async untilLeader(timeoutMs = 15_000): Promise<ClusterMember> {
     const endMs = performance.now() + timeoutMs;
     while (performance.now() < endMs) {
@@ -273,7 +272,7 @@ export class Cluster implements AsyncDisposable {
     throw new Error(`no leader within ${timeoutMs} ms`);
   }
 
-  /** Ends all faults: every process runs, every byte arrives, every disk has room. Resolves once all serve. */
+  /** Removes all process, network and disk faults. Resolves when all members are ready. */
   async heal(): Promise<void> {
     this.network.heal();
     for (const { process, proxy, volume } of this.members) {
@@ -285,7 +284,7 @@ export class Cluster implements AsyncDisposable {
     await this.#allReady(this.members);
   }
 
-  /** What all members ever wrote, those too that are gone. */
+  /** Returns the logs of all members, including removed ones. */
   logs(): readonly string[] {
     return readdirSync(this.folder)
       .filter((name) => name.endsWith(".log"))
@@ -310,7 +309,7 @@ export class Cluster implements AsyncDisposable {
   }
 }
 
-/** A client that has seen its member die waits before it calls again; a new life of the member gets a new client. */
+/** Creates a new client after each restart of a member, to avoid the reconnect backoff. */
 class WirePerLife {
   readonly #address: string;
   readonly #process: MemberProcess;

@@ -1,5 +1,5 @@
-// Where a member keeps its data: a folder, or a small file system of its own in memory, which can be filled up. Mounting
-// one takes rights that not every machine gives; where it cannot be done, there is no full disk to test with.
+// A member's data volume: a plain directory, or a small tmpfs that can be filled. Mounting requires privileges; without
+// them, full-disk faults are skipped.
 import { execFileSync } from "node:child_process";
 import { closeSync, mkdirSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -21,14 +21,14 @@ export class DataVolume {
     return new DataVolume(root, false);
   }
 
-  /** A file system of so many bytes in memory; undefined where that cannot be mounted. */
+  /** Mounts a tmpfs of the given size. Returns undefined if that fails. */
   static mountSmall(root: string, sizeBytes: number): DataVolume | undefined {
     mkdirSync(root, { recursive: true });
     try {
       execFileSync("mount", ["-t", "tmpfs", "-o", `size=${sizeBytes}`, "quorate-chaos", root], { stdio: "ignore" });
       return new DataVolume(root, true);
     } catch {
-      // No rights, no such program, or another operating system.
+      // Missing privileges, no `mount` command, or not Linux.
       return undefined;
     }
   }
@@ -41,7 +41,7 @@ export class DataVolume {
     return volume !== undefined;
   }
 
-  /** Removes all that is in it, as when a machine comes back with a new disk. */
+  /** Deletes the contents, as if the disk had been replaced. */
   empty(): void {
     rmSync(this.folder, { recursive: true, force: true });
   }
@@ -50,7 +50,7 @@ export class DataVolume {
     return this.#isMounted;
   }
 
-  /** Takes all space but so many bytes. */
+  /** Fills the volume until `leftBytes` are free. */
   fill(leftBytes: number): void {
     const { bavail, bsize } = statfsSync(this.#root);
     const file = openSync(join(this.#root, "ballast"), "a");
@@ -60,7 +60,7 @@ export class DataVolume {
         writeSync(file, block, 0, Math.min(left, block.length));
       }
     } catch (error) {
-      // The member takes space at the same time.
+      // The member allocates space concurrently.
       if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
     } finally {
       closeSync(file);
@@ -71,7 +71,7 @@ export class DataVolume {
     rmSync(join(this.#root, "ballast"), { force: true });
   }
 
-  /** Loses everything that the member had. */
+  /** Deletes the member's data. */
   wipe(): void {
     rmSync(this.folder, { recursive: true, force: true });
   }

@@ -1,4 +1,3 @@
-// Asserts that a member refuses to run.
 
 import { waitFor } from "../../../support/wait.ts";
 import type { ClusterMember } from "./cluster.ts";

@@ -1,6 +1,5 @@
-// The program that users run, with doors for trouble that cannot be caused from outside: SIGUSR2 blocks its event loop for
-// two seconds; from one SIGWINCH to the next each sync of its log takes half a second longer; and with each SIGIO its wall
-// clock jumps by an hour, forth and back.
+// The production CLI with signal-controlled failpoints. SIGUSR2 blocks the event loop for two seconds. SIGWINCH toggles
+// an extra 500 ms per WAL fsync. SIGIO moves the wall clock an hour forward or back, alternately.
 import type { DiskFile } from "../../../../server/lib/disk.ts";
 import { systemDisk } from "../../../../server/lib/system-disk.ts";
 import { sleep } from "../../../support/wait.ts";

@@ -1,4 +1,4 @@
-// One member as a user runs it: a process of its own, its data directory and its log on disk. Knows nothing of clusters.
+// A member process with its data directory and log file.
 import { appendFileSync, closeSync, openSync, readFileSync } from "node:fs";
 import { quorateProgram } from "../../../support/paths.ts";
 import { describeExit, launchNode, type TestProcess } from "../../../support/process.ts";
@@ -7,7 +7,6 @@ import { sleep } from "../../../support/wait.ts";
 
 export type ProcessState = "down" | "running" | "frozen";
 
-/** An end that nobody asked for. */
 export interface UnexpectedEnd {
   readonly name: string;
   readonly how: string;
@@ -27,7 +26,7 @@ export class MemberProcess {
   #isReady = false;
   readonly #onUnexpectedEnd: (end: UnexpectedEnd) => void;
 
-  /** @param program What node runs; by default what users run. */
+  /** @param program The Node.js arguments that run the member. Default: the production CLI. */
   constructor(options: {
     readonly name: string;
     readonly args: readonly string[];
@@ -50,17 +49,17 @@ export class MemberProcess {
     return this.#state;
   }
 
-  /** Grows with each start. */
+  /** The number of times the process has been started. */
   get lives(): number {
     return this.#lives;
   }
 
-  /** Whether this life has said that it serves. */
+  /** Whether the running process has logged that it is ready. */
   get isReady(): boolean {
     return this.#state === "running" && this.#isReady;
   }
 
-  /** Resolves when the process has ended, with its status; undefined when it was killed. */
+  /** Resolves with the exit status, or undefined if the process was killed by a signal. */
   get exited(): Promise<number | undefined> {
     return this.#exited;
   }
@@ -69,14 +68,14 @@ export class MemberProcess {
     try {
       return readFileSync(this.#logFile, "utf8").split("\n").slice(-40).join("\n");
     } catch {
-      // It never wrote anything.
+      // The log file does not exist yet.
       return "";
     }
   }
 
   /**
-   * Starts the process; it may take until there is a quorum before it serves. Nothing when it runs.
-   * @param more Flags for this life only, which count more than the usual ones.
+   * Starts the process unless it is running. Does not wait for readiness, which requires a quorum.
+   * @param more Flags for this start only. They override the regular flags.
    */
   start(more: readonly string[] = []): void {
     if (this.#state !== "down") return;
@@ -104,12 +103,12 @@ export class MemberProcess {
     });
   }
 
-  /** From here on this member may end by itself: it was removed, or its disk is about to fail. */
+  /** Allows the process to exit on its own, for example after its removal or a disk failure. */
   expectEnd(): void {
     this.#isEndExpected = true;
   }
 
-  /** True once it serves; false when it ended before, or that took too long. */
+  /** Waits for readiness. Returns false on timeout or if the process exits. */
   async untilReady(timeoutMs: number): Promise<boolean> {
     const endMs = performance.now() + timeoutMs;
     const life = this.#lives;
@@ -120,14 +119,13 @@ export class MemberProcess {
     return true;
   }
 
-  /** SIGKILL: no time for anything. */
   async kill(): Promise<void> {
     this.#isEndExpected = true;
     this.#child?.signal("SIGKILL");
     await this.#exited;
   }
 
-  /** SIGTERM: an orderly end. */
+  /** Shuts down gracefully with SIGTERM. */
   async stop(): Promise<void> {
     if (this.#state === "down") return;
     this.#isEndExpected = true;

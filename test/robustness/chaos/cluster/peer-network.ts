@@ -1,5 +1,5 @@
-// The network between members. Each member's peer port has a door in front of it that reads who is calling and leads
-// the connection through a TCP proxy of that pair and direction, so that faults can be told apart by both ends.
+// The fault-injecting peer network. A listener in front of each peer port identifies the caller from the handshake and
+// routes the connection through a TCP proxy for that ordered pair of members.
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
@@ -13,13 +13,13 @@ const helloBytesMax = 16 * 1024;
 export class PeerNetwork implements AsyncDisposable {
   readonly #doors = new Map<string, Door>();
   readonly #links = new Map<string, TcpProxy>();
-  /** Where members listen, behind their doors. */
+  /** The members' real peer ports. */
   readonly #ports = new Map<string, number>();
-  /** Names by the id that they greet with, in hex. */
+  /** Member names by hexadecimal ID. */
   readonly #names = new Map<string, string>();
   readonly #sockets = new Set<Socket>();
 
-  /** Opens the door of a member, and the ways from and to all others. Returns the URL that others are to call. */
+  /** Creates a member's listener and its proxies to and from all others. Returns the peer URL to advertise. */
   async addMember(name: string, listenPort: number): Promise<string> {
     const others = [...this.#doors.keys()];
     const server = createServer({ allowHalfOpen: true }, (caller) => this.#greet(name, listenPort, caller));
@@ -38,7 +38,7 @@ export class PeerNetwork implements AsyncDisposable {
     return `http://127.0.0.1:${port}`;
   }
 
-  /** Tells whose id this is. Until then its connections pass untouched. */
+  /** Associates an ID with a member. Until then, its connections bypass fault injection. */
   nameId(id: bigint, name: string): void {
     this.#names.set(id.toString(16), name);
   }
@@ -47,7 +47,7 @@ export class PeerNetwork implements AsyncDisposable {
     return [...this.#doors.keys()];
   }
 
-  /** Reads the greeting, which is a line of JSON, and goes on by way of the caller's proxy. */
+  /** Reads the handshake, one line of JSON, and forwards the connection through the caller's proxy. */
   #greet(name: string, listenPort: number, caller: Socket): void {
     this.#track(caller);
     const chunks: Buffer[] = [];
@@ -78,13 +78,13 @@ export class PeerNetwork implements AsyncDisposable {
     socket.on("close", () => this.#sockets.delete(socket));
   }
 
-  /** What is sent from one to the other does not arrive any more, on whichever connection. */
+  /** Blackholes all traffic from one member to another. */
   drop(from: string, to: string): void {
     this.#links.get(linkName(from, to))?.blackhole("toServer");
     this.#links.get(linkName(to, from))?.blackhole("toClient");
   }
 
-  /** Cuts a member off: all it sends, all that is sent to it, or both. */
+  /** Partitions a member in one or both directions. */
   isolate(name: string, what: "sends" | "receives" | "both"): void {
     for (const other of this.names) {
       if (other === name) continue;
@@ -106,7 +106,7 @@ export class PeerNetwork implements AsyncDisposable {
     for (const link of this.#linksOf(name)) link.cut();
   }
 
-  /** Resets each of a member's connections in the middle of what is sent next. */
+  /** Resets each of a member's connections when it next carries data. */
   cutNext(name: string): void {
     for (const link of this.#linksOf(name)) link.cutNext("toServer");
   }
@@ -115,7 +115,7 @@ export class PeerNetwork implements AsyncDisposable {
     return [...this.#links].filter(([link]) => link.split(">").includes(name)).map(([, proxy]) => proxy);
   }
 
-  /** Everything arrives again, what was kept back included. */
+  /** Removes all faults and delivers the buffered data. */
   heal(): void {
     for (const link of this.#links.values()) link.heal();
   }
@@ -133,7 +133,7 @@ export class PeerNetwork implements AsyncDisposable {
 
 const linkName = (from: string, to: string): string => `${from}>${to}`;
 
-/** Passes bytes on, and an end or a reset as what it is. */
+/** Forwards data, EOF and resets. */
 function join(from: Socket, to: Socket): void {
   from.on("data", (chunk) => {
     if (!to.write(chunk)) from.pause();

@@ -1,5 +1,5 @@
-// What can go wrong, as things that begin and end. Each kind is done to a cluster that is in use, and leaves it as it
-// was: processes running, network whole, disks with room, as many members as before.
+// A fault is injected into a running cluster and then reverted: afterwards all processes run, the network and disks are
+// healthy, and the cluster has its original size.
 import type { Random } from "../../../../server/lib/random.ts";
 import type { Cluster, ClusterMember } from "../cluster/cluster.ts";
 import type { Recorder } from "../workload/recorder.ts";
@@ -10,34 +10,31 @@ export interface FaultScene {
   readonly random: Random;
   readonly recorder: Recorder;
   readonly truth: Truth;
-  /** Up to where the log of what happened is safe elsewhere, so that it may be compacted. */
+  /** The highest revision that the checker has recorded, and that can therefore be compacted. */
   readonly knownTo: () => number;
 }
 
-/**
- * Two faults can be under way at once, one of each lane: what is done to processes, disks and membership, and what is
- * done to the network.
- */
+/** One fault per lane can be active at a time. `members` covers processes, disks and membership. */
 export type Lane = "members" | "network";
 
 export interface Fault {
   readonly kind: string;
   readonly lane: Lane;
-  /** How often it is drawn, against the others of its lane. Default 1. */
+  /** The relative frequency within its lane. Default: 1. */
   readonly weight?: number;
-  /** Does it and undoes it. Says what was done, to whom; undefined when it could not be done now. */
+  /** Injects and reverts the fault. Returns a description, or undefined if it is not currently possible. */
   run(scene: FaultScene): Promise<string | undefined>;
 }
 
 export const between = (random: Random, low: number, high: number): number => low + random.below(high - low);
 
-/** Any member whose process runs. */
+/** Picks a running member. */
 export function anyMember({ cluster, random }: FaultScene): ClusterMember | undefined {
   const running = cluster.members.filter(({ process }) => process.state === "running");
   return running[random.below(Math.max(1, running.length))];
 }
 
-/** The leader, or some other member. */
+/** Picks the leader or a follower. */
 export async function chooseRole(scene: FaultScene, role: "leader" | "follower"): Promise<ClusterMember | undefined> {
   const leader = await scene.cluster.leader();
   if (role === "leader") return leader;

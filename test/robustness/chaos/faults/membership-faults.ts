@@ -1,4 +1,4 @@
-// Changes of who belongs to the cluster while it is in use, planned and forced; and disks that fill up.
+// Membership changes under load, and full disks.
 
 import { sleep } from "../../../support/wait.ts";
 import type { ClusterMember } from "../cluster/cluster.ts";
@@ -6,7 +6,7 @@ import { anyMember, between, chooseRole, type Fault, type FaultScene } from "./f
 
 const changeMsMax = 25_000;
 
-/** One that can go: not the one with the small disk, which is needed for its own fault. */
+/** Picks a member to remove. The one with the small disk is kept for the full-disk fault. */
 async function removable(scene: FaultScene): Promise<ClusterMember | undefined> {
   const leader = await chooseRole(scene, "leader");
   const candidates = scene.cluster.members.filter(({ volume }) => !volume.canFill);
@@ -14,7 +14,7 @@ async function removable(scene: FaultScene): Promise<ClusterMember | undefined> 
   return candidates[scene.random.below(Math.max(1, candidates.length))];
 }
 
-/** Adds a member, trying again until the cluster takes it. */
+/** Adds a member, retrying until the cluster accepts it. */
 async function addMember(scene: FaultScene, isLearner: boolean): Promise<ClusterMember | undefined> {
   const endMs = performance.now() + changeMsMax;
   while (performance.now() < endMs) {
@@ -53,7 +53,7 @@ const replaceByLearner: Fault = {
   },
 };
 
-/** A member has lost its disk: it is removed, and another added with an empty folder. */
+/** Replaces a member that has lost its disk. */
 const dataLost: Fault = {
   kind: "data directory lost, member replaced",
   lane: "members",
@@ -73,7 +73,7 @@ const dataLost: Fault = {
   },
 };
 
-/** The disk is full for a while; then there is room again. */
+/** Fills the disk temporarily. */
 const diskFull: Fault = {
   kind: "disk full",
   lane: "members",
@@ -83,7 +83,7 @@ const diskFull: Fault = {
     if (member === undefined) return undefined;
     member.volume.fill(scene.random.below(64 * 1024));
     await sleep(between(scene.random, 1000, 4000));
-    // Starting on a full disk is another thing than running on one.
+    // Also cover startup on a full disk.
     const restarts = scene.random.below(3) === 0;
     if (restarts) {
       await member.process.kill();
@@ -102,7 +102,7 @@ const diskFull: Fault = {
   },
 };
 
-/** The alarm outlives its reason until somebody clears it, as in etcd. */
+/** As in etcd, the alarm stays active until it is disarmed. */
 async function clearAlarm({ cluster }: FaultScene): Promise<void> {
   const endMs = performance.now() + changeMsMax;
   while (performance.now() < endMs) {

@@ -1,15 +1,15 @@
-// What happens between members, and between members and clients: silence in one direction or both, delay, narrowness,
-// resets, and answers that are cut off.
+// Faults on peer and client connections: one-way and full partitions, latency, throttling, resets and truncated
+// responses.
 
 import { sleep } from "../../../support/wait.ts";
 import { anyMember, between, chooseRole, type Fault, type FaultScene } from "./fault.ts";
 
-/** Now the leader, now anybody. */
+/** Picks either the leader or a random member. */
 async function victim(scene: FaultScene) {
   return scene.random.below(2) === 0 ? await chooseRole(scene, "leader") : anyMember(scene);
 }
 
-/** Something on the peer network that holds for a while. */
+/** Defines a temporary fault on the peer network. */
 function disturbance(
   kind: string,
   weight: number,
@@ -74,7 +74,7 @@ const resets: Fault = {
     const member = await victim(scene);
     if (member === undefined) return undefined;
     for (let round = 0; round < 3; round++) {
-      // Between two frames, and in the middle of one.
+      // Reset either between frames or in the middle of one.
       if (scene.random.below(2) === 0) scene.cluster.network.reset(member.name);
       else scene.cluster.network.cutNext(member.name);
       await sleep(between(scene.random, 50, 400));
@@ -91,7 +91,7 @@ const clientResets: Fault = {
     const member = anyMember(scene);
     if (member === undefined) return undefined;
     for (let round = 0; round < 3; round++) {
-      // An answer that is cut off may have been a yes.
+      // A request whose response is dropped may still have been applied.
       if (scene.random.below(2) === 0) member.proxy.cut();
       else member.proxy.cutNext(scene.random.below(2) === 0 ? "toClient" : "toServer");
       await sleep(between(scene.random, 50, 400));

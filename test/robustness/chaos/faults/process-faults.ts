@@ -1,9 +1,9 @@
-// What happens to processes: they die, stand still, stutter, and are stopped and started in order.
+// Process faults: kills, pauses, repeated short pauses and graceful restarts.
 
 import { sleep } from "../../../support/wait.ts";
 import { anyMember, between, chooseRole, type Fault, type FaultScene } from "./fault.ts";
 
-/** After this long a restarted member may still wait for a quorum, when the network is broken too. */
+/** A restarted member may need longer than this if a network fault also prevents a quorum. */
 const readyMsMax = 20_000;
 
 function kill(role: "leader" | "follower", weight: number): Fault {
@@ -85,7 +85,7 @@ const rollingRestart: Fault = {
   },
 };
 
-/** Down for so long that the log does not reach back far enough, and a snapshot is needed. */
+/** Keeps a member down until it needs a snapshot. */
 const fallBehind: Fault = {
   kind: "fall behind, snapshot",
   lane: "members",
@@ -98,7 +98,7 @@ const fallBehind: Fault = {
     await sleep(between(scene.random, 3000, 5000));
     member.process.start();
     await member.process.untilReady(readyMsMax);
-    // In the middle of the installation, or just behind it.
+    // Sometimes kill it again during or just after the snapshot installation.
     if (scene.random.below(2) === 0) {
       await member.process.kill();
       member.process.start();
@@ -117,7 +117,7 @@ const moveLeader: Fault = {
     const target = await chooseRole(scene, "follower");
     if (leader === undefined || target === undefined || leader === target) return undefined;
     await leader.wire.call("Maintenance/MoveLeader", { targetID: target.id }, { deadlineMs: 3000 });
-    // The target may die of it.
+    // Sometimes kill the transferee.
     if (scene.random.below(4) === 0) {
       await target.process.kill();
       target.process.start();
@@ -127,7 +127,7 @@ const moveLeader: Fault = {
   },
 };
 
-/** Something that the member does to itself when it gets a signal, begun and, where it lasts, ended by one. */
+/** Defines a fault that is triggered by a failpoint signal. A lasting fault is reverted by a second signal. */
 function trouble(kind: string, signal: NodeJS.Signals, lastsMs: readonly [number, number] | undefined): Fault {
   return {
     kind,
@@ -141,7 +141,7 @@ function trouble(kind: string, signal: NodeJS.Signals, lastsMs: readonly [number
       process.kill(member.process.pid, signal);
       if (lastsMs === undefined) return member.name;
       await sleep(between(scene.random, ...lastsMs));
-      // A new life has none of it.
+      // A restart has already cleared the failpoint.
       if (member.process.isReady && member.process.lives === life) process.kill(member.process.pid, signal);
       return member.name;
     },

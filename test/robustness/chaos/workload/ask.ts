@@ -1,5 +1,5 @@
-// Two ways to ask: through the SDK, whose word on what became of a write is taken as it is, and over the bare wire, where
-// only what surely was refused counts as refused.
+// Sends requests through the SDK, whose outcome classification is trusted and thereby tested, or through plain gRPC,
+// where only known rejections count as not applied.
 import { type Client, ClientError, methods } from "../../../../sdk/index.ts";
 import type { WireClient } from "../../../compat/conformance/wire-client.ts";
 import type { Refusal, Request } from "../../linearizability/operation.ts";
@@ -13,7 +13,7 @@ const refusals: readonly { readonly text: string; readonly reason: Refusal }[] =
   { text: "required revision is a future revision", reason: "future-revision" },
 ];
 
-/** Answers of a member by which it refuses before anything is proposed. */
+/** Errors that a member returns before proposing the request. */
 const definite: readonly string[] = [
   "too many requests",
   "database space exceeded",

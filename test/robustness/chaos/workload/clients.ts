@@ -1,5 +1,4 @@
-// Clients that ask without end, each one request after the other: some through the SDK with all members, some over the
-// bare wire with one member at a time.
+// Closed-loop clients. Some use the SDK with all endpoints; the others use plain gRPC with one member at a time.
 
 import { type Client, connect } from "../../../../sdk/index.ts";
 import type { Random } from "../../../../server/lib/random.ts";
@@ -15,7 +14,7 @@ export interface ClientOptions {
   readonly recorder: Recorder;
   readonly random: Random;
   readonly signal: AbortSignal;
-  /** Most of a pause between two requests; drawn anew each time. */
+  /** The maximum random delay between requests. */
   readonly thinkMs: number;
 }
 
@@ -23,7 +22,6 @@ const deadlineMs = 3000;
 const readDeadlineMs = 300;
 const stickMs = 2000;
 
-/** Asks through the SDK, as programs do. */
 export async function runSdkClient(name: string, options: ClientOptions): Promise<void> {
   const { cluster, recorder, random, signal, thinkMs } = options;
   const source = new RequestSource(random, name);
@@ -32,7 +30,7 @@ export async function runSdkClient(name: string, options: ClientOptions): Promis
   while (!signal.aborted) {
     const wanted = cluster.endpoints.join();
     if (wanted !== endpoints) {
-      // Members came or went: a program would be told by its configuration.
+      // The membership changed, so reconnect with the new endpoints.
       await client?.close();
       const balance = random.below(2) === 0 ? "sticky" : "roundRobin";
       client = await connect({ endpoints: cluster.endpoints, loadBalancingPolicy: balance, lazy: true });
@@ -46,7 +44,7 @@ export async function runSdkClient(name: string, options: ClientOptions): Promis
   await client?.close();
 }
 
-/** Asks one member after the other, over the bare wire; now and then for what that member knows by itself. */
+/** Sends plain gRPC requests, including serializable reads, to one member at a time. */
 export async function runWireClient(name: string, options: ClientOptions): Promise<void> {
   const { cluster, recorder, random, signal, thinkMs } = options;
   const source = new RequestSource(random, name);
@@ -70,7 +68,7 @@ export async function runWireClient(name: string, options: ClientOptions): Promi
   }
 }
 
-/** Reads at one member after the other, properly and impatiently: whoever is out of touch must not answer. */
+/** Sends linearizable reads with a short deadline to each member in turn. A partitioned member must not serve them. */
 export async function runReader(name: string, options: ClientOptions): Promise<void> {
   const { cluster, recorder, random, signal, thinkMs } = options;
   const source = new RequestSource(random, name);
@@ -84,7 +82,7 @@ export async function runReader(name: string, options: ClientOptions): Promise<v
   }
 }
 
-/** One that runs, for the most part: some clients do not know yet that a member is gone. */
+/** Usually picks a running member, but sometimes a stopped one, as a client with stale endpoints would. */
 export function chooseMember(cluster: Cluster, random: Random): ClusterMember | undefined {
   const { members } = cluster;
   const running = members.filter(({ process }) => process.state === "running");
@@ -92,7 +90,7 @@ export function chooseMember(cluster: Cluster, random: Random): ClusterMember | 
   return choice[random.below(Math.max(1, choice.length))];
 }
 
-/** What the answer says of keys. */
+/** Updates the client's view of keys from a response. */
 function learn(source: RequestSource, request: TxnStep, answer: Answer): void {
   if (answer.kind !== "returned") return;
   for (const { keyValue } of seenIn(request, answer.result)) source.saw(keyValue.key, keyValue);

@@ -1,5 +1,5 @@
-// Watches everything from the first revision on, from member to member: when one falls silent or ends the watch, the next
-// is asked for exactly what is missing. Records what each said, for the checker.
+// Watches all keys from the first revision and records the responses. If a member stops responding or cancels the
+// watch, it resumes on another member.
 import { WatchCreateRequest, type WatchResponse as WireWatchResponse } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Random } from "../../../../server/lib/random.ts";
 import type { WireStream } from "../../../compat/conformance/wire-client.ts";
@@ -29,7 +29,7 @@ const silenceMs = 1500;
 const everything = { kind: "interval", from: "a", to: undefined } as const;
 
 export class Follower {
-  /** One list per watch that went on without a seam; a compaction that overtakes it begins another. */
+  /** One list of watchers per gapless watch. A compaction past the resume revision starts a new list. */
   readonly watches: OpenRecord[][] = [[]];
   readonly #options: FollowerOptions;
   #next = 1;
@@ -79,14 +79,14 @@ export class Follower {
         continue;
       }
       if (isProbed || (await isOver(stream))) break;
-      // Nothing may have happened; a member that is there will say so.
+      // Send a progress request to distinguish an idle store from an unresponsive member.
       isProbed = true;
       stream.send({ requestUnion: { $case: "progressRequest", value: {} } });
     }
     stream.cancel();
   }
 
-  /** False when the watch is over. */
+  /** Returns false if the watch has ended. */
   #take(record: OpenRecord, wire: WireWatchResponse, now: number): boolean {
     const response = toResponse(wire);
     record.responses.push({ time: now, response });

@@ -1,5 +1,5 @@
-// Clients that hold leases: grant one, attach a key, renew it for a while through any member, then revoke it or fall
-// silent. When each one ended is learnt from the deletion of its key.
+// Lease clients. Each grants a lease, attaches a key, renews it through random members, and then revokes it or lets it
+// expire. The deletion of the key marks the end of the lease.
 import type { Random } from "../../../../server/lib/random.ts";
 import { sleep } from "../../../support/wait.ts";
 import type { LeaseRecord } from "../../linearizability/lease-check.ts";
@@ -27,7 +27,6 @@ interface HeldLease {
 
 const deadlineMs = 3000;
 const keyOf = (id: bigint): string => `lease/${id}`;
-/** Keys of leases. */
 export const leaseKeyPrefix = "lease/";
 
 export class LeaseHolders {
@@ -46,7 +45,7 @@ export class LeaseHolders {
     return this.#leases.size;
   }
 
-  /** A watch saw that the key of a lease is gone. Whoever sees it first counts. */
+  /** Records the first observed deletion of a lease's key. */
   onKeyGone(key: string, now: number): void {
     const lease = this.#leases.get(BigInt(key.slice(leaseKeyPrefix.length)));
     if (lease !== undefined) lease.endedAt ??= now;
@@ -72,10 +71,10 @@ export class LeaseHolders {
     const asked = this.#recorder.now;
     const answer = await this.#ask(name, { kind: "lease-grant", id, ttlSeconds });
     if (answer?.kind !== "returned" || answer.result.kind !== "lease-grant") {
-      // It may exist all the same, with no key, and run out unseen.
+      // The lease may have been granted anyway. It has no key, so its expiry is not observed.
       return undefined;
     }
-    // Not before its time to live is over, on any clock; the rules of leases say more, and are checked apart.
+    // The expiry may be linearized any time after the TTL. The stricter lease rules are checked separately.
     this.#recorder.expect("cluster", { kind: "lease-expiry", id }, asked + ttlSeconds * 1000);
     const answered = this.#recorder.now;
     const times = { asked, answered, renewals: [] };
@@ -98,7 +97,7 @@ export class LeaseHolders {
     await this.#ask(name, { kind: "lease-revoke", id: lease.id });
   }
 
-  /** False once it is gone. */
+  /** Returns false if the lease no longer exists. */
   async #renew(lease: HeldLease): Promise<boolean> {
     const member = chooseMember(this.#cluster, this.#random);
     if (member === undefined) return true;
@@ -112,7 +111,7 @@ export class LeaseHolders {
     return answer === undefined || answer.TTL > 0n;
   }
 
-  /** What is known of those whose end would have been seen. */
+  /** Returns the records of leases whose expiry is observable. */
   records(): readonly LeaseRecord[] {
     return [...this.#leases.values()]
       .filter(({ hasKey }) => hasKey)
@@ -125,7 +124,7 @@ export class LeaseHolders {
       }));
   }
 
-  /** Leases with a key whose end has not been seen. */
+  /** The number of leases whose key has not been deleted yet. */
   get alive(): number {
     return [...this.#leases.values()].filter(({ hasKey, endedAt }) => hasKey && endedAt === undefined).length;
   }

@@ -1,12 +1,12 @@
-// Writes a history down: what each client asked for, what came back and when, on the one clock of this process.
+// Records the history of requests and responses, timed by this process's monotonic clock.
 import type { Operation, Outcome, Request, Result } from "../../linearizability/operation.ts";
 import type { SerializableRead } from "../../linearizability/serializable-check.ts";
 
-/** What a client was told. */
+/** The outcome that a client observed. */
 export type Answer =
   | { readonly kind: "returned"; readonly result: Result }
   | { readonly kind: "unknown" }
-  /** Told for sure that nothing was done, nor will be. */
+  /** The request was not applied and never will be. */
   | { readonly kind: "failed" };
 
 interface Pending {
@@ -22,12 +22,12 @@ export class Recorder {
   readonly #pending = new Set<Pending>();
   #lastId = 0;
 
-  /** Milliseconds; never goes back. */
+  /** Monotonic time in milliseconds. */
   get now(): number {
     return performance.now();
   }
 
-  /** Asks, and writes down what came of it. */
+  /** Sends a request and records its outcome. */
   async record(client: string, request: Request, ask: () => Promise<Answer>): Promise<Answer> {
     const pending = { id: ++this.#lastId, client, request, invokedAt: this.now };
     this.#pending.add(pending);
@@ -37,7 +37,7 @@ export class Recorder {
     return answer;
   }
 
-  /** As `record`, for a read that its member answers alone. */
+  /** Like `record`, for a serializable read. */
   async recordSerializable(
     client: string,
     request: Request,
@@ -47,13 +47,13 @@ export class Recorder {
     const before = life();
     const pending = { id: ++this.#lastId, client, request, invokedAt: this.now };
     const answer = await ask();
-    // Whichever of two lives of the member answered: nothing can be held against it.
+    // If the member restarted during the read, the incarnation that served it is unknown, so skip the check.
     if (life() !== before || answer.kind !== "returned") return;
     const operation = { ...pending, outcome: this.#outcomeOf(answer) };
     this.serializableReads.push({ operation, life: before, appliedRevision: undefined });
   }
 
-  /** Something that the cluster may do by itself from `earliestAt` on. */
+  /** Records an operation that the cluster may perform on its own at or after `earliestAt`. */
   expect(client: string, request: Request, earliestAt: number): void {
     const id = ++this.#lastId;
     this.operations.push({ id, client, request, invokedAt: earliestAt, outcome: { kind: "unknown" } });
@@ -63,7 +63,7 @@ export class Recorder {
     return answer.kind === "returned" ? { ...answer, time: this.now } : answer;
   }
 
-  /** The whole history. What was never answered is in it as such. */
+  /** Returns the history. Pending requests have an unknown outcome. */
   finish(): readonly Operation[] {
     const open = [...this.#pending].map((pending) => ({ ...pending, outcome: { kind: "unknown" } as const }));
     return [...this.operations, ...open];

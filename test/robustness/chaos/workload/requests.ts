@@ -1,18 +1,17 @@
-// What clients ask for: drawn at random over few keys, so that they meet, with values that nobody else writes, so that
-// each write can be told from all others.
+// Generates random requests. The key space is small to create contention, and values are unique to identify each write.
 import type { Random } from "../../../../server/lib/random.ts";
 import type { Compare, Keys, KeyValue, TxnStep } from "../../linearizability/operation.ts";
 
 const keysMax = 24;
 const all: Keys = { kind: "interval", from: "k", to: "l" };
 
-/** The keys that clients write. Leases have others. */
+/** The keys that KV clients write. Lease clients use other keys. */
 export const clientKeys = all;
 
 export class RequestSource {
   readonly #random: Random;
   readonly #client: string;
-  /** What this client saw last of a key: what comparisons are made of. */
+  /** The last observed version of each key, used to build comparisons. */
   readonly #seen = new Map<string, KeyValue | undefined>();
   #values = 0;
 
@@ -40,7 +39,6 @@ export class RequestSource {
     return { kind: "range", keys: this.#random.below(2) === 0 ? all : this.#key() };
   }
 
-  /** A read that its member answers alone. */
   nextSerializable(): TxnStep {
     return { kind: "range", keys: this.#random.below(3) === 0 ? all : this.#key(), isSerializable: true };
   }
@@ -68,7 +66,7 @@ export class RequestSource {
     return { kind: "txn", compares, success: [this.#put(key)], failure: [{ kind: "range", keys }] };
   }
 
-  /** Several keys in one revision, with a read behind the writes. */
+  /** A transaction that writes several keys and then reads. */
   #multi(): TxnStep {
     const [first, second] = [this.#name(), this.#name()];
     const success: TxnStep[] = [this.#put(first)];

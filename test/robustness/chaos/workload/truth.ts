@@ -1,5 +1,5 @@
-// What happened, revision by revision, as watches have told it. The first to tell of a revision is believed, and all
-// others, on other members and later, must agree.
+// The history of revisions as reported by watches. The first report of a revision is recorded, and all later reports
+// must match it.
 import type { KeyValue, RevisionChanges } from "../../linearizability/operation.ts";
 import type { WatchTruth } from "../../linearizability/watch-check.ts";
 
@@ -7,26 +7,26 @@ export class Truth {
   readonly changes = new Map<number, RevisionChanges>();
   readonly compactions: { readonly revision: number; readonly time: number }[] = [];
 
-  /** Takes note of a revision. True when nobody had told of it before. */
+  /** Records a revision. Returns true if it is new. */
   note(changes: RevisionChanges): boolean {
     if (this.changes.has(changes.revision)) return false;
     this.changes.set(changes.revision, changes);
     return true;
   }
 
-  /** A compaction was asked for, so it may have happened from now on. */
+  /** Records a compaction request, which may take effect at any time from now on. */
   noteCompaction(revision: number, time: number): void {
     this.compactions.push({ revision, time });
   }
 
-  /** The newest revision of which all before it are known. */
+  /** The highest revision up to which the history has no gaps. */
   get completeTo(): number {
     let revision = 1;
     while (this.changes.has(revision + 1)) revision++;
     return revision;
   }
 
-  /** As the checker of watches wants it. */
+  /** Returns the history in the form that the watch checker needs. */
   forChecker(): WatchTruth {
     const versions = new Map<string, { readonly revision: number; readonly keyValue: KeyValue | undefined }[]>();
     for (const revision of [...this.changes.keys()].sort((a, b) => a - b)) {
@@ -44,7 +44,7 @@ export class Truth {
   }
 }
 
-/** Bisection: a key may have thousands of versions. */
+/** Uses binary search, because a key may have thousands of versions. */
 function lastUpTo<T extends { readonly revision: number }>(versions: readonly T[], revision: number): T | undefined {
   let [low, high] = [0, versions.length];
   while (low < high) {

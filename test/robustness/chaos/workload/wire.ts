@@ -1,4 +1,4 @@
-// From the words of histories to etcd's messages and back.
+// Converts between the checker's types and etcd's protobuf messages.
 import {
   CompactionRequest,
   type CompactionResponse,
@@ -28,7 +28,7 @@ import type {
 } from "../../linearizability/operation.ts";
 import type { WatchedChange } from "../../linearizability/watch-check.ts";
 
-/** A request as the wire has it, with the name of its method: "KV/Put". */
+/** A protobuf request and its method, such as "KV/Put". */
 export interface WireRequest {
   readonly method:
     | "KV/Put"
@@ -45,7 +45,7 @@ const bytesOf = (text: string): Uint8Array => Buffer.from(text, "latin1");
 const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 
-/** Where a range ends, as the wire says it. */
+/** Converts a key range to `key` and `range_end`. */
 function rangeOf(keys: Keys): { readonly key: Uint8Array; readonly rangeEnd: Uint8Array } {
   if (keys.kind === "key") return { key: bytesOf(keys.key), rangeEnd: new Uint8Array(0) };
   return { key: bytesOf(keys.from), rangeEnd: keys.to === undefined ? Uint8Array.of(0) : bytesOf(keys.to) };
@@ -117,7 +117,6 @@ function toWireCompare({ keys, result, operand }: Compare): WireCompare {
   }
 }
 
-/** What came back, in the words of histories. */
 export function fromWire(request: Request, response: object): Result {
   switch (request.kind) {
     case "lease-grant":
@@ -156,7 +155,7 @@ function fromWireStep(step: TxnStep, response: object): TxnStepResult {
   }
 }
 
-/** 0 is what is said inside a txn, where the txn's own header tells. */
+/** Responses nested in a transaction may have revision 0; the outer header has the real one. */
 function revisionOf(header: ResponseHeader | undefined): number | undefined {
   const revision = Number(header?.revision ?? 0n);
   return revision === 0 ? undefined : revision;
