@@ -1,5 +1,5 @@
-// Switches a server's accounts on, and logs in the user in whose name the load comes: one that may write below the load's
-// keys and nowhere else, so that every call has its rights looked up.
+// Enables auth and logs in the benchmark user. The user may access only the benchmark prefix, so every call incurs a
+// permission check.
 
 import { Permission_Type } from "../../proto/gen/authpb/auth.ts";
 import {

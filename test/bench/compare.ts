@@ -1,5 +1,5 @@
-// The comparison: every row at every shape, one server after the other, interleaved and repeated, never two under load
-// at once. Prints medians with the runs' range, ratios, and what each ratio should be.
+// Runs every row and shape against each server. Runs are interleaved and repeated, with one server under load at a
+// time. Prints medians, ranges, ratios and target ratios.
 
 import { ProgressBar } from "../../server/cli/client/progress-bar.ts";
 import { inOrderOfRun } from "./lib/run-order.ts";
@@ -11,7 +11,7 @@ import type { Row } from "./rows.ts";
 import type { Contender } from "./target.ts";
 
 export interface CompareOptions extends MeasureOptions {
-  /** One or two; ratios are the first's to the second's. */
+  /** One or two servers. Ratios are first / second. */
   readonly contenders: readonly Contender[];
   readonly rows: readonly Row[];
   readonly shapes: readonly Shape[];
@@ -22,20 +22,20 @@ export interface CompareOptions extends MeasureOptions {
 export interface Entry {
   readonly contender: string;
   readonly runs: readonly Measurement[];
-  /** Why there are no runs, or fewer than wanted. */
+  /** The error that cut the runs short, if any. */
   readonly problem: string | undefined;
 }
 
 export interface ComparedRow {
   readonly row: Row;
   readonly shape: Shape;
-  /** The least ratio of operations that is aimed at. */
+  /** The target throughput ratio. */
   readonly ratioMin: number;
   readonly generator: Generator;
   readonly entries: readonly Entry[];
 }
 
-/** Runs everything; `onRow` gets each row as soon as it is complete. */
+/** Runs all rows and calls `onRow` as each completes. */
 export async function compare(options: CompareOptions, onRow: (row: ComparedRow) => void): Promise<void> {
   const { contenders, rows, shapes, runs } = options;
   const total = rows.length * shapes.length * contenders.length * runs;
@@ -54,7 +54,7 @@ export async function compare(options: CompareOptions, onRow: (row: ComparedRow)
           const place = `${row.name} ${formatShape(shape)} ${entry.contender} ${run}/${runs}`;
           progress.update(done / total, place);
           done++;
-          // A server that failed in a row fails in it again; the others go on.
+          // Skip a server that has already failed in this row.
           if (entry.problem !== "") continue;
           try {
             entry.runs.push(await measure(entry.server, row, shape, run, options));
@@ -97,7 +97,7 @@ const figures: readonly Figure[] = [
 
 const spread = ({ runs }: Entry, figure: Figure): Spread => spreadOf(runs.map((run) => run[figure]));
 
-/** The table of rows that are complete. Where two servers share a cell, the first one's figure comes first. */
+/** Formats the results. In cells with two values, the first server comes first. */
 export function formatComparison(compared: readonly ComparedRow[], contenders: readonly Contender[]): string {
   const isPair = contenders.length === 2;
   const onlyPair = (title: string): Column[] => (isPair ? [{ title }] : []);
@@ -157,10 +157,10 @@ const formatSpread = ({ median, min, max }: Spread): string =>
 
 const loopDelayMsMax = 20;
 const memoryRatioMax = 2;
-/** Above this share of a core the generator's own speed is part of the result. */
+/** Above this CPU utilization, the load generator may be the bottleneck. */
 const generatorShareMax = 0.9;
 
-/** What falls short in a row, and what to know about its numbers. */
+/** Returns a row's missed targets and caveats. */
 function notesOf(ratioMin: number, entries: readonly Entry[], isPair: boolean): string[] {
   const notes: string[] = [];
   const median = (i: number, figure: Figure): number => spread(entries[i]!, figure).median;
@@ -181,7 +181,7 @@ function notesOf(ratioMin: number, entries: readonly Entry[], isPair: boolean): 
   return notes;
 }
 
-/** Everything as plain values, for `--json`. */
+/** Returns the results for `--json`. */
 export function comparisonToJson(compared: readonly ComparedRow[]): unknown {
   return compared.map(({ row, shape, ratioMin, generator, entries }) => ({
     row: row.name,
@@ -205,7 +205,7 @@ export function comparisonToJson(compared: readonly ComparedRow[]): unknown {
   }));
 }
 
-/** How the figures come about; printed under the table. */
+/** The legend printed below the table. */
 export const comparisonNotes = `
 ops/s: median over the runs (smallest..largest). ratio: of the medians. aim: the ratio that is aimed at.
 by: h2load sends one constant request; "own" is this bench's generator. Both are closed loops: a stream sends its next

@@ -1,5 +1,5 @@
-// Runs nghttp2's h2load, where it is installed, and reads what it says. It sends one constant request and takes HTTP
-// status 200 for success, which a failed gRPC call has too; whoever uses it must check the answers otherwise.
+// Runs nghttp2's h2load and parses its output. h2load counts HTTP status 200 as success, which includes failed gRPC
+// calls, so callers must verify the responses separately.
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,7 +11,6 @@ import type { UnaryWork } from "./load/load-spec.ts";
 
 let isFound: boolean | undefined;
 
-/** Whether h2load can be run here. */
 export function hasH2load(): boolean {
   isFound ??= spawnSync("h2load", ["--version"]).status === 0;
   return isFound;
@@ -28,7 +27,7 @@ export interface H2loadRun {
 export interface H2loadResult {
   readonly operations: number;
   readonly requestsPerSecond: number;
-  /** Requests that failed by h2load's own account. */
+  /** Requests that h2load reports as failed. */
   readonly failed: number;
   /** Bytes of response bodies. */
   readonly bodyBytes: number;
@@ -38,7 +37,7 @@ export interface H2loadResult {
 
 /** Runs one load on one thread. */
 export async function runH2load({ endpoint, token, shape, work, seconds }: H2loadRun): Promise<H2loadResult> {
-  // The log of all requests is the only way to percentiles; in memory it does not disturb the servers' disk.
+  // Percentiles require the per-request log. Keep it in memory, so that it does not compete for the server's disk.
   const folder = mkdtempSync(join(existsSync("/dev/shm") ? "/dev/shm" : tmpdir(), "quorate-bench-h2load-"));
   try {
     const bodyFile = join(folder, "body");
@@ -61,21 +60,20 @@ export async function runH2load({ endpoint, token, shape, work, seconds }: H2loa
   }
 }
 
-/** A message with the prefix that gRPC puts before it. */
+/** Adds the gRPC length prefix. */
 function frame(message: Buffer): Buffer {
   const prefix = Buffer.alloc(5);
   prefix.writeUInt32BE(message.length, 1);
   return Buffer.concat([prefix, message]);
 }
 
-/** Runs a program under a shell that afterwards writes, as the last line of standard error, the CPU time it took. */
+/** Runs a program in a shell that appends the program's CPU time to stderr. */
 async function runTimed(program: string, args: readonly string[]): Promise<{ output: string; errors: string }> {
   const script = '"$0" "$@"; status=$?; times >&2; exit $status';
   const { stdout, stderr } = await mustRun("sh", ["-c", script, program, ...args]);
   return { output: stdout, errors: stderr };
 }
 
-/** The numbers in h2load's summary. */
 export function parseH2load(output: string): Omit<H2loadResult, "latency" | "cpuSeconds"> {
   const find = (pattern: RegExp): number => {
     const match = pattern.exec(output)?.[1];
@@ -90,7 +88,7 @@ export function parseH2load(output: string): Omit<H2loadResult, "latency" | "cpu
   };
 }
 
-/** Adds the third column of h2load's log, microseconds from sending to the end of the answer. */
+/** Adds the latencies from the third column of h2load's log, in microseconds. */
 export function addLog(log: string, latency: Histogram): void {
   for (let at = 0; at < log.length; ) {
     const end = log.indexOf("\n", at);
@@ -100,7 +98,7 @@ export function addLog(log: string, latency: Histogram): void {
   }
 }
 
-/** User and system seconds of the children, from what `times` prints: `0m1.230s 0m0.450s` on its second line. */
+/** Parses the children's user plus system seconds from the last line of `times`: `0m1.230s 0m0.450s`. */
 export function parseTimes(errors: string): number {
   const last = errors.trimEnd().split("\n").at(-1) ?? "";
   let seconds = 0;

@@ -1,5 +1,5 @@
-// The bench: `npm run bench`. Without options it measures in process; with --etcd it compares over the wire; with
-// --profile it shows where one row's time goes. `neighbours`, `leases`, `locks`, `discovery` and `growth` are benches of their own.
+// `npm run bench`. By default it runs the in-process benchmarks. --etcd compares with etcd over the network, and
+// --profile profiles one row. `neighbours`, `leases`, `locks`, `discovery` and `growth` are subcommands.
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../support/paths.ts";
@@ -56,7 +56,7 @@ async function runInProcess(options: BenchOptions, machine: MachineFacts): Promi
       result[part] = figures;
       say(text);
     } catch (error) {
-      // The other parts have something to say all the same.
+      // Continue with the other parts.
       hasFailed = true;
       say(`FAILED: ${part}: ${(error as Error).message}`);
     }
@@ -102,7 +102,7 @@ async function runComparison(options: BenchOptions, machine: MachineFacts): Prom
   const compared: ComparedRow[] = [];
   await compare({ ...options, contenders }, (row) => {
     compared.push(row);
-    // A long run should tell what it knows; the whole table comes at the end.
+    // Print each row as it completes. The full table follows at the end.
     process.stderr.write(`${formatComparison([row], contenders).split("\n").slice(2).join("\n")}\n`);
   });
   say(`\n${formatComparison(compared, contenders)}\n\n${comparisonNotes}`);

@@ -1,5 +1,5 @@
-// One measurement: a fresh server, what the row needs in it, a warm-up, then the load, with what the server used
-// meanwhile. Refuses to report a load whose answers were not all what they should be.
+// One measurement: starts a fresh server, loads the row's data, warms up, and runs the load while recording resource
+// usage. Fails if the responses do not verify.
 
 import { sleep } from "../support/wait.ts";
 import { hasH2load, runH2load } from "./h2load.ts";
@@ -18,21 +18,21 @@ export type Generator = "h2load" | "own";
 export interface MeasureOptions {
   readonly members: number;
   readonly dataFolder: string;
-  /** Most that is waited, before the servers start, for the machine to be quiet. */
+  /** The maximum wait for an idle machine before the servers start. */
   readonly quietSeconds: number;
   readonly warmUpSeconds: number;
   readonly seconds: number;
-  /** Processes of the own generator. */
+  /** The number of processes of the built-in generator. */
   readonly generatorProcesses: number;
-  /** Which generator drives rows that h2load could drive too. */
+  /** The generator for rows that h2load supports. */
   readonly generator: Generator;
 }
 
-/** Lets somebody do things to the server while it is under load. */
+/** Hooks around the measured interval. */
 export interface MeasureHooks {
-  /** The measured part begins: the warm-up is over. */
+  /** Called after the warm-up. */
   readonly onMeasure?: (running: RunningContender) => Promise<void> | void;
-  /** It has just ended; the server still runs. */
+  /** Called after the measurement, while the server is still running. */
   readonly onMeasured?: (running: RunningContender) => Promise<void> | void;
 }
 
@@ -48,19 +48,18 @@ export interface Measurement {
   readonly cpuSeconds: number;
   readonly cpuMicrosPerOperation: number;
   readonly peakMemoryMib: number;
-  /** Longest delay of the leader's event loop; NaN for a server that has none. */
+  /** The leader's maximum event loop delay. NaN for etcd. */
   readonly loopDelayMaxMs: number;
-  /** CPU time of the generator as a share of one core for each of its threads. Near 1: it was the bottleneck. */
+  /** The generator's CPU utilization per thread. Near 1, the generator was the bottleneck. */
   readonly generatorShare: number;
-  /** Calls that did not end with OK, the cancelled ones of the load's end left out. They are no operations. */
+  /** Calls that failed, excluding those canceled when the load stopped. They do not count as operations. */
   readonly failedCalls: number;
-  /** Cores that were busy with neither servers nor generator: somebody else was at work, and the figures suffer. */
+  /** Cores used by processes other than the servers and the generator. */
   readonly othersCores: number;
-  /** What they ended with. */
+  /** The error of the failed calls. */
   readonly failure: string | undefined;
 }
 
-/** Which generator will drive a row. */
 export function generatorOf(row: Row, wanted: Generator): Generator {
   return wanted === "h2load" && row.constant !== undefined && hasH2load() ? "h2load" : "own";
 }
@@ -89,7 +88,7 @@ export async function measure(
     ...figures,
     seconds: load.operations / load.operationsPerSecond,
     cpuSeconds: after.cpuSeconds,
-    // The server's own count covers exactly the time its CPU was read over; the generator's is a little shorter.
+    // Use the server's count, which covers exactly the interval of the CPU measurement.
     cpuMicrosPerOperation: (after.cpuSeconds / (after.handled.get("OK") ?? load.operations)) * 1e6,
     peakMemoryMib: after.peakMemoryBytes / 2 ** 20,
     loopDelayMaxMs: after.loopDelayMaxMs,
@@ -114,19 +113,18 @@ const fillShape: Shape = { connections: 10, streams: 50 };
 const fillTimeoutMs = 600_000;
 
 /**
- * The first part of a warm-up, whatever the row's shape. Code is compiled, and heaps find their size, by what has been
- * done, not by the time it took: one stream that waits for the disk would need minutes to come to where a service is
- * after a day. The rest of the warm-up has the row's own shape.
+ * The shape of the first warm-up phase. JIT compilation and heap sizing depend on work done, not on time, so a single
+ * stream would take minutes to warm up a server. The second phase uses the row's shape.
  */
 const rehearsalShape: Shape = { connections: 10, streams: 50 };
-/** Most that is waited for a server to put away what the rehearsal left: the row is to measure its own load. */
+/** The maximum wait for the server to become idle after the first warm-up phase. */
 const afterRehearsalSecondsMax = 5;
 
 function warmUpOf({ warmUpSeconds }: MeasureOptions): { rehearsalSeconds: number; settlingSeconds: number } {
   return { rehearsalSeconds: warmUpSeconds / 2, settlingSeconds: warmUpSeconds / 2 };
 }
 
-/** Puts keys 0 .. count-1, each once. `work` says otherwise how. */
+/** Puts keys 0 to count - 1 once each. `work` overrides the default request. */
 export async function fill(
   running: RunningContender,
   count: number,
@@ -136,15 +134,15 @@ export async function fill(
   const load = await LoadRun.start({ target: running.target, shape: fillShape, work, seed: 1 });
   await load.untilExhausted(fillTimeoutMs, onProgress);
   const [result] = await load.finish();
-  // A put that failed was sent again.
+  // Failed puts were retried.
   if (result?.operations !== count) throw new Error(`filling the store: ${result?.operations} of ${count} puts`);
   if (result.errors > 0)
     process.stderr.write(`filling the store: ${result.errors} puts failed: ${result.firstError}\n`);
 }
 
 /**
- * The delay that the event loop reports while nothing happens. A monitor that samples every few milliseconds counts its
- * own interval in; that is not delay, and is taken off.
+ * Returns the event loop delay reported when idle. Node's monitor includes its sampling interval, so this baseline is
+ * subtracted.
  */
 export async function idleLoopDelay(running: RunningContender): Promise<number> {
   await scrape(running.endpoint);
@@ -153,18 +151,18 @@ export async function idleLoopDelay(running: RunningContender): Promise<number> 
 }
 
 interface Observed {
-  /** Of the clock on the wall. */
+  /** Elapsed real time. */
   readonly seconds: number;
   readonly machineCpuSeconds: number;
   readonly cpuSeconds: number;
   readonly handled: HandledCalls;
-  /** By how much the store's revision grew. */
+  /** The increase in the store revision. */
   readonly revisions: number;
   readonly peakMemoryBytes: number;
   readonly loopDelayMaxMs: number;
 }
 
-/** What the server did between two moments. */
+/** Measures server activity over an interval. */
 class Observation {
   readonly #running: RunningContender;
   readonly #row: Row;
@@ -240,7 +238,7 @@ async function driveWithH2load(
   const result = await runH2load({ ...load, seconds: options.seconds });
   await observed.finish();
   if (result.failed > 0) throw new Error(`${row.name}: ${result.failed} requests failed`);
-  // What h2load takes for success includes calls that failed: HTTP status 200 and no body. The server tells them apart.
+  // h2load counts failed gRPC calls as successful, so take the failures from the server's metrics.
   const failed = failures(observed.end.handled, shape.connections * shape.streams);
   const operations = result.operations - failed.failedCalls;
   if (result.bodyBytes < operations * work.responseBytesMin) {
@@ -270,7 +268,7 @@ async function driveWithOwn(
   const { target } = running;
   const { rehearsalSeconds, settlingSeconds } = warmUpOf(options);
   const spec = { target, work: row.work, seed, processes: options.generatorProcesses };
-  // Keys and leases of its own: those of the load that counts must be as it expects them.
+  // The warm-up uses separate keys and leases, so that it does not affect the measured load.
   if (rehearsalSeconds > 0) {
     await rehearse({ ...spec, shape: rehearsalShape, seed: seed + 1000 }, rehearsalSeconds);
     await untilQuiet(afterRehearsalSecondsMax);
@@ -316,7 +314,7 @@ function percentiles(latency: Histogram): { p50Ms: number; p99Ms: number; maxMs:
   return { p50Ms: latency.quantile(0.5) / 1000, p99Ms: latency.quantile(0.99) / 1000, maxMs: latency.max / 1000 };
 }
 
-/** What servers call a call whose connection was cut when a load ended: the measured one, or late, the warm-up's. */
+/** Status codes that servers record for calls cut off when the warm-up or the load stops. */
 const cutOffCodes: readonly string[] = ["Canceled", "Unknown", "Unavailable"];
 
 function failures(handled: HandledCalls, underWay: number): { failedCalls: number; failure: string | undefined } {
@@ -329,8 +327,7 @@ function failures(handled: HandledCalls, underWay: number): { failedCalls: numbe
 const failedShareMax = 0.01;
 
 /**
- * Compares the generator's count with the server's own: as many calls must have ended well. Calls that were under way
- * when the generator began or stopped may be in one count and not in the other.
+ * Checks the generator's count of successful calls against the server's, allowing for calls in flight at either end.
  */
 function checkAnswers(row: Row, shape: Shape, load: LoadFigures, { handled, revisions }: Observed): void {
   if (load.failedCalls > failedShareMax * load.operations) {
@@ -339,14 +336,14 @@ function checkAnswers(row: Row, shape: Shape, load: LoadFigures, { handled, revi
   if (row.method === undefined) return;
   const ok = handled.get("OK") ?? 0;
   const underWay = shape.connections * shape.streams;
-  // The own generator's count starts and ends a moment away from the server's, while the load goes on.
+  // The built-in generator's interval differs slightly from the server's.
   const slack = underWay * 2 + (load.generator === "own" ? load.operationsPerSecond * 0.2 : 0);
   if (Math.abs(ok - load.operations) > slack) {
     throw new Error(
       `${row.name}: the generator counted ${load.operations} answers, the server ${ok} calls that ended with OK`,
     );
   }
-  // Every write of these rows makes one revision.
+  // Each write in these rows creates one revision.
   if (row.method !== "Range" && Math.abs(revisions - load.operations) > slack) {
     throw new Error(`${row.name}: ${load.operations} writes were answered, the store has ${revisions} more revisions`);
   }

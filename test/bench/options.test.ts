@@ -1,4 +1,4 @@
-// The bench's command line: what it means, and that nonsense is refused before anything starts.
+// Tests the benchmark's command-line parsing.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { formatShape } from "./lib/shape.ts";
@@ -27,7 +27,7 @@ test("rows and shapes are chosen by name, and a profile has one shape", () => {
   assert.deepEqual(parseOptions(["--profile", "put"]).shapes.map(formatShape), ["100x1"]);
 });
 
-test("accounts are compared with themselves and with nobody else", () => {
+test("the auth comparison cannot be combined with another server", () => {
   assert.equal(parseOptions(["--accounts"]).accounts, true);
   for (const other of [
     ["--etcd", "bin"],
@@ -37,7 +37,7 @@ test("accounts are compared with themselves and with nobody else", () => {
     assert.throws(() => parseOptions(["--accounts", ...other]), UsageError);
 });
 
-test("what makes no sense is refused with its name", () => {
+test("an invalid option is rejected by name", () => {
   for (const [args, message] of [
     [["--rows", "nothing"], /no row is called nothing/],
     [["--shapes", "10y50"], /10y50 is no shape/],
@@ -58,7 +58,7 @@ test("what makes no sense is refused with its name", () => {
   }
 });
 
-test("the aims are those that grow with the load", () => {
+test("target ratios grow with the load", () => {
   const aims = (name: string, members = 1): number[] => {
     const row = rows.find((candidate) => candidate.name === name)!;
     return parseOptions([]).shapes.map((shape) => row.ratioMin(shape, members));
@@ -70,7 +70,7 @@ test("the aims are those that grow with the load", () => {
   assert.deepEqual(aims("range", 3), [1, 1, 1.5, 1.5, 1.5]);
 });
 
-test("neighbours are measured in every row with 100,000 keys, unless told otherwise", () => {
+test("neighbours defaults to all rows and 100,000 keys", () => {
   const options = parseNeighbourOptions([]);
   assert.deepEqual(options.rows, neighbourRows);
   assert.deepEqual([options.keys, options.runs, options.members, options.json], [100_000, 3, 1, false]);
@@ -86,7 +86,7 @@ test("neighbours are measured in every row with 100,000 keys, unless told otherw
   }
 });
 
-test("what makes no sense for neighbours is refused with its name", () => {
+test("an invalid option of neighbours is rejected by name", () => {
   for (const [args, message] of [
     [["--rows", "put"], /no row is called put; there are none, leases, delete/],
     [["--keys", "0"], /--keys 0/],

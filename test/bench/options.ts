@@ -1,4 +1,3 @@
-// The command line of the bench.
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -6,11 +5,11 @@ import { defaultShapes, parseShape, type Shape } from "./lib/shape.ts";
 import { type Row, rows } from "./rows.ts";
 
 export interface BenchOptions {
-  /** Folder with the program `etcd` to compare with. */
+  /** The directory that contains the `etcd` to compare with. */
   readonly etcd: string | undefined;
   /** Another build's main.js to compare with. */
   readonly baseline: string | undefined;
-  /** Compare our member with accounts on with itself with accounts off. */
+  /** Compares Quorate with auth enabled and disabled. */
   readonly accounts: boolean;
   readonly only: "quorate" | "etcd" | undefined;
   /** Row to profile. */
@@ -27,10 +26,10 @@ export interface BenchOptions {
   readonly json: boolean;
   /** Parts of the in-process bench. */
   readonly parts: readonly InProcessPart[];
-  /** Keys of the large store. */
+  /** The number of keys in the large store. */
   readonly keys: number;
   readonly isFresh: boolean;
-  /** Before each run, wait up to so many seconds for the machine to be quiet. */
+  /** The maximum wait for an idle machine before each run. */
   readonly quietSeconds: number;
   readonly help: boolean;
 }
@@ -73,7 +72,7 @@ Profile:
   --help
 `;
 
-/** A command line that cannot be followed. */
+/** An invalid command line. */
 export class UsageError extends Error {
   override readonly name = "UsageError";
 }

@@ -1,4 +1,4 @@
-// The rows of the comparison: what is done, over and over, and what must be there before.
+// The rows of the comparison: each workload and its setup.
 
 import type { Shape } from "./lib/shape.ts";
 import type { KeyChoice, UnaryWork, Work } from "./load/load-spec.ts";
@@ -15,16 +15,16 @@ import {
 
 export interface Row {
   readonly name: string;
-  /** One line for readers of the table. */
+  /** A one-line description for the report. */
   readonly description: string;
   readonly work: Work;
-  /** The constant request, for h2load; undefined where requests differ or are not unary. */
+  /** The request for h2load. Undefined if requests vary or are not unary. */
   readonly constant: UnaryWork | undefined;
-  /** The method whose answered calls must add up to the operations; undefined where operations are not calls. */
+  /** The gRPC method whose server-side count must match the operations. Undefined if operations are not calls. */
   readonly method: string | undefined;
-  /** Keys that must be there before: 0 .. keys-1. */
+  /** The number of keys to load first. */
   readonly keys: number;
-  /** The least ratio to etcd's operations a second that is aimed at, with so many members on either side. */
+  /** The target ratio to etcd's throughput, for a shape and cluster size. */
   readonly ratioMin: (shape: Shape, members: number) => number;
 }
 
@@ -54,7 +54,7 @@ function unary(path: string, message: Buffer, keys: KeyChoice, responseBytesMin:
   return { kind: "unary", path, message: message.toString("base64"), keys, digitsAt, responseBytesMin };
 }
 
-/** An answer with `count` values, and some bytes around each. */
+/** A lower bound for the size of a response with `count` values. */
 const rangeResponseBytesMin = (count: number): number => count * (valueBytes + 16);
 const putWork = (keys: KeyChoice): UnaryWork => unary(paths.put, putMessage(keyText(0)), keys, 5);
 const rangeWork = (keys: KeyChoice, serializable: boolean): UnaryWork =>
@@ -69,7 +69,7 @@ const rangeManyWork = unary(
 /** Puts keys 0 .. count-1, each once. */
 export const fillWork = (count: number): Work => putWork({ kind: "sequential", count });
 
-/** The same with values that differ, bound to a lease if one is given. */
+/** Like {@link fillWork}, but with distinct values and an optional lease. */
 export function fillDifferingWork(count: number, lease?: bigint): Work {
   const message = putMessage(keyText(0), lease);
   return { ...unary(paths.put, message, { kind: "sequential", count }, 5), valueDigitsAt: message.indexOf("vvvv") };

@@ -1,4 +1,4 @@
-// The servers that are compared, and a fresh start of one: new processes on new data, one member or several.
+// The servers under comparison. Each start uses new processes and data directories.
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -22,11 +22,11 @@ export interface Contender {
   readonly programArgs: readonly string[];
   readonly version: string;
   readonly env?: { readonly [name: string]: string };
-  /** Its accounts are on, and the load comes in the name of a user. */
+  /** Whether auth is enabled and the load is authenticated. */
   readonly hasAccounts?: boolean;
 }
 
-/** Our member: this checkout's, or another build's `dist/server/cli/main.js`. */
+/** Quorate, from this checkout or from another build's `dist/server/cli/main.js`. */
 export function quorateContender(name = "quorate", main = quorateProgram): Contender {
   const path = resolve(main);
   if (!existsSync(path)) throw new Error(`there is no program ${path}`);
@@ -34,7 +34,7 @@ export function quorateContender(name = "quorate", main = quorateProgram): Conte
   return { name, kind: "quorate", program: process.execPath, programArgs: [path], version };
 }
 
-/** @param folder Holds the program `etcd`. */
+/** @param folder The directory that contains `etcd`. */
 export function etcdContender(folder: string): Contender {
   const program = resolve(folder, "etcd");
   if (!existsSync(program)) throw new Error(`there is no etcd in ${resolve(folder)}`);
@@ -47,23 +47,22 @@ function firstLine(program: string, args: readonly string[]): string {
   return stdout.split("\n")[0]!.trim();
 }
 
-/** Both servers get the same: room for what a long run of puts leaves behind. */
+/** Both servers get a quota that is large enough for a long run of puts. */
 const commonArgs = ["--quota-backend-bytes", String(8 * 2 ** 30)];
-/** A new member serves when it has everything: with a million keys that takes a while. */
+/** A new member is ready only after it has caught up, which is slow with a million keys. */
 const joinWithinMs = 180_000;
 
 export interface ContenderOptions {
   readonly members: number;
-  /** Folder below which the data is kept. */
+  /** The parent of the data directories. */
   readonly dataFolder: string;
 }
 
-/** Running servers of one kind, on data of their own. */
+/** A running cluster of one server implementation. */
 export class RunningContender implements AsyncDisposable {
   readonly contender: Contender;
   readonly #servers: ServerUnderTest[];
   readonly #folder: string;
-  /** The leader. */
   #leader: ServerUnderTest;
   #token: string | undefined;
 
@@ -97,7 +96,7 @@ export class RunningContender implements AsyncDisposable {
     return running;
   }
 
-  /** The client URL of the leader, which takes the load. */
+  /** The client URL of the leader, which receives the load. */
   get endpoint(): string {
     return this.#leader.endpoint;
   }
@@ -107,7 +106,6 @@ export class RunningContender implements AsyncDisposable {
     return this.#token === undefined ? target : { ...target, token: this.#token };
   }
 
-  /** Where each member keeps its data. */
   get dataDirs(): readonly string[] {
     return this.#servers.map(({ dataDir }) => dataDir);
   }
@@ -116,7 +114,6 @@ export class RunningContender implements AsyncDisposable {
     return this.#servers.map(({ pid }) => pid ?? 0);
   }
 
-  /** The process that takes the load. */
   get leaderPid(): number {
     return this.#leader.pid ?? 0;
   }
@@ -126,14 +123,14 @@ export class RunningContender implements AsyncDisposable {
     return totalCpuSeconds(this.pids);
   }
 
-  /** Peak resident memory of the largest member; pages of the store that are mapped count too, for both servers. */
+  /** The highest peak RSS of any member. Includes memory-mapped store pages, for both servers. */
   peakMemoryBytes(): number {
     return Math.max(...this.pids.map(peakMemoryBytes));
   }
 
   /**
-   * Starts one more member and resolves when it serves.
-   * @param announce Tells the cluster of a member with this peer URL, before it starts.
+   * Starts an additional member and resolves when it is ready.
+   * @param announce Adds the peer URL to the cluster before the member starts.
    */
   async join(announce: (peerUrl: string) => Promise<void>): Promise<void> {
     const [clientUrl, peerUrl] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`) as [string, string];
@@ -166,12 +163,12 @@ export class RunningContender implements AsyncDisposable {
     }
   }
 
-  /** Asks the servers to end, as an operator would; the data stays until disposal. */
+  /** Stops the servers gracefully. Their data is kept until disposal. */
   async stop(): Promise<void> {
     await Promise.all(this.#servers.map((server) => server.stop()));
   }
 
-  /** Ends the processes at once, nothing in their data matters any more, and removes it. */
+  /** Kills the servers and removes their data. */
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.#servers.map((server) => server.kill()));
     rmSync(this.#folder, { recursive: true, force: true });

@@ -1,4 +1,4 @@
-// `npm run bench -- discovery`: how many DNS answers a second one processor gives, beside CoreDNS on the same etcd and the same
+// `npm run bench -- discovery`: DNS responses per second on one core, compared with CoreDNS on the same etcd and
 // records.
 import { spawnSync } from "node:child_process";
 import { Resolver } from "node:dns/promises";
@@ -31,7 +31,7 @@ etcd and those who ask have the others. Needs dnsperf, taskset, etcd and Go.
 
 interface Server {
   readonly name: string;
-  /** What comes after a service's name. */
+  /** The DNS suffix of service names. */
   readonly domain: string;
   readonly port: number;
 }
@@ -83,7 +83,7 @@ export async function runDiscovery(args: readonly string[]): Promise<number> {
     ];
     for (const server of servers) await untilAnswered(server);
     const rates = new Map(servers.map((server) => [server, [] as number[]]));
-    // The first run of each is for warming up.
+    // Run 0 is the warm-up.
     for (let index = 0; index <= options.runs; index++) {
       for (const server of servers) {
         const rate = measure(server, folder, options);
@@ -111,7 +111,7 @@ interface Options {
   readonly seconds: number;
 }
 
-/** Every instance twice: as Go's resolver has it, and as CoreDNS has it. */
+/** Registers each instance in both etcd's Go resolver format and CoreDNS's format. */
 async function register(client: Client, { services, instances }: Options): Promise<void> {
   for (let service = 0; service < services; service++) {
     const puts = Array.from({ length: instances }, (_, index) => {

@@ -1,5 +1,5 @@
-// `npm run bench -- growth`: what a store costs that has grown: writing its keys, starting with them, and the memory of both. One
-// server after the other does the same work on the same machine.
+// `npm run bench -- growth`: the time and memory needed to fill a large store and to restart with it. Servers are
+// measured sequentially.
 import { parseArgs } from "node:util";
 import { type Client, connect, op } from "../../../sdk/index.ts";
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
@@ -27,7 +27,7 @@ interface Growth {
 const putsPerTxn = 100;
 const txnsInFlight = 16;
 const quotaBytes = 64 * 2 ** 30;
-/** A server that reads its whole store first may take minutes. */
+/** A server that indexes its whole store at startup may take minutes. */
 const startTimeoutMs = 1_200_000;
 
 export async function runGrowth(args: readonly string[]): Promise<number> {
@@ -98,7 +98,7 @@ async function write(client: Client, keys: number, bytes: number, progress: Prog
   await Promise.all(Array.from({ length: txnsInFlight }, writer));
 }
 
-/** When the first read was answered, in seconds of the monotonic clock. */
+/** Returns the monotonic time, in seconds, of the first successful read. */
 async function firstRead(server: ServerUnderTest, keys: number): Promise<number> {
   await using client = await connect({ endpoints: server.endpoint, requestTimeout: "5m", connectTimeout: "5m" });
   const found = await client.kv.get(keyOf(Math.floor(keys / 2)));

@@ -1,5 +1,4 @@
-// A data folder with very many keys, built once by a real member under load and kept for the next bench: in the folder
-// for data, under a name that changes with the code that wrote it.
+// Builds a data directory with many keys and caches it. The cache key is a hash of the code that writes the data.
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -9,10 +8,10 @@ import { formatCount } from "../lib/text-table.ts";
 import { fill } from "../measure.ts";
 import { quorateContender, RunningContender } from "../target.ts";
 
-/** Code whose change may change what a data folder looks like. */
+/** Source directories that can affect the on-disk format. */
 const formatFolders = ["wal", "state", "storage", "raft"];
 
-/** The folder of such a store, built if there is none, or if `isFresh`. */
+/** Returns the cached data directory. Builds it if it is missing or `isFresh` is set. */
 export async function findLargeStore(dataFolder: string, keys: number, isFresh: boolean): Promise<string> {
   const folder = join(dataFolder, `store-${keys}-${codeDigest()}`);
   if (isFresh) rmSync(folder, { recursive: true, force: true });
@@ -31,7 +30,7 @@ export async function findLargeStore(dataFolder: string, keys: number, isFresh: 
   return folder;
 }
 
-/** A store of another version's making is of no use any more, and large. */
+/** Removes stores built by other versions, which are large and no longer usable. */
 function removeOthers(dataFolder: string, keys: number): void {
   for (const name of readdirSync(dataFolder)) {
     if (name.startsWith(`store-${keys}-`)) rmSync(join(dataFolder, name), { recursive: true, force: true });

@@ -1,5 +1,5 @@
-// Starts a whole member on a folder in this process, reads one key through its client port, and says how long that took
-// and what is on the heap afterwards. Run by in-process/open-store.ts, with the garbage collector exposed.
+// Starts a member, reads one key through its client port, and reports the elapsed time and heap size. Run by
+// open-store.ts with --expose-gc.
 import { performance } from "node:perf_hooks";
 import { RangeResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";
@@ -13,14 +13,14 @@ import { unaryCall } from "../load/unary-call.ts";
 
 export interface OpenSpec {
   readonly dataDir: string;
-  /** The key that is read, by number; undefined where the store is empty. */
+  /** The index of the key to read. Undefined for an empty store. */
   readonly key: number | undefined;
 }
 
 export interface OpenResult {
-  /** From the call that starts the member to the answer of the first read. */
+  /** From the start call to the first read response. */
   readonly openMs: number;
-  /** Heap, and buffers outside it, after garbage collection. */
+  /** Heap plus external buffers, after garbage collection. */
   readonly heapBytes: number;
 }
 
@@ -40,7 +40,7 @@ async function run({ dataDir, key }: OpenSpec): Promise<OpenResult> {
   const openMs = performance.now() - startMs;
   if (count !== (key === undefined ? 0n : 1n)) throw new Error(`the first read found ${count} keys in ${dataDir}`);
   client.close();
-  // Let what the start left behind settle before it is collected.
+  // Let startup work finish before collecting garbage.
   await sleep(200);
   globalThis.gc?.();
   const { heapUsed, external } = process.memoryUsage();
@@ -48,7 +48,7 @@ async function run({ dataDir, key }: OpenSpec): Promise<OpenResult> {
   return { openMs, heapBytes: heapUsed + external };
 }
 
-/** What the program would start it with. */
+/** Resolves the configuration as the CLI would. */
 async function configFor(dataDir: string): Promise<MemberConfig> {
   const [port] = await freePorts(1);
   const peerUrl = `http://127.0.0.1:${port}`;
@@ -59,7 +59,7 @@ async function configFor(dataDir: string): Promise<MemberConfig> {
     "advertise-client-urls": "http://127.0.0.1:0",
     "listen-peer-urls": peerUrl,
     "initial-advertise-peer-urls": peerUrl,
-    // Only the very first start reads it.
+    // Used only at bootstrap.
     "initial-cluster": `m1=${peerUrl}`,
     "quota-backend-bytes": String(8 * 2 ** 30),
   };
@@ -76,7 +76,7 @@ process.once("message", (spec: OpenSpec) => {
     (result) => process.send?.(result, () => process.disconnect()),
     (error: unknown) => {
       process.stderr.write(`${(error as Error).stack}\n`);
-      // Not by exit(): that waits for the store's writer thread, which may be in the middle of something.
+      // process.exit() would wait for the store's writer thread, which may be busy.
       process.kill(process.pid, "SIGKILL");
     },
   );

@@ -1,4 +1,4 @@
-// Opening a large store: how long until the first read is answered, and what it costs in memory, beside an empty one.
+// Measures the time to first read and the memory use of a large store, compared with an empty one.
 import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { untilQuiet } from "../lib/quiet.ts";
@@ -8,7 +8,7 @@ import { findLargeStore } from "./large-store.ts";
 import type { OpenResult, OpenSpec } from "./open-program.ts";
 import { runProgram } from "./run-program.ts";
 
-/** Aimed at. */
+/** The performance target. */
 const openMsMax = 1000;
 const heapGrowthMibMax = 30;
 
@@ -26,7 +26,7 @@ export interface OpenOptions {
   readonly quietSeconds: number;
 }
 
-/** The empty store's figures, then the large one's; their runs are interleaved. */
+/** Returns the results for the empty store and the large one. Their runs are interleaved. */
 export async function benchOpen(options: OpenOptions): Promise<readonly [empty: OpenFigures, large: OpenFigures]> {
   const large = await findLargeStore(options.dataFolder, options.keys, options.isFresh);
   const results: { empty: OpenResult[]; large: OpenResult[] } = { empty: [], large: [] };
@@ -34,7 +34,7 @@ export async function benchOpen(options: OpenOptions): Promise<readonly [empty: 
     await untilQuiet(options.quietSeconds);
     const empty = mkdtempSync(join(options.dataFolder, "empty-"));
     try {
-      // The first start makes the store; the second opens it, as the large one is opened.
+      // Create the empty store first, so that both measurements open an existing store.
       await open({ dataDir: empty, key: undefined });
       results.empty.push(await open({ dataDir: empty, key: undefined }));
     } finally {

@@ -1,5 +1,5 @@
-// Puts through log and state, without network and HTTP: bytes of a request in, outcome out. Run as a process of its own
-// by in-process/puts.ts, so that its memory and its compiled code are nobody else's.
+// Measures puts through the WAL and state machine, without networking. puts.ts runs it in a separate process to isolate
+// its heap and JIT state.
 import { performance } from "node:perf_hooks";
 import { WireReader } from "../../../server/lib/wire-reader.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
@@ -10,12 +10,12 @@ import { digitsIn, keyChooser, keyText, putDigits, putMessage } from "../load/me
 import { openReplica, type ReplicaHost } from "./replica-host.ts";
 
 export interface PutsSpec {
-  /** An empty folder. */
+  /** An empty directory. */
   readonly folder: string;
   readonly concurrency: number;
   readonly warmUpMs: number;
   readonly measureMs: number;
-  /** Keys that are put to, by chance. */
+  /** The number of distinct keys, chosen at random. */
   readonly keys: number;
 }
 
@@ -23,9 +23,9 @@ export interface PutsResult {
   readonly putsPerSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** CPU time of the process for each put, its threads included. */
+  /** CPU time per put, including all threads. */
   readonly cpuMicrosPerPut: number;
-  /** Puts that were refused, of all that were tried since the start, and why the first one was. */
+  /** The number of rejected puts since the start, and the first error. */
   readonly refused: number;
   readonly refusal: string | undefined;
 }
@@ -70,10 +70,10 @@ class PutLoad {
     this.#nextKey = keyChooser({ kind: "random", count: keys }, 1);
   }
 
-  /** One after the other, as one client would. */
+  /** Sends puts sequentially, as one client. */
   async loop(): Promise<void> {
     while (!this.isStopped) {
-      // A request has bytes of its own, as it has when it comes over the wire.
+      // Copy the buffer, as receiving a request from the network would.
       const bytes = Buffer.from(this.#message);
       putDigits(bytes, this.#digitsAt, this.#nextKey()!);
       const sentMs = performance.now();
@@ -85,7 +85,7 @@ class PutLoad {
         if (!(error instanceof ReplicaError)) throw error;
         this.refused += 1;
         this.refusal ??= error.code;
-        // A refusal comes at once; trying again at once would leave no time for what is being waited for.
+        // Rejections are immediate, so retrying without a delay would starve the event loop.
         await sleep(1);
       }
     }
@@ -97,7 +97,7 @@ process.once("message", (spec: PutsSpec) => {
     (result) => process.send?.(result, () => process.disconnect()),
     (error: unknown) => {
       process.stderr.write(`${(error as Error).stack}\n`);
-      // Not by exit(): that waits for the store's writer thread, which may be in the middle of something.
+      // process.exit() would wait for the store's writer thread, which may be busy.
       process.kill(process.pid, "SIGKILL");
     },
   );

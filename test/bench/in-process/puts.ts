@@ -1,4 +1,4 @@
-// Puts through log and state in process, at several concurrencies.
+// Runs the in-process put benchmark at several concurrency levels.
 import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
@@ -10,7 +10,7 @@ import { runProgram } from "./run-program.ts";
 
 const concurrencies = [1, 10, 100, 500] as const;
 const keys = 100_000;
-/** Aimed at, at a concurrency of 500. */
+/** The target at a concurrency of 500. */
 const putsPerSecondMin = 60_000;
 
 export interface PutsRow {
@@ -19,7 +19,7 @@ export interface PutsRow {
   readonly p50Ms: Spread;
   readonly p99Ms: Spread;
   readonly cpuMicrosPerPut: Spread;
-  /** Puts that were refused in all runs together, and why the first one was. */
+  /** The number of rejected puts over all runs, and the first error. */
   readonly refused: number;
   readonly refusal: string | undefined;
 }

@@ -1,5 +1,4 @@
-// A member without its doors: log and state on a real disk, and nothing to reach them by but function calls. Built from
-// the parts that server.ts builds a member from.
+// A replica with a real WAL and store but no listeners, assembled from the same components as in server.ts.
 import { join } from "node:path";
 import { createDeferred } from "../../../server/lib/deferred.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -24,7 +23,7 @@ export interface ReplicaHost {
   close(): Promise<void>;
 }
 
-/** Opens a lone member's replica in `folder`, which must exist. It leads when this resolves. */
+/** Opens a single-member replica in an existing directory. Resolves when it is the leader. */
 export async function openReplica(folder: string): Promise<ReplicaHost> {
   const clock = systemClock;
   const onFailed = (error: unknown): never => {

@@ -1,8 +1,11 @@
-// Runs one of the bench's own programs in a process of its own: a plain value in, a plain value out.
+// Runs a benchmark program in a child process, exchanging one JSON message each way.
 import { fileURLToPath } from "node:url";
 import { launchNode } from "../../support/process.ts";
 
-/** @param name File name without ending, beside this one. @throws Error when the process ends without an answer. */
+/**
+ * @param name A file in this directory, without its extension.
+ * @throws Error if the process exits without a result.
+ */
 export function runProgram<Result>(name: string, spec: object, nodeFlags: readonly string[] = []): Promise<Result> {
   const program = fileURLToPath(new URL(`${name}.js`, import.meta.url));
   const { child } = launchNode([...nodeFlags, program], { ipc: true, stdout: "inherit", stderr: "inherit" });

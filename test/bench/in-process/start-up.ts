@@ -1,11 +1,11 @@
-// What it costs to start the program: CPU time until the line that says it serves, the way a supervisor would see it.
+// Measures the CPU time from process start to the "ready" log line.
 
 import { untilQuiet } from "../lib/quiet.ts";
 import { type Spread, spreadOf } from "../lib/statistics.ts";
 import { formatShort } from "../lib/text-table.ts";
 import { quorateContender, RunningContender } from "../target.ts";
 
-/** Aimed at. */
+/** The performance target. */
 const cpuSecondsMax = 0.5;
 
 export interface StartUpFigures {

@@ -1,5 +1,5 @@
-// `npm run bench -- leases`: what it costs a program to keep many leases alive through the SDK. The client is this
-// process; the server is another one, so that the two can be told apart.
+// `npm run bench -- leases`: the cost of keeping many leases alive through the SDK. The server runs in a separate
+// process, so that client and server CPU time can be measured separately.
 import { parseArgs } from "node:util";
 import { connect } from "../../../sdk/index.ts";
 import { targets } from "../../support/server-under-test.ts";
@@ -17,7 +17,7 @@ Keeps leases alive with one client and prints the share of a core that this take
   --help
 `;
 
-/** Leases that are granted at the same time. */
+/** The number of concurrent grants. */
 const grantsAtOnce = 100;
 
 export async function runLeases(args: readonly string[]): Promise<number> {
@@ -34,7 +34,7 @@ export async function runLeases(args: readonly string[]): Promise<number> {
     const open = Math.min(grantsAtOnce, options.leases - count);
     await Promise.all(Array.from({ length: open }, () => client.lease.open({ ttl: `${options.ttlSeconds}s` })));
   }
-  // Leases that were granted together are renewed together; a first round spreads them as in a program that runs.
+  // Leases granted together are first renewed together. Wait one round for the renewals to spread out.
   await sleep((options.ttlSeconds * 1000) / 3);
   const startMs = performance.now();
   const startCpu = process.cpuUsage();
@@ -50,7 +50,7 @@ export async function runLeases(args: readonly string[]): Promise<number> {
     `${held} of ${options.leases} leases of ${options.ttlSeconds} s held on ${target.name} for ${Math.round(seconds)} s\n` +
       `client: ${share((user + system) / 1e6)}\nserver: ${share(serverSeconds)}\n`,
   );
-  // Thousands of revocations would follow; the server ends with all of them.
+  // Skip revoking thousands of leases; the server is discarded anyway.
   await client.close({ release: false });
   return held === options.leases ? 0 : 1;
 }

@@ -1,4 +1,4 @@
-// The bench's arithmetic: percentiles, medians, and what it reads from other programs' output.
+// Tests the benchmark's statistics and parsers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -11,7 +11,7 @@ import { formatShape, parseShape } from "./shape.ts";
 import { median, spreadOf } from "./statistics.ts";
 import { formatRatio, formatShort, formatTable } from "./text-table.ts";
 
-test("a histogram's percentiles are right within one in 128, at every size of value", () => {
+test("histogram percentiles are accurate to 1/128 at every magnitude", () => {
   const seed = seedFromEnvironment();
   console.log(`# seed ${seed}`);
   const random = createRandom(seed);
@@ -30,12 +30,12 @@ test("a histogram's percentiles are right within one in 128, at every size of va
   }
 });
 
-test("a histogram counts values below 256 exactly, and takes what is out of range", () => {
+test("a histogram counts values below 256 exactly and clamps out-of-range values", () => {
   const histogram = new Histogram();
   for (const value of [-5, 0, 255, 256, 257, 2 ** 31, Number.MAX_SAFE_INTEGER]) histogram.add(value);
   assert.equal(histogram.quantile(0), 0);
   assert.equal(histogram.quantile(3 / 7), 255);
-  // 256 and 257 share a bucket, which is named by its upper end.
+  // 256 and 257 share a bucket, which is reported by its upper bound.
   assert.equal(histogram.quantile(4 / 7), 257);
   assert.equal(histogram.max, 2 ** 31 - 1);
   assert.equal(histogram.quantile(1), 2 ** 31 - 1);
@@ -51,7 +51,7 @@ test("a quantile between two values is the upper one", () => {
   );
 });
 
-test("a histogram that crossed a process boundary adds up with another", () => {
+test("a serialized histogram can be merged", () => {
   const one = new Histogram();
   const two = new Histogram();
   for (let value = 0; value < 1000; value++) (value % 2 === 0 ? one : two).add(value * 100);
@@ -63,7 +63,7 @@ test("a histogram that crossed a process boundary adds up with another", () => {
   assert(middle >= 49_900 && middle <= 49_900 * (1 + 1 / 128), String(middle));
 });
 
-test("medians and spreads leave out what is not known", () => {
+test("medians and spreads ignore NaN", () => {
   assert.equal(median([3, 1, 2]), 2);
   assert.equal(median([4, 1, 3, 2]), 2.5);
   assert.equal(median([Number.NaN, 7]), 7);
@@ -72,12 +72,12 @@ test("medians and spreads leave out what is not known", () => {
   assert(Number.isNaN(spreadOf([]).max));
 });
 
-test("a shape is read as it is written, and nothing else is one", () => {
+test("parseShape accepts only CONNECTIONSxSTREAMS", () => {
   for (const text of ["1x1", "10x50", "500x1"]) assert.equal(formatShape(parseShape(text)!), text);
   for (const text of ["", "0x1", "1x0", "10", "x", "1x1x1", "-1x1", "1 x1"]) assert.equal(parseShape(text), undefined);
 });
 
-test("tables line up, numbers have a length that compares", () => {
+test("tables are aligned and numbers have a consistent precision", () => {
   const table = formatTable(
     [{ title: "a", align: "left" }, { title: "number" }],
     [
@@ -98,7 +98,7 @@ test("tables line up, numbers have a length that compares", () => {
   assert.equal(formatRatio(0 / 0), "-");
 });
 
-test("h2load's summary is read, and an unknown one refused", () => {
+test("h2load's summary is parsed, and an unknown format is rejected", () => {
   const output = `
 finished in 2.01s, 20345.50 req/s, 1.22MB/s
 requests: 40691 total, 40791 started, 40691 done, 40690 succeeded, 1 failed, 2 errored, 3 timeout
@@ -113,7 +113,7 @@ traffic: 2.45MB (2567385) total, 81.41KB (83366) headers (space savings 94.61%),
   assert.throws(() => parseH2load("could not connect to host"), /unexpected/);
 });
 
-test("h2load's log of requests becomes a histogram; a line without an end is left out", () => {
+test("h2load's request log is parsed, ignoring an incomplete last line", () => {
   const latency = new Histogram();
   addLog("1795167890963655\t200\t100\n1795167890961894\t200\t250\textra\n1795167890961894\t200\t9", new Histogram());
   addLog("1795167890963655\t200\t100\n1795167890961894\t200\t250\n1795167890961894\t200\t9", latency);
@@ -125,16 +125,16 @@ test("the shell's times are read from the last line", () => {
   assert.equal(parseTimes(""), 0);
 });
 
-test("CPU time is read past a process name with blanks and parentheses", () => {
+test("CPU time is parsed when the process name contains spaces and parentheses", () => {
   const stat = "4242 (a (strange) name) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20 0 11 0 123 456";
   assert.deepEqual(parseCpuTime(stat), { user: 2.5, system: 0.5 });
 });
 
-test("the machine's CPU time leaves out idle time and what is counted twice", () => {
+test("machine CPU time excludes idle and guest time", () => {
   assert.equal(parseMachineCpu("cpu  100 10 50 9000 900 5 15 20 77 7\ncpu0 1 1 1 1 1 1 1 1 1 1\n"), 2);
 });
 
-test("peak memory is in bytes, and unknown where it is not said", () => {
+test("peak memory is in bytes, or NaN if not reported", () => {
   assert.equal(parsePeakMemory("Name:\tnode\nVmPeak:\t 9 kB\nVmHWM:\t  1024 kB\nVmRSS:\t 5 kB\n"), 1_048_576);
   assert(Number.isNaN(parsePeakMemory("Name:\tnode\n")));
 });

@@ -1,9 +1,8 @@
-// A program of the bench's own in another process, which is told things and reports over the channel that Node gives a
-// forked process.
+// A benchmark child process that receives commands and sends reports over IPC.
 import type { ChildProcess } from "node:child_process";
 import { launchNode } from "../../support/process.ts";
 
-/** What any such program says when it cannot go on. */
+/** The report of a fatal error. */
 export interface Failed {
   readonly kind: "failed";
   readonly message: string;
@@ -18,9 +17,9 @@ export class ForkedProgram<Command extends object, Report extends { readonly kin
   readonly #child: ChildProcess;
   readonly #reports = new Map<string, Report>();
   readonly #waiting = new Map<string, (report: Report) => void>();
-  /** Rejects when the process says that it failed, or ends unasked. */
+  /** Rejects if the process reports a failure or exits unexpectedly. */
   readonly failure: Promise<never>;
-  /** Hears every report that nobody waits for. */
+  /** Called for each report that has no waiter. */
   onReport: ((report: Report) => void) | undefined;
   #isEnding = false;
 
@@ -37,7 +36,7 @@ export class ForkedProgram<Command extends object, Report extends { readonly kin
         if (!this.#isEnding) reject(new Error(`the load generator ended with ${signal ?? `status ${code}`}`));
       });
     });
-    // Whoever waits for a report sees it; a failure that nobody waits for any more is of no interest.
+    // Waiters observe the failure. Avoid an unhandled rejection when there are none.
     this.failure.catch(() => undefined);
   }
 
@@ -55,7 +54,7 @@ export class ForkedProgram<Command extends object, Report extends { readonly kin
     this.#child.send(command);
   }
 
-  /** The first report of a kind, or one that has come already. */
+  /** Waits for a report of the given kind, or returns one that has already arrived. */
   async until<K extends Report["kind"]>(kind: K, timeoutMs: number): Promise<ReportOf<Report, K>> {
     let timer: NodeJS.Timeout | undefined;
     try {

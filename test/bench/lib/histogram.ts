@@ -1,5 +1,5 @@
-// Latencies in buckets whose width grows with the value, as HdrHistogram has them: 128 buckets for each doubling, so
-// that a percentile is right within one in 128 however long the tail is. Adding costs two additions and no memory.
+// A log-linear latency histogram like HdrHistogram. With 128 buckets per power of two, percentiles are accurate to
+// 1/128. Recording a value does not allocate.
 
 /** Buckets per doubling. Values below twice this are counted exactly. */
 const subBuckets = 128;
@@ -7,7 +7,7 @@ const subBucketBits = 7;
 const valueMax = 0x7fff_ffff;
 const bucketCount = (31 - subBucketBits) * subBuckets + subBuckets;
 
-/** A histogram on its way between processes: bucket and count, alternating, empty buckets left out. */
+/** The serialized form: alternating bucket index and count, without empty buckets. */
 export type HistogramData = readonly number[];
 
 export class Histogram {
@@ -15,7 +15,7 @@ export class Histogram {
   #count = 0;
   #max = 0;
 
-  /** Counts one value, in whole microseconds; what does not fit counts as the largest that does (35 minutes). */
+  /** Records a value in whole microseconds, clamped to about 35 minutes. */
   add(microseconds: number): void {
     const value = microseconds > valueMax ? valueMax : microseconds < 0 ? 0 : microseconds | 0;
     this.#counts[bucketOf(value)]! += 1;
@@ -27,14 +27,14 @@ export class Histogram {
     return this.#count;
   }
 
-  /** The largest value, within one in 128 when it came from another process. */
+  /** The maximum. Accurate to 1/128 after a merge. */
   get max(): number {
     return this.#max;
   }
 
   /**
-   * The value that `quantile` (0 to 1) of all values do not exceed: the upper end of its bucket, and never more than
-   * the largest value. NaN when nothing was counted.
+   * Returns the upper bound of the bucket that contains the quantile (0 to 1), capped at the maximum. NaN if the
+   * histogram is empty.
    */
   quantile(quantile: number): number {
     if (this.#count === 0) return Number.NaN;
@@ -55,7 +55,6 @@ export class Histogram {
     return data;
   }
 
-  /** Adds what another histogram counted. */
   merge(data: HistogramData): void {
     for (let i = 0; i + 1 < data.length; i += 2) {
       const bucket = data[i]!;
@@ -73,7 +72,6 @@ function bucketOf(value: number): number {
   return exponent * subBuckets + (value >>> exponent);
 }
 
-/** The largest value that is counted in a bucket. */
 function upperEndOf(bucket: number): number {
   if (bucket < subBuckets * 2) return bucket;
   const exponent = Math.floor(bucket / subBuckets) - 1;

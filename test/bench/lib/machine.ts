@@ -1,4 +1,4 @@
-// What the bench ran on, so that its numbers mean something to somebody else.
+// Describes the machine that the benchmark runs on.
 import { closeSync, fdatasyncSync, mkdirSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { arch, cpus, loadavg, platform, release, totalmem } from "node:os";
 import { join } from "node:path";
@@ -11,16 +11,19 @@ export interface MachineFacts {
   readonly system: string;
   readonly node: string;
   readonly v8: string;
-  /** Of this program's package. */
+  /** The Quorate version. */
   readonly quorate: string;
   readonly dataFolder: string;
-  /** Appends of 300 bytes with fdatasync after each, by one thread, a second. */
+  /** Single-threaded 300-byte appends per second, each followed by fdatasync. */
   readonly syncsPerSecond: number;
-  /** Processes that wanted to run just before the start, over the last minute: above 0.5 somebody else is at work. */
+  /** The one-minute load average before the start. Above 0.5, other work may affect the results. */
   readonly loadBefore: number;
 }
 
-/** @param packageFile Path of package.json. @param dataFolder Where the servers will keep their data; made if need be. */
+/**
+ * @param packageFile The path of package.json.
+ * @param dataFolder The parent of the servers' data directories. Created if missing.
+ */
 export function readMachineFacts(packageFile: string, dataFolder: string): MachineFacts {
   const { version } = JSON.parse(readFileSync(packageFile, "utf8")) as { version: string };
   const processors = cpus();
@@ -60,7 +63,6 @@ function measureSyncRate(folder: string): number {
   }
 }
 
-/** Lines to stand above the results. */
 export function formatMachineFacts(facts: MachineFacts): string {
   return [
     `${facts.cpu}, ${facts.cores} cores, ${facts.memoryGib} GiB, ${facts.system}; load before the start ${facts.loadBefore.toFixed(2)}`,

@@ -1,8 +1,7 @@
-// What a process has used, from /proc: CPU time of the whole process and of each thread, and its largest resident set.
-// Where there is no /proc (not Linux) everything is NaN, which the tables print as `-`.
+// Reads CPU time and peak RSS from /proc. On other systems all values are NaN, which tables print as `-`.
 import { readdirSync, readFileSync } from "node:fs";
 
-/** Clock ticks a second in /proc; fixed at 100 for user space on every Linux. */
+/** USER_HZ, the unit of CPU times in /proc. */
 const ticksPerSecond = 100;
 
 /** CPU time so far, in seconds. */
@@ -17,7 +16,7 @@ export interface ThreadUsage {
   readonly cpuSeconds: number;
 }
 
-/** CPU time of all threads of a process, ended ones included. NaN when the process is gone. */
+/** CPU time of all threads, including exited ones. NaN if the process does not exist. */
 export function cpuTimeOf(pid: number): CpuTime {
   return readCpuTime(`/proc/${pid}/stat`);
 }
@@ -26,7 +25,9 @@ export function totalCpuSeconds(pids: readonly number[]): number {
   return pids.map(cpuTimeOf).reduce((sum, { user, system }) => sum + user + system, 0);
 }
 
-/** Fields 14 and 15 of a stat file; field 2 may itself hold blanks, so counting starts after its parenthesis. */
+/**
+ * Parses fields 14 and 15 of a stat file. Field 2 may contain spaces, so counting starts after its closing parenthesis.
+ */
 export function parseCpuTime(stat: string): CpuTime {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return { user: Number(fields[11]) / ticksPerSecond, system: Number(fields[12]) / ticksPerSecond };
@@ -36,12 +37,12 @@ function readCpuTime(path: string): CpuTime {
   try {
     return parseCpuTime(readFileSync(path, "latin1"));
   } catch {
-    // No such process, or no such file system.
+    // The process or /proc does not exist.
     return { user: Number.NaN, system: Number.NaN };
   }
 }
 
-/** CPU time of each thread that lives now. */
+/** CPU time of each live thread. */
 export function threadUsageOf(pid: number): readonly ThreadUsage[] {
   const folder = `/proc/${pid}/task`;
   try {
@@ -51,33 +52,36 @@ export function threadUsageOf(pid: number): readonly ThreadUsage[] {
       return { threadId: Number(id), name, cpuSeconds: user + system };
     });
   } catch {
-    // As above.
+    // The process or /proc does not exist.
     return [];
   }
 }
 
-/** CPU time that the whole machine has used since it started, in seconds of all cores, time taken by other guests included. */
+/** Total CPU seconds of all cores since boot, including steal time. */
 export function machineCpuSeconds(): number {
   try {
     return parseMachineCpu(readFileSync("/proc/stat", "latin1"));
   } catch {
-    // As above.
+    // /proc does not exist.
     return Number.NaN;
   }
 }
 
-/** The first line of /proc/stat, without idle and waiting time (fields 4 and 5) and what is counted twice (9 and 10). */
+/**
+ * Sums the first line of /proc/stat, excluding idle and iowait (fields 4 and 5) and guest time, which is counted twice
+ * (9 and 10).
+ */
 export function parseMachineCpu(stat: string): number {
   const [, user, nice, system, , , interrupts, softInterrupts, stolen] = stat.split("\n")[0]!.split(/\s+/).map(Number);
   return (user! + nice! + system! + interrupts! + softInterrupts! + stolen!) / ticksPerSecond;
 }
 
-/** The largest resident set of the process's life, in bytes. */
+/** The peak RSS of a process, in bytes. */
 export function peakMemoryBytes(pid: number): number {
   try {
     return parsePeakMemory(readFileSync(`/proc/${pid}/status`, "latin1"));
   } catch {
-    // As above.
+    // The process or /proc does not exist.
     return Number.NaN;
   }
 }

@@ -1,13 +1,13 @@
-// Waits until nobody else is at work on the machine, for whoever shares one.
+// Waits for an idle machine before a measurement.
 import { availableParallelism } from "node:os";
 import { sleep } from "../../support/wait.ts";
 import { machineCpuSeconds } from "./process-usage.ts";
 
 const sampleMs = 500;
-/** Share of the machine that may be busy. */
+/** The CPU utilization that still counts as idle. */
 const busyShareMax = 0.08;
 
-/** Resolves at the first half second in which the machine was nearly idle, or after `secondsMax`. */
+/** Resolves after the first idle half second, or after `secondsMax`. */
 export async function untilQuiet(secondsMax: number): Promise<void> {
   const deadlineMs = performance.now() + secondsMax * 1000;
   while (performance.now() < deadlineMs) {

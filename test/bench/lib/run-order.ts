@@ -1,6 +1,6 @@
 /**
- * Who is measured when in run `run`: A B, then B A, and so on. What comes second finds the machine as the first one left
- * it, with its files and dirty pages; whoever always came second would be another contender.
+ * Alternates the order between runs (A B, B A, ...). The second server inherits the first one's dirty pages, so a fixed
+ * order would bias the results.
  */
 export function inOrderOfRun<Contender>(contenders: readonly Contender[], run: number): readonly Contender[] {
   return run % 2 === 1 ? contenders : [...contenders].reverse();

@@ -1,5 +1,4 @@
-// Reads a member's /metrics: the calls it has answered, by code, and the delay of its event loop. Both servers use the
-// same names for calls, so one function counts for both.
+// Reads call counts and event loop delay from a member's /metrics. Quorate and etcd use the same gRPC metric names.
 
 export interface MetricSample {
   readonly name: string;
@@ -7,7 +6,7 @@ export interface MetricSample {
   readonly value: number;
 }
 
-/** Samples of the Prometheus text format. */
+/** Parses the Prometheus text format. */
 export function parseMetrics(text: string): readonly MetricSample[] {
   const samples: MetricSample[] = [];
   for (const line of text.split("\n")) {
@@ -28,7 +27,7 @@ export async function scrape(endpoint: string): Promise<readonly MetricSample[]>
   return parseMetrics(await response.text());
 }
 
-/** Calls of one method that ended, by code. */
+/** Completed calls of one method, by status code. */
 export type HandledCalls = ReadonlyMap<string, number>;
 
 export function handledCalls(samples: readonly MetricSample[], method: string): HandledCalls {
@@ -41,14 +40,14 @@ export function handledCalls(samples: readonly MetricSample[], method: string): 
   return calls;
 }
 
-/** What came on top of `before`; codes without a call are left out. */
+/** Returns the increase since `before`, omitting unchanged codes. */
 export function handledSince(before: HandledCalls, after: HandledCalls): HandledCalls {
   return new Map(
     [...after].map(([code, count]) => [code, count - (before.get(code) ?? 0)] as const).filter(([, n]) => n > 0),
   );
 }
 
-/** Delay of the event loop since the scrape before, in milliseconds; NaN where the server reports none. */
+/** The event loop delay since the previous scrape, in milliseconds. NaN if not reported. */
 export function loopDelayMs(samples: readonly MetricSample[], quantile: "0.5" | "0.99" | "1"): number {
   const found = samples.find(
     ({ name, labels }) => name === "quorate_event_loop_delay_seconds" && labels["quantile"] === quantile,
@@ -56,7 +55,6 @@ export function loopDelayMs(samples: readonly MetricSample[], quantile: "0.5" | 
   return found === undefined ? Number.NaN : found.value * 1000;
 }
 
-/** The store's revision. */
 export function storeRevision(samples: readonly MetricSample[]): number {
   return samples.find(({ name }) => name === "etcd_debugging_mvcc_current_revision")?.value ?? Number.NaN;
 }

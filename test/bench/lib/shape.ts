@@ -1,4 +1,4 @@
-// How many connections a load uses, and how many calls it keeps under way on each.
+// The shape of a load: the number of connections, and of concurrent streams on each.
 
 export interface Shape {
   readonly connections: number;
@@ -16,7 +16,7 @@ export const defaultShapes: readonly Shape[] = [
 /** `10x50`: ten connections with fifty streams each. */
 export const formatShape = ({ connections, streams }: Shape): string => `${connections}x${streams}`;
 
-/** The shape that a text names, or undefined. */
+/** Returns undefined for invalid input. */
 export function parseShape(text: string): Shape | undefined {
   const match = /^([1-9]\d{0,4})x([1-9]\d{0,3})$/.exec(text);
   return match === null ? undefined : { connections: Number(match[1]), streams: Number(match[2]) };

@@ -1,13 +1,13 @@
-// The few statistics that the tables need. Medians, because one disturbed run must not move a result.
+// Results are medians, so that one noisy run does not skew them.
 
-/** Several runs' values: the middle one, and between which two all lay. */
+/** The median, minimum and maximum of several runs. */
 export interface Spread {
   readonly median: number;
   readonly min: number;
   readonly max: number;
 }
 
-/** The middle value, or the mean of the two in the middle; NaN of nothing. */
+/** Returns NaN for an empty list. */
 export function median(values: readonly number[]): number {
   const sorted = values.filter((value) => !Number.isNaN(value)).sort((a, b) => a - b);
   if (sorted.length === 0) return Number.NaN;
@@ -15,7 +15,7 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? sorted[upper]! : (sorted[upper - 1]! + sorted[upper]!) / 2;
 }
 
-/** Values that are not a number are left out. */
+/** Ignores NaN values. */
 export function spreadOf(values: readonly number[]): Spread {
   const known = values.filter((value) => !Number.isNaN(value));
   if (known.length === 0) return { median: Number.NaN, min: Number.NaN, max: Number.NaN };

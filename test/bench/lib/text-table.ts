@@ -1,12 +1,12 @@
-// Tables for a terminal, and numbers in the length that a reader can compare.
+// Table and number formatting for terminal output.
 
 export interface Column {
   readonly title: string;
-  /** Default: right, as numbers are. */
+  /** Default: right. */
   readonly align?: "left" | "right";
 }
 
-/** Lines of a table with a header and a rule under it. A row may be shorter than the header. */
+/** Formats a table with a header. Rows may be shorter than the header. */
 export function formatTable(columns: readonly Column[], rows: readonly (readonly string[])[]): string {
   const widths = columns.map(({ title }, i) => Math.max(title.length, ...rows.map((row) => (row[i] ?? "").length)));
   const line = (cells: readonly string[]): string =>
@@ -21,12 +21,12 @@ export function formatTable(columns: readonly Column[], rows: readonly (readonly
   return [line(columns.map(({ title }) => title)), rule, ...rows.map(line)].join("\n");
 }
 
-/** 1234567 as `1,234,567`; `-` for what is not known. */
+/** Formats 1234567 as `1,234,567`, and NaN as `-`. */
 export function formatCount(value: number): string {
   return Number.isFinite(value) ? Math.round(value).toLocaleString("en-US") : "-";
 }
 
-/** About three digits: `0.123`, `1.23`, `12.3`, `123`. */
+/** Formats with about three significant digits: `0.123`, `1.23`, `12.3`, `123`. */
 export function formatShort(value: number): string {
   if (!Number.isFinite(value)) return "-";
   const magnitude = Math.abs(value);
@@ -34,7 +34,7 @@ export function formatShort(value: number): string {
   return value.toFixed(magnitude >= 10 ? 1 : magnitude >= 1 ? 2 : 3);
 }
 
-/** `1.23x`. */
+/** Formats as `1.23x`. */
 export function formatRatio(value: number): string {
   return Number.isFinite(value) ? `${value.toFixed(2)}x` : "-";
 }

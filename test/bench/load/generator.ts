@@ -1,5 +1,5 @@
-// The generator process: does what load-run.ts tells it over the channel that Node gives a forked process, and reports.
-// A process of its own so that its CPU time is its own and its event loop has nothing else to do.
+// The load generator process, controlled by load-run.ts over IPC. A separate process has its own event loop and CPU
+// accounting.
 import { H2Client } from "./h2-client.ts";
 import { createKeepAliveLoad } from "./keep-alive-load.ts";
 import type { Load, LoadContext } from "./load.ts";
@@ -55,5 +55,5 @@ process.on("message", (command: GeneratorCommand) => {
       return;
   }
 });
-// The parent is gone, or has what it wanted.
+// The parent has exited or finished.
 process.on("disconnect", () => process.exit());

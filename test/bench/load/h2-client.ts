@@ -1,6 +1,6 @@
-// A small HTTP/2 client for load: many calls on few connections at as little CPU as JavaScript allows, so that the
-// server and not the generator is what gets measured. Everything that one read brings is answered with one write.
-// It honours what a server may ask of it (flow control, pings, settings) and takes any surprise as an error.
+// A minimal HTTP/2 client for load generation, optimized for CPU so that the server is the bottleneck. All frames
+// produced while handling one read are sent in one write. It supports flow control, PING and SETTINGS, and treats
+// anything unexpected as an error.
 import { connect, type Socket } from "node:net";
 import { HpackDecoder } from "../../../server/transport/hpack/hpack-decoder.ts";
 import {
@@ -14,11 +14,13 @@ import {
 import { HeaderWriter } from "./header-writer.ts";
 import type { LoadTarget } from "./load-spec.ts";
 
-/** Hears what becomes of one stream. */
+/** Receives the events of one stream. */
 export interface StreamSink {
   /** Payload `bytes[start..end)`, valid only during the call. */
   onData(bytes: Buffer, start: number, end: number): void;
-  /** The stream ended: undefined if with grpc-status 0. Not called for streams that the connection's end cut off. */
+  /**
+   * Called when the stream ends; `problem` is undefined for grpc-status 0. Not called if the connection closes first.
+   */
   onEnd(problem: string | undefined): void;
 }
 
@@ -29,13 +31,13 @@ interface OpenStream {
 }
 
 const grpcPrefixBytes = 5;
-/** Both windows for what servers send: never the limit. They are refilled when half is used. */
+/** The maximum size, for both connection and stream windows. They are replenished when half is used. */
 const receiveWindowBytes = 0x7fff_ffff;
 const windowDefault = 65_535;
 const outputBytes = 64 * 1024;
 const emptyBytes = Buffer.alloc(0);
 
-/** One for all connections: a read is handled before the next one begins. */
+/** Shared by all connections, because each read is handled synchronously. */
 const readBuffer = Buffer.allocUnsafeSlow(256 * 1024);
 
 export class H2Client {
@@ -44,7 +46,7 @@ export class H2Client {
   readonly #headers: HeaderWriter;
   readonly #decoder = new HpackDecoder(1024 * 1024);
   readonly #streams = new Map<number, OpenStream>();
-  /** Sends that wait for the server's flow control, in order. */
+  /** Sends that are blocked by flow control, in order. */
   readonly #blocked: (() => boolean)[] = [];
   #nextStreamId = 1;
   #sendWindow = windowDefault;
@@ -52,7 +54,7 @@ export class H2Client {
   #received = 0;
   #output = Buffer.allocUnsafeSlow(outputBytes);
   #outputEnd = 0;
-  /** The beginning of a frame whose rest has not arrived. */
+  /** An incomplete frame from the previous read. */
   #held: Buffer | undefined;
   #heldBytes = 0;
   #okTrailers: Buffer = emptyBytes;
@@ -66,7 +68,7 @@ export class H2Client {
     this.#headers = headers;
   }
 
-  /** Connects and waits for the server's settings. `onFailed` is called at most once, and not before that. */
+  /** Connects and waits for the server's SETTINGS. `onFailed` is called at most once, and only after that. */
   static async open({ host, port, token }: LoadTarget, onFailed: (error: Error) => void): Promise<H2Client> {
     return await new Promise<H2Client>((resolve, reject) => {
       let isOpen = false;
@@ -105,7 +107,7 @@ export class H2Client {
     return this.#streams.size;
   }
 
-  /** A unary call: `message` is copied before this returns. Nothing leaves before {@link flush} or the end of a read. */
+  /** Starts a unary call. `message` is copied. Nothing is sent until {@link flush} or the end of the current read. */
   call(path: string, message: Buffer, sink: StreamSink): void {
     if (this.#blocked.length > 0 || message.length + grpcPrefixBytes > this.#sendWindow) {
       const copy = Buffer.from(message);
@@ -120,7 +122,7 @@ export class H2Client {
     return true;
   }
 
-  /** Opens a stream that messages can be sent on, and returns its id. */
+  /** Opens a client stream and returns its ID. */
   open(path: string, sink: StreamSink): number {
     const id = this.#nextStreamId;
     this.#nextStreamId += 2;
@@ -129,7 +131,7 @@ export class H2Client {
     return id;
   }
 
-  /** Sends one message on an open stream; it is copied before this returns. */
+  /** Sends a message on an open stream. The message is copied. */
   send(id: number, message: Buffer): void {
     const trySend = (bytes: Buffer): boolean => {
       const stream = this.#streams.get(id);
@@ -197,12 +199,12 @@ export class H2Client {
     return at;
   }
 
-  /** Writes what has gathered. */
+  /** Writes the buffered frames. */
   flush(): void {
     if (this.#outputEnd === 0 || this.#isClosed) return;
     this.#socket.write(this.#output.subarray(0, this.#outputEnd));
     this.#outputEnd = 0;
-    // What the kernel did not take at once is still being read from the buffer.
+    // The socket still references the buffer if the write was not completed synchronously.
     if (this.#socket.writableLength > 0) this.#output = Buffer.allocUnsafeSlow(outputBytes);
   }
 
@@ -231,7 +233,7 @@ export class H2Client {
     this.#heldBytes += readBuffer.copy(this.#held, this.#heldBytes, at, count);
   }
 
-  /** Adds to the held frame and handles it if that completes it. Returns where the next frame begins. */
+  /** Appends to the incomplete frame and handles it once complete. Returns the offset of the next frame. */
   #completeHeld(count: number): number {
     const held = this.#held!;
     let at = 0;
@@ -320,7 +322,7 @@ export class H2Client {
     else if (problem !== undefined) throw new Error(problem);
   }
 
-  /** The problem that a block tells of, if any. A good block that will mean the same again is remembered. */
+  /** Returns the error that a header block reports, if any. Caches successful blocks whose meaning cannot change. */
   #decodeHeaders(bytes: Buffer, start: number, end: number, isEnd: boolean): string | undefined {
     const { fields, changedTable } = this.#decoder.decode(bytes, start, end);
     const fieldOf = (name: string): string | undefined => fields.find((field) => field.name === name)?.value;

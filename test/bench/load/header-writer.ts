@@ -1,5 +1,5 @@
-// Header blocks of requests as a gRPC client sends them: each field is put into the dynamic table the first time and is
-// one octet from then on (HPACK, RFC 7541 section 6). It encodes the few fields of this load generator, no others.
+// A minimal HPACK encoder for the load generator's request headers (RFC 7541, section 6). Each field is added to the
+// dynamic table on first use and takes one octet afterwards.
 
 /** Static table index of a full field or of a name; RFC 7541 appendix A. */
 const staticFull = new Map([
@@ -17,17 +17,17 @@ const staticCount = 61;
 export class HeaderWriter {
   readonly #authority: string;
   readonly #token: string | undefined;
-  /** Newest first, as the other end numbers them. Never so many that one would be evicted from 4096 bytes. */
+  /** The dynamic table, newest first. It never grows enough to cause an eviction at 4096 bytes. */
   readonly #table: string[] = [];
   readonly #blocks = new Map<string, Buffer>();
 
-  /** @param token What a login gave, for calls in a user's name. */
+  /** @param token The auth token, if any. */
   constructor(authority: string, token?: string) {
     this.#authority = authority;
     this.#token = token;
   }
 
-  /** The block that opens a call. Blocks must be sent in the order in which they were asked for. */
+  /** Returns the header block of a call. Blocks must be sent in the order they were created. */
   blockFor(path: string): Buffer {
     const known = this.#blocks.get(path);
     if (known !== undefined) return known;
@@ -46,7 +46,7 @@ export class HeaderWriter {
       isNew = this.#write(parts, name, value) || isNew;
     }
     const block = Buffer.from(parts);
-    // New entries move the older ones back, so blocks that were kept no longer say what they said.
+    // New entries shift the indexes of older ones, which invalidates the cached blocks.
     if (isNew) this.#blocks.clear();
     else this.#blocks.set(path, block);
     return block;

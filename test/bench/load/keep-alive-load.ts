@@ -1,5 +1,4 @@
-// Lease keepalives: each stream is a LeaseKeepAlive call with a lease of its own, which it renews again as soon as the
-// last renewal is answered.
+// The keepalive load: each LeaseKeepAlive stream renews its own lease in a closed loop.
 import { performance } from "node:perf_hooks";
 import { LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { H2Client, StreamSink } from "./h2-client.ts";

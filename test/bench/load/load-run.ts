@@ -1,5 +1,4 @@
-// The parent's side of the generator: one or several processes that share a load, started, told when to count, and
-// ended.
+// Starts and controls the generator processes of one load.
 import { fileURLToPath } from "node:url";
 import { ForkedProgram } from "../lib/forked-program.ts";
 import type { Shape } from "../lib/shape.ts";
@@ -14,7 +13,7 @@ export interface RunLoadOptions {
   readonly shape: Shape;
   readonly work: Work;
   readonly seed: number;
-  /** Generator processes; the shape's connections are shared out among them. Default 1. */
+  /** The number of generator processes, among which the connections are divided. Default: 1. */
   readonly processes?: number;
 }
 
@@ -26,7 +25,6 @@ function startGenerator(spec: LoadSpec): Generator {
   return generator;
 }
 
-/** A load under way. */
 export class LoadRun {
   readonly #generators: readonly Generator[];
 
@@ -34,10 +32,10 @@ export class LoadRun {
     this.#generators = generators;
   }
 
-  /** Starts the load; it runs when this resolves. */
+  /** Resolves when the load is running. */
   static async start(options: RunLoadOptions): Promise<LoadRun> {
     const { shape, work, seed } = options;
-    // Watch loads are one conversation; they cannot be shared out.
+    // A watch load correlates puts with events, so it must run in one process.
     const isDivisible = work.kind === "unary" || work.kind === "txn" || work.kind === "keep-alive";
     const count = isDivisible ? Math.min(options.processes ?? 1, shape.connections) : 1;
     const specs = Array.from({ length: count }, (_, i): LoadSpec => {
@@ -59,7 +57,7 @@ export class LoadRun {
     for (const generator of this.#generators) generator.send({ kind: "measure" });
   }
 
-  /** Ends the load. One result for each process. */
+  /** Stops the load and returns one result per process. */
   async finish(): Promise<readonly LoadResult[]> {
     try {
       for (const generator of this.#generators) generator.send({ kind: "finish" });
@@ -72,7 +70,7 @@ export class LoadRun {
     }
   }
 
-  /** Resolves when a sequential load has come to its end. */
+  /** Resolves when a sequential load has written all its keys. */
   async untilExhausted(timeoutMs: number, onProgress?: (operations: number) => void): Promise<void> {
     await Promise.all(
       this.#generators.map((generator) => {

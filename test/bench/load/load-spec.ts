@@ -1,47 +1,46 @@
-// What a generator process is told to do, and what it answers: plain values that cross a process boundary as JSON.
+// The JSON messages between the parent and a generator process.
 import type { Failed } from "../lib/forked-program.ts";
 import type { HistogramData } from "../lib/histogram.ts";
 import type { Shape } from "../lib/shape.ts";
 
-/** Which key a request names. Keys differ in the twelve digits that end them. */
+/** How requests choose keys. Keys differ in their last twelve digits. */
 export type KeyChoice =
   | { readonly kind: "constant" }
-  /** Each of `count` keys with the same chance. */
+  /** Uniformly at random from `count` keys. */
   | { readonly kind: "random"; readonly count: number }
-  /** 0, 1, 2, ... up to `count`; then the load is over. */
+  /** Each of `count` keys once, in order; then the load ends. */
   | { readonly kind: "sequential"; readonly count: number };
 
-/** One kind of unary call, over and over. */
+/** A repeated unary call. */
 export interface UnaryWork {
   readonly kind: "unary";
   readonly path: string;
   /** The request message, base64. */
   readonly message: string;
   readonly keys: KeyChoice;
-  /** Where in the message the key's digits are. */
+  /** The offset of the key's digits in the message. */
   readonly digitsAt: number;
-  /** Where the value gets digits of its own, which follow no order; left out for values that are all the same. */
+  /** The offset at which pseudo-random digits are written into the value. Omit for identical values. */
   readonly valueDigitsAt?: number;
-  /** An answer of fewer bytes than this is wrong. */
+  /** A shorter response counts as an error. */
   readonly responseBytesMin: number;
 }
 
 export type Work =
   | UnaryWork
-  /** A put that holds if the key was not changed since this stream's last one. Each stream has a key of its own. */
+  /** A compare-and-put on the mod revision. Each stream has its own key. */
   | { readonly kind: "txn" }
-  /** Each stream keeps a lease of its own alive: the next request follows the answer. */
+  /** Each stream renews its own lease in a closed loop. */
   | { readonly kind: "keep-alive" }
-  /** Put after put to one key that all watchers watch; the next follows when every watcher has seen the last. */
+  /** Puts to one key. Each put is sent after every watcher has received the previous one. */
   | { readonly kind: "watch-fan-out"; readonly watchers: number }
-  /** Rounds of puts, and some watchers on one stream that see all of them. */
+  /** Batches of puts, received by several watchers on one stream. */
   | { readonly kind: "watch-events"; readonly watchers: number; readonly putsPerRound: number };
 
-/** Where a load goes. */
 export interface LoadTarget {
   readonly host: string;
   readonly port: number;
-  /** Of the user in whose name it comes; left out where nobody asks. */
+  /** The auth token, if auth is enabled. */
   readonly token?: string;
 }
 
@@ -56,31 +55,31 @@ export interface LoadSpec extends LoadTarget {
   readonly seed: number;
 }
 
-/** From the parent, in this order: start, measure, finish. */
+/** Sent by the parent in this order: start, measure, finish. */
 export type GeneratorCommand =
   | { readonly kind: "start"; readonly spec: LoadSpec }
-  /** Forget what was counted so far and count from here. */
+  /** Resets the counters. */
   | { readonly kind: "measure" }
   | { readonly kind: "finish" };
 
 export type GeneratorReport =
-  /** Everything is connected and set up, and the load runs. */
+  /** Setup is complete and the load is running. */
   | { readonly kind: "running" }
   | { readonly kind: "progress"; readonly operations: number }
-  /** A sequential load came to its end. */
+  /** A sequential load has finished. */
   | { readonly kind: "exhausted" }
   | { readonly kind: "result"; readonly result: LoadResult }
   | Failed;
 
 export interface LoadResult {
-  /** Calls answered, or events received, while it was measured. */
+  /** Calls completed, or events received, during the measurement. */
   readonly operations: number;
   readonly seconds: number;
   /** Microseconds. */
   readonly latency: HistogramData;
-  /** CPU time of the generator while it measured. */
+  /** The generator's CPU time during the measurement. */
   readonly cpuSeconds: number;
-  /** Answers that were not what they should have been, and the first one's story. */
+  /** The number of incorrect responses, and a description of the first. */
   readonly errors: number;
   readonly firstError: string | undefined;
 }

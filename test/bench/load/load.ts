@@ -1,4 +1,3 @@
-// What all loads have in common.
 
 import type { Shape } from "../lib/shape.ts";
 import type { H2Client } from "./h2-client.ts";
@@ -6,9 +5,9 @@ import type { Recorder } from "./recorder.ts";
 
 /** A load that is connected and set up. */
 export interface Load {
-  /** Sends the first calls; every answer brings the next. */
+  /** Sends the first calls. Each response triggers the next call. */
   start(): void;
-  /** Nothing more is sent. */
+  /** Stops sending. */
   stop(): void;
 }
 
@@ -17,11 +16,11 @@ export interface LoadContext {
   readonly seed: number;
   readonly recorder: Recorder;
   readonly connect: () => Promise<H2Client>;
-  /** The load has nothing more to send, and every answer is in. */
+  /** Called when the load has nothing left to send and all responses have arrived. */
   readonly onExhausted: () => void;
 }
 
-/** Connects as many clients as the shape has; a few at a time, so that no accept queue runs over. */
+/** Opens the shape's connections in small batches, to avoid overflowing the accept queue. */
 export async function connectAll({ shape, connect }: LoadContext): Promise<readonly H2Client[]> {
   const atOnceMax = 50;
   const clients: H2Client[] = [];

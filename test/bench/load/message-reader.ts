@@ -1,4 +1,4 @@
-// Cuts the bytes of one stream into gRPC messages. A message that lies whole in one frame is handed on where it lies.
+// Splits a stream's bytes into gRPC messages. A message within a single frame is not copied.
 
 const prefixBytes = 5;
 

@@ -1,4 +1,4 @@
-// What the load generator writes by hand is what the generated code reads, and the other way round.
+// Checks the load generator's hand-written codecs against the generated ones.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -23,7 +23,7 @@ import {
   readWatchResponse,
 } from "./messages.ts";
 
-test("digits written into a put name another key of the same length", () => {
+test("writing digits into a put changes its key but not its length", () => {
   const message = putMessage(keyText(0));
   putDigits(message, digitsIn(message), 98_765);
   const { key, value } = PutRequest.decode(message);
@@ -47,7 +47,7 @@ test("a compare-and-put is a txn with one comparison and one put, for revisions 
   }
 });
 
-test("answers of txns and keepalives are read past fields that do not matter", () => {
+test("txn and keepalive responses are parsed, skipping other fields", () => {
   const header = { clusterId: 1n, memberId: 2n ** 63n, revision: 12_345_678n, raftTerm: 9n };
   const txn = Buffer.from(TxnResponse.encode(TxnResponse.fromPartial({ header, succeeded: true })).finish());
   assert.deepEqual(readTxnResponse(txn, 0, txn.length), { revision: 12_345_678, succeeded: true });
@@ -57,7 +57,7 @@ test("answers of txns and keepalives are read past fields that do not matter", (
   assert.equal(readKeepAliveTtl(gone, 0, gone.length), 0);
 });
 
-test("a watch answer gives its events' marks, and says when a watcher begins or ends", () => {
+test("a watch response yields its event markers and its created and canceled flags", () => {
   const mark = (number: number): Buffer => {
     const value = Buffer.alloc(256, "v");
     value.writeUInt32BE(number);
@@ -76,7 +76,7 @@ test("a watch answer gives its events' marks, and says when a watcher begins or 
   assert.deepEqual(answer, { isCreated: true, isCanceled: false, marks: [] });
 });
 
-test("keys are chosen as asked: always the same, in order until the end, by chance and again the same", () => {
+test("keys are chosen as constant, sequential or seeded random", () => {
   const take = (choose: () => number | undefined, count: number) => Array.from({ length: count }, choose);
   assert.deepEqual(take(keyChooser({ kind: "constant" }, 1), 3), [0, 0, 0]);
   assert.deepEqual(take(keyChooser({ kind: "sequential", count: 2 }, 1), 4), [0, 1, undefined, undefined]);
@@ -87,7 +87,7 @@ test("keys are chosen as asked: always the same, in order until the end, by chan
   assert(new Set(first).size > 90);
 });
 
-test("header blocks shrink to a few octets and mean the same", () => {
+test("repeated header blocks shrink to a few octets and decode identically", () => {
   const writer = new HeaderWriter("127.0.0.1:2379");
   const decoder = new HpackDecoder(65_536);
   const fieldsOf = (block: Buffer): string[] =>
@@ -107,7 +107,7 @@ test("header blocks shrink to a few octets and mean the same", () => {
   assert.equal(writer.blockFor("/a.B/C").length, 7);
 });
 
-test("messages are found however their bytes are cut", () => {
+test("messages are reassembled across any chunk boundaries", () => {
   const messages = [Buffer.from(""), Buffer.from("one"), Buffer.alloc(700, "x"), Buffer.from("last")];
   const bytes = Buffer.concat(
     messages.flatMap((message) => {

@@ -1,11 +1,11 @@
-// The requests that the loads send, and a quick look into the answers. Bodies come from the generated code; what is
-// written or read once per call at full speed is done by hand.
+// Requests and response parsers for the load generator. Templates come from the generated code; the per-call hot path
+// is hand-written.
 import { PutRequest, RangeRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { WireReader } from "../../../server/lib/wire-reader.ts";
 import type { KeyChoice } from "./load-spec.ts";
 
 export const keyPrefix = "bench/key/";
-/** The key after all that start with {@link keyPrefix}. */
+/** The range end of {@link keyPrefix}. */
 export const keyPrefixEnd = "bench/key0";
 const digitCount = 12;
 export const valueBytes = 256;
@@ -20,7 +20,7 @@ export const paths = {
   status: "/etcdserverpb.Maintenance/Status",
 } as const;
 
-/** Twenty-two bytes that end in twelve digits. */
+/** Returns a 22-byte key that ends in twelve digits. */
 export const keyText = (number: number): string => keyPrefix + String(number).padStart(digitCount, "0");
 
 export function putMessage(key: string, lease = 0n): Buffer {
@@ -45,7 +45,7 @@ export function watchMessage(key: string, rangeEnd = ""): Buffer {
   return Buffer.from(WatchRequest.encode(request).finish());
 }
 
-/** Where in a message with a key of {@link keyText} the key's digits are. */
+/** Returns the offset of the key's digits in a message built with {@link keyText}. */
 export function digitsIn(message: Buffer): number {
   const at = message.indexOf(keyPrefix);
   if (at === -1) throw new Error("the message holds no key");
@@ -61,10 +61,13 @@ export function putDigits(bytes: Buffer, at: number, number: number): void {
   }
 }
 
-/** Another number below 2^32 for each: in an order that has nothing to do with theirs, so that sorting is work. */
+/** A pseudo-random permutation of 32-bit integers, so that values are not already sorted. */
 export const scrambled = (number: number): number => Math.imul(number, 0x9e37_79b1) >>> 0;
 
-/** Chooses keys by number; undefined once there are no more. Seeded, so that both servers get the same ones. */
+/**
+ * Returns a generator of key indexes, which yields undefined when exhausted. Seeded, so that both servers get the same
+ * keys.
+ */
 export function keyChooser(choice: KeyChoice, seed: number): () => number | undefined {
   switch (choice.kind) {
     case "constant":
@@ -87,12 +90,12 @@ export function keyChooser(choice: KeyChoice, seed: number): () => number | unde
 }
 
 /**
- * The txn of the compare-and-put load: puts if the key's mod revision is still `modRevision`, 0 for a key that is not
- * there. Written by hand because its length changes with the revision.
+ * Encodes a transaction that puts a key if its mod revision equals `modRevision` (0 for an absent key). A template does
+ * not work, because the length depends on the revision.
  */
 export class CompareAndPut {
   readonly #key: Buffer;
-  /** The success list with its one put; it never changes. */
+  /** The encoded success branch, which is constant. */
   readonly #success: Buffer;
   readonly #bytes: Buffer;
 
@@ -112,7 +115,7 @@ export class CompareAndPut {
     let at = 0;
     bytes[at++] = 0x0a;
     bytes[at++] = compareBytes;
-    // target MOD; the result EQUAL is zero and left out.
+    // Target MOD. The result EQUAL is the default value and is omitted.
     bytes[at++] = 0x10;
     bytes[at++] = 2;
     bytes[at++] = 0x1a;
@@ -161,7 +164,7 @@ function readHeaderRevision(reader: WireReader): number {
   return revision;
 }
 
-/** The TTL that a LeaseKeepAliveResponse grants; 0 when the lease is gone. */
+/** Parses the TTL of a LeaseKeepAliveResponse; 0 if the lease does not exist. */
 export function readKeepAliveTtl(bytes: Buffer, start: number, end: number): number {
   const reader = new WireReader(bytes, start, end);
   let ttl = 0;
@@ -173,7 +176,7 @@ export function readKeepAliveTtl(bytes: Buffer, start: number, end: number): num
   return ttl;
 }
 
-/** What a WatchResponse is: that a watcher was made, that it ended, or the first four bytes of each event's value. */
+/** A parsed WatchResponse: its created and canceled flags, and the first four bytes of each event's value. */
 export interface WatchAnswer {
   isCreated: boolean;
   isCanceled: boolean;

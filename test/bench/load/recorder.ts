@@ -1,6 +1,5 @@
-// Counts what a load achieves, from the moment it is told to. The loads are closed loops: a stream sends its next call
-// when the last one is answered. So a stall of the server is counted once for each stream and not for the calls that
-// would have come meanwhile ("coordinated omission"); percentiles are times under this load, not at a fixed rate.
+// Records throughput and latency. The loads are closed-loop, so a server stall counts once per stream (coordinated
+// omission). Percentiles describe this load, not a fixed request rate.
 import { performance } from "node:perf_hooks";
 import { Histogram } from "../lib/histogram.ts";
 import type { LoadResult } from "./load-spec.ts";
@@ -13,7 +12,7 @@ export class Recorder {
   #startedMs = performance.now();
   #startedCpu = process.cpuUsage();
 
-  /** Starts counting from zero. Errors stay: a wrong answer during the warm-up is one too. */
+  /** Resets the counters. Errors during the warm-up are kept. */
   measure(): void {
     this.#latency = new Histogram();
     this.#operations = 0;
@@ -25,7 +24,7 @@ export class Recorder {
     return this.#operations;
   }
 
-  /** One call was answered, or one event received, as it should be. */
+  /** Records one successful call or received event. */
   record(sentMs: number): void {
     this.#operations += 1;
     this.#latency.add((performance.now() - sentMs) * 1000);

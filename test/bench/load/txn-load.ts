@@ -1,5 +1,4 @@
-// Compare-and-put: each stream changes a key of its own, and only if nobody else has. The answer carries the revision
-// that the next comparison needs, so every request differs from the last.
+// The compare-and-put load. Each stream updates its own key, using the revision from the previous response.
 import { performance } from "node:perf_hooks";
 import type { H2Client, StreamSink } from "./h2-client.ts";
 import { connectAll, type Load, type LoadContext } from "./load.ts";

@@ -1,8 +1,8 @@
-// One unary call and its answer, where speed does not matter.
+// A promise-based unary call for setup code.
 import type { H2Client } from "./h2-client.ts";
 import { MessageReader } from "./message-reader.ts";
 
-/** Resolves with the answer's message. The caller flushes the client. */
+/** Resolves with the response message. The caller must flush the client. */
 export function unaryCall(client: H2Client, path: string, message: Buffer): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     let answer: Buffer | undefined;

@@ -1,4 +1,4 @@
-// The same unary call over and over, on every stream of the shape, with keys as the work says.
+// Repeats one unary call on every stream, varying only the key.
 import { performance } from "node:perf_hooks";
 import type { H2Client, StreamSink } from "./h2-client.ts";
 import { connectAll, type Load, type LoadContext } from "./load.ts";
@@ -33,17 +33,17 @@ export async function createUnaryLoad(context: LoadContext, work: UnaryWork): Pr
 interface Shared {
   readonly work: UnaryWork;
   readonly context: LoadContext;
-  /** Copied with each call, after the key's digits were written into it. */
+  /** The request template. The key's digits are written into it before each call. */
   readonly message: Buffer;
   readonly nextKey: () => number | undefined;
-  /** Keys of a sequential load whose call failed. Each is to be put in the end. */
+  /** Keys of a sequential load that must be retried. */
   readonly failedKeys: number[];
   isStopped: boolean;
-  /** Calls under way. */
+  /** The number of calls in flight. */
   busy: number;
 }
 
-/** One stream's place: at most one call at a time. */
+/** A concurrency slot, with at most one call in flight. */
 class Slot implements StreamSink {
   readonly #client: H2Client;
   readonly #shared: Shared;

@@ -1,5 +1,5 @@
-// Watch fan-out, two ways. In both every event must reach every watcher; the delay counted is from sending the put to
-// receiving the event. The next round starts when the last one is complete, so nothing piles up unseen.
+// The two watch loads. Every event must reach every watcher, and latency is measured from the put to the event. A round
+// starts only after the previous one is complete, so no backlog builds up.
 import { performance } from "node:perf_hooks";
 import type { H2Client, StreamSink } from "./h2-client.ts";
 import { connectAll, type Load, type LoadContext } from "./load.ts";
@@ -35,7 +35,7 @@ export async function createFanOutLoad(
   return rounds;
 }
 
-/** Rounds of many puts, as many under way as the shape says; all watchers are on one stream. */
+/** Rounds of concurrent puts, with all watchers on one stream. */
 export async function createWatchEventsLoad(
   context: LoadContext,
   work: Extract<Work, { kind: "watch-events" }>,
@@ -58,7 +58,7 @@ function shareOf(total: number, parts: number, index: number): number {
   return Math.floor(((index + 1) * total) / parts) - Math.floor((index * total) / parts);
 }
 
-/** Opens watch streams and resolves once every watcher was confirmed. */
+/** Opens watch streams and resolves when all watchers are created. */
 async function openWatchers(
   streams: readonly { readonly client: H2Client; readonly watchers: number }[],
   message: Buffer,
@@ -89,21 +89,21 @@ async function openWatchers(
 interface RoundSize {
   readonly watchers: number;
   readonly puts: number;
-  /** Puts under way on each putting client. */
+  /** Concurrent puts per writing client. */
   readonly atOnce: number;
 }
 
-/** Sends rounds of puts and counts the events that come back. A put carries its number within the round. */
+/** Sends rounds of puts and counts the events. Each put carries its index within the round. */
 class Rounds implements Load {
   readonly #context: LoadContext;
   readonly #clients: readonly H2Client[];
   readonly #size: RoundSize;
   readonly #message = putMessage(keyText(0));
   readonly #digitsAt = digitsIn(this.#message);
-  /** The value is the message's end; its first four bytes are the mark. */
+  /** The offset of the marker: the first four bytes of the value, which ends the message. */
   readonly #markAt: number;
   readonly #sentMs: Float64Array;
-  /** Events still to come of each put. */
+  /** The number of outstanding events for each put. */
   readonly #missing: Int32Array;
   #sent = 0;
   #answered = 0;
@@ -126,7 +126,7 @@ class Rounds implements Load {
     this.#missing.fill(this.#size.watchers);
     for (const client of this.#clients) {
       for (let i = 0; i < this.#size.atOnce; i++) this.#put(client);
-      // The put that starts a round may follow an event on another connection, whose read does not flush this one.
+      // A round may be started by an event on another connection, whose read does not flush this one.
       client.flush();
     }
   }
@@ -148,7 +148,7 @@ class Rounds implements Load {
       onEnd: (problem) => {
         if (problem !== undefined) {
           this.#context.recorder.error(`put: ${problem}`);
-          // The round needs it.
+          // Retry: the round cannot complete without this put.
           this.#send(client, number);
           return;
         }

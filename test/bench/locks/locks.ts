@@ -1,5 +1,4 @@
-// `npm run bench -- locks`: how long a lock is nobody's between one holder and the next, with our SDK and with Go's client, on our
-// member and on etcd.
+// `npm run bench -- locks`: lock handoff latency with the SDK and with etcd's Go client, on Quorate and on etcd.
 import { spawnSync } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { join } from "node:path";
@@ -23,9 +22,9 @@ next one has it. Go's client takes part where Go is installed, etcd where it is 
 `;
 
 interface Figures {
-  /** Time of each hand-over, in milliseconds. */
+  /** The time from each release to the next acquisition. */
   readonly handOversMs: readonly number[];
-  /** Calls that the waiters made for each release; undefined where they cannot be counted. */
+  /** RPCs by waiters per release. Undefined if they cannot be counted. */
   readonly callsPerRelease: number | undefined;
 }
 
@@ -39,11 +38,11 @@ export async function runLocks(args: readonly string[]): Promise<number> {
   }
   const programs: (readonly [name: string, program: Program])[] = [["quorate/recipes", contendHere]];
   if (firstMissing("go") === undefined) programs.push(["Go's client", contendInGo()]);
-  else process.stdout.write("Go is not installed: its client is left out\n");
+  else process.stdout.write("Go is not installed; skipping its client\n");
   const figures = new Map<string, Figures[]>();
   for (const target of targets()) {
     await using server = await target.start();
-    // A program that has just been started is not yet what it will be for months.
+    // Warm up the JIT.
     for (let round = 0; round < warmUpRounds; round++) await contendHere(server.endpoint, warmUpContenders);
     for (let index = 0; index < options.runs; index++) {
       for (const [name, program] of programs) {
@@ -90,8 +89,8 @@ async function contendHere(endpoint: string, contenders: number): Promise<Figure
     releasedMs = performance.now();
     await lock.release();
   });
-  // All stand in line and watch before the first one lets go; its own watch is one of them.
-  await waitFor("all wait", () => client.inspect().watches.length === contenders, 300_000);
+  // Wait until every contender is queued and watching. The holder has a watch too.
+  await waitFor("all contenders are queued", () => client.inspect().watches.length === contenders, 300_000);
   let calls = 0;
   const onCall = (): void => {
     calls += 1;
@@ -102,7 +101,7 @@ async function contendHere(endpoint: string, contenders: number): Promise<Figure
   await Promise.all(turns);
   unsubscribe("quorate:call", onCall);
   await client.close({ release: false });
-  // Each release is a call itself; what is above one is the waiters'.
+  // Subtract the release itself.
   return { handOversMs, callsPerRelease: calls / contenders - 1 };
 }
 
@@ -117,7 +116,7 @@ function contendInGo(): Program {
     const input = `1 contend bench/lock/${++locks} ${contenders}\n`;
     const { stdout, status } = spawnSync(program, [host], { input, encoding: "utf8", timeout: goTimeoutMs });
     const [, word, ...times] = stdout.trim().split(" ");
-    // With a thousand contenders it was seen not to come to an end.
+    // The Go program has been seen to time out with 1,000 contenders.
     if (status !== 0 || word !== "ok") return { handOversMs: [], callsPerRelease: undefined };
     return { handOversMs: times.map((microseconds) => Number(microseconds) / 1000), callsPerRelease: undefined };
   };

@@ -1,4 +1,4 @@
-// A server of nothing but ranges, and clients of it in memory that take its answers as slowly as a test wants.
+// A Range-only server with in-memory clients that consume responses at a rate that the test controls.
 import { RangeRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { systemClock } from "../../../server/lib/system-clock.ts";
 import { kvWireDefinition } from "../../../server/services/grpc/definitions.ts";
@@ -32,11 +32,10 @@ const header = new Header({ clusterId: 1n, memberId: 1n, raftTerm: () => 1, revi
 
 export const limits = { maxSendBufferBytes: 16 * mebibyte, maxServerSendBufferBytes: 64 * mebibyte };
 
-/** A server of nothing but ranges. */
 export function openServer(): { readonly server: GrpcServer; connect(): MemoryLink } {
   const clock = new ManualClock();
   const server = new GrpcServer({ clock, limits });
-  // Reads take turns of the real event loop, so that each answer is sent in the turn that made it.
+  // Use the real event loop, so that each response is sent in the turn that produced it.
   const reads = new RangeReads(systemClock);
   server.add(
     { range: kvWireDefinition.range },
@@ -53,7 +52,7 @@ export function openServer(): { readonly server: GrpcServer; connect(): MemoryLi
   return { server, connect };
 }
 
-/** Sends a range over all keys of a kind, or for a single key. */
+/** Sends a range request for all keys of a kind, or for a single key. */
 export function ask(link: MemoryLink, id: number, kind: keyof typeof bytesOf): void {
   const key = Buffer.from(kind === "small" ? "small/0" : `${kind}/`);
   const rangeEnd = kind === "small" ? undefined : Buffer.from(`${kind}0`);
@@ -62,7 +61,7 @@ export function ask(link: MemoryLink, id: number, kind: keyof typeof bytesOf): v
   link.send(headersFrame(id, grpcHeaders(kvWireDefinition.range.path), false), message);
 }
 
-/** Lets the server do all that it can do now. */
+/** Waits until the server makes no further progress. */
 export async function untilIdle(link: MemoryLink): Promise<void> {
   for (let idle = 0, frames = -1; idle < 20; idle++) {
     await new Promise(setImmediate);

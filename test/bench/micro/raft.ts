@@ -1,5 +1,5 @@
-// How many entries a second go through raft alone: memory for a disk, function calls for a network. Run it with
-// `node dist/test/bench/micro/raft.js [entries]`.
+// Measures the throughput of the Raft core, with in-memory storage and transport. Usage: `node
+// dist/test/bench/micro/raft.js [entries]`.
 import { performance } from "node:perf_hooks";
 import { createRandom } from "../../../server/lib/random.ts";
 import { MemoryLog } from "../../../server/raft/memory-log.ts";
@@ -32,7 +32,7 @@ function createMember(id: MemberId, voters: readonly MemberId[]): Member {
   return { id, node, log, inbox: [], applied: 0 };
 }
 
-/** One turn of each member: deal with its Ready, deliver its messages. Returns whether anything moved. */
+/** Processes each member's Ready and delivers its messages. Returns whether there was any work. */
 function turn(members: readonly Member[]): boolean {
   let moved = false;
   for (const member of members) {
@@ -50,7 +50,7 @@ function turn(members: readonly Member[]): boolean {
     if (last !== undefined) {
       member.applied = last.index;
       node.onApplied(last.index);
-      // Keep memory flat: what everybody has is dropped now and then.
+      // Compact the log periodically to bound memory.
       if (last.index - log.firstIndex() > 50_000) {
         log.offerSnapshot({ index: last.index, term: last.term, confState: emptyConfState });
         log.compactTo(last.index - 10_000);

@@ -1,4 +1,4 @@
-// A multi-version store in memory for tests, and a few words to write to it with.
+// An in-memory MVCC store with write helpers, for tests.
 
 import type { Command, PutOperation } from "../../../server/state/command.ts";
 import type { ApplyOutcome } from "../../../server/state/outcome.ts";
@@ -46,7 +46,7 @@ export class StoreBench {
     return [...this.backend.scan(table, "", undefined)].length;
   }
 
-  /** Rows of every table that has any. */
+  /** Row counts of the non-empty tables. */
   get rowCounts(): { [table: string]: number } {
     return Object.fromEntries(
       tableNames.map((table) => [table, this.rows(table)] as const).filter(([, count]) => count > 0),

@@ -1,4 +1,4 @@
-// A log on a disk in memory, with what tests ask of it: saves made from a few words, and what is in it as text.
+// Test helpers for a WAL on an in-memory disk.
 import assert from "node:assert/strict";
 import { silentLogger } from "../../../server/lib/logger.ts";
 import { noMetrics } from "../../../server/lib/metrics.ts";
@@ -31,14 +31,14 @@ export interface OpenLog {
   readonly failures: WalError[];
 }
 
-/** A disk that has the folder above the log's for certain. */
+/** Creates a disk on which the WAL's parent directory is durable. */
 export function diskWithWalDir(random: Random): MemoryDisk {
   const disk = new MemoryDisk({ random });
   disk.makeDir("/data");
   return disk.copy();
 }
 
-/** A disk that completes operations when asked to, in order. */
+/** A disk whose operations are completed manually, in order. */
 export class SlowDisk {
   readonly disk: MemoryDisk;
   fault: ((operation: DiskOperation) => DiskFault | undefined) | undefined;
@@ -126,7 +126,7 @@ export function textOfEntry({ index, term, kind, data }: Entry): string {
   return `${term}/${index} ${kind} ${Buffer.from(data).toString("base64")}`;
 }
 
-/** All that a log holds, as text. */
+/** Formats the WAL's contents for comparison. */
 export function contentOf(log: Wal): string[] {
   const { term, vote, commit } = log.hardState;
   const first = log.firstIndex();

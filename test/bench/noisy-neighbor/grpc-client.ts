@@ -1,16 +1,15 @@
-// The client of the large request: any unary or server-streaming call over Node's own HTTP/2. Large answers are counted
-// and thrown away as they come; nothing of them is kept or decoded.
+// The client for the large request, built on node:http2. Large responses are counted and discarded without decoding.
 import { type ClientHttp2Session, connect, constants } from "node:http2";
 import type { MessageFns } from "../../../proto/gen/etcdserverpb/rpc.ts";
 
-/** gRPC's code for a method that the server does not have. */
+/** The gRPC status UNIMPLEMENTED. */
 export const unimplemented = 12;
 
-/** A call that ended with another status than OK. */
+/** A non-OK gRPC status. */
 export class GrpcError extends Error {
   override readonly name = "GrpcError";
   readonly code: number;
-  /** Calls that this error speaks for. */
+  /** The number of calls that failed with this error. */
   readonly calls: number;
 
   constructor(code: number, message: string, calls = 1) {
@@ -20,7 +19,7 @@ export class GrpcError extends Error {
   }
 }
 
-/** Never the limit. */
+/** The maximum, so that flow control never limits the response. */
 const windowBytes = 0x7fff_ffff;
 const prefixBytes = 5;
 
@@ -34,7 +33,7 @@ export class GrpcClient {
   static async open(endpoint: string): Promise<GrpcClient> {
     const session = connect(endpoint, {
       settings: { initialWindowSize: windowBytes, enablePush: false },
-      // In MB; the default would refuse new calls while large answers arrive.
+      // In MB. The default would reject new streams while large responses arrive.
       maxSessionMemory: 10_000,
     });
     await new Promise<void>((resolve, reject) => {
@@ -57,7 +56,10 @@ export class GrpcClient {
     return response.decode(Buffer.concat(chunks).subarray(prefixBytes));
   }
 
-  /** Resolves with the bytes of the answer, or of all answers of a stream. @throws GrpcError */
+  /**
+   * Resolves with the total size of the response messages.
+   * @throws GrpcError
+   */
   async count<Request>(
     method: string,
     request: MessageFns<Request>,
@@ -80,7 +82,7 @@ export class GrpcClient {
       });
       let status: string | undefined;
       let text = "";
-      // An answer without a body has its status in the only headers there are.
+      // A trailers-only response has its status in the headers.
       const readStatus = (headers: { readonly [name: string]: unknown }): void => {
         if (headers["grpc-status"] === undefined) return;
         status = String(headers["grpc-status"]);

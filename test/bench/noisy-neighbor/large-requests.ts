@@ -1,4 +1,4 @@
-// The rows: what one client asks for while the others go on, and what must be there before.
+// The rows of the noisy-neighbor benchmark: each large request and its setup.
 import {
   CompactionRequest,
   CompactionResponse,
@@ -27,36 +27,36 @@ import { fillDifferingWork } from "../rows.ts";
 import type { RunningContender } from "../target.ts";
 import { type GrpcClient, GrpcError } from "./grpc-client.ts";
 
-/** A running server with its keys in it, and the client that asks. */
+/** A running, populated server and the client for the large request. */
 export interface Stage {
   readonly running: RunningContender;
   readonly client: GrpcClient;
-  /** Keys below the prefix. */
+  /** The number of keys under the prefix. */
   readonly keys: number;
 }
 
 export interface NeighbourRow {
   readonly name: string;
   readonly description: string;
-  /** What is asked for, until it is answered; undefined in rows that show the steady load alone. */
+  /** Sends the large request and waits for its response. Undefined for baseline rows. */
   readonly request: ((stage: Stage) => Promise<void>) | undefined;
-  /** Done before, unmeasured. */
+  /** Setup, which is not measured. */
   readonly prepare?: (stage: Stage) => Promise<void>;
-  /** Leases that the neighbours keep alive. */
+  /** The number of leases that the background load renews. */
   readonly leases: number;
 }
 
 const leases = 50;
 const leasedKeys = 25_000;
 const listsAtOnce = 6;
-/** Of each list in rows with several, so that with a million keys they are work for a server and not for its memory. */
+/** The size limit of each list in rows with several, so that a million keys stress the CPU rather than memory. */
 const maxListBytes = 70_000_000;
-/** Both servers are started so that they take it; all puts together stay below the 1.5 MiB of a request. */
+/** Both servers are configured to allow this many. The request stays below 1.5 MiB. */
 const txnPuts = 4_000;
 export const maxTxnOps = 10_000;
 
 const prefix = { key: Buffer.from(keyPrefix), rangeEnd: Buffer.from(keyPrefixEnd) };
-/** Key, value, and what the answer says about them, at least. */
+/** A lower bound for the key, value and metadata. */
 const answerBytesPerKey = valueBytes + keyText(0).length + 8;
 const listLimit = Math.floor(maxListBytes / answerBytesPerKey);
 
@@ -69,7 +69,7 @@ async function deletePrefix({ client, keys }: Stage): Promise<void> {
   expect(Number(deleted) === keys, `${deleted} of ${keys} keys deleted`);
 }
 
-/** Small enough that no server gives up on one of them. */
+/** Small enough that no server times out on one deletion. */
 const deletionKeysMax = 50_000;
 
 async function deleteInParts({ client, keys }: Stage): Promise<void> {
@@ -79,7 +79,7 @@ async function deleteInParts({ client, keys }: Stage): Promise<void> {
   }
 }
 
-/** Returns when the space is free again, not when the compaction is agreed on. */
+/** Compacts physically, so that the call returns only when the work is done. */
 async function compact({ client }: Stage): Promise<void> {
   const { header } = await client.call("KV/Txn", TxnRequest, {}, TxnResponse);
   const request = { revision: header?.revision ?? 0n, physical: true };
@@ -103,7 +103,7 @@ async function listAtOnce(stage: Stage): Promise<void> {
   throw new GrpcError(first.code, `${reasons.length} of ${listsAtOnce} refused: ${first.message}`, reasons.length);
 }
 
-/** Whole ranges, sorted by value; `limit` cuts the answer, not the work. */
+/** Sorts whole ranges by value. `limit` reduces the response, not the work. */
 const sortInTxn =
   (ranges: number, limit: number) =>
   async ({ client, keys }: Stage): Promise<void> => {
@@ -145,7 +145,7 @@ async function putInTxn({ client }: Stage): Promise<void> {
   expect(succeeded, "a txn without a comparison did not succeed");
 }
 
-/** Five comparisons, each with every key below the prefix and true for all of them, before one put. */
+/** A put guarded by five comparisons, each of which covers and holds for all keys. */
 async function compareInTxn({ client }: Stage): Promise<void> {
   const greater = 1;
   const notEqual = 3;
@@ -168,12 +168,12 @@ async function snapshot({ client, keys }: Stage): Promise<void> {
 
 const promoteEveryMs = 50;
 const promoteWithinMs = 120_000;
-/** gRPC's codes for a member that has not caught up, and for one that was not seen for long enough. */
+/** FAILED_PRECONDITION: the learner has not caught up. UNAVAILABLE: the cluster is not yet considered healthy. */
 const notYetCodes: readonly number[] = [9, 14];
 
 /**
- * From one member to two, as operators are advised to: the new one learns first and votes when it has caught up. Added as
- * a voter it would be half of the quorum before its program has started, and the row would measure that.
+ * Adds a second member as a learner and promotes it. As a voter, it would block the quorum until its process started,
+ * which would dominate the result.
  */
 async function join({ client, running }: Stage): Promise<void> {
   let ID = 0n;

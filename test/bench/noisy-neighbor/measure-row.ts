@@ -1,4 +1,4 @@
-// One row on one server: new processes and data, the keys, the steady load, and in the middle of it the large request.
+// Measures one row on a fresh server: loads the keys, starts the background load, and sends the large request.
 import { fileURLToPath } from "node:url";
 import { StatusRequest, StatusResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { sleep } from "../../support/wait.ts";
@@ -17,37 +17,37 @@ export interface MeasureRowOptions {
   readonly members: number;
   readonly dataFolder: string;
   readonly quietSeconds: number;
-  /** Keys below the prefix. */
+  /** The number of keys under the prefix. */
   readonly keys: number;
-  /** Steady load before the large request. */
+  /** The duration of the background load before the large request. */
   readonly warmUpSeconds: number;
-  /** Measured time of rows without a large request. */
+  /** The duration of baseline rows. */
   readonly seconds: number;
 }
 
 export interface NeighbourMeasurement {
-  /** Calls of the neighbours that were due. */
+  /** The number of scheduled background calls. */
   readonly calls: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
-  /** What the large request took; NaN without one, or when it was refused. */
+  /** The latency of the large request. NaN if there was none or it was rejected. */
   readonly requestMs: number;
-  /** Neighbours' calls and large requests that were refused or failed. */
+  /** Failed background calls and large requests. */
   readonly failedCalls: number;
   readonly failure: string | undefined;
-  /** By how much the term grew. */
+  /** The increase in the Raft term. */
   readonly elections: number;
   readonly leasesLost: number;
-  /** Longest delay of the event loop; NaN for a server that has none. */
+  /** The maximum event loop delay. NaN for etcd. */
   readonly loopDelayMaxMs: number;
-  /** CPU time of all members meanwhile: what stays comparable when others are at work on the machine. */
+  /** CPU time of all members, which stays comparable on a busy machine. */
   readonly cpuSeconds: number;
-  /** How late the load itself was at worst. */
+  /** The maximum scheduling delay of the load generator. */
   readonly lateMaxMs: number;
 }
 
-/** The server does not offer what a row asks for. */
+/** The server does not implement the row's RPC. */
 export class NotOffered extends Error {
   override readonly name = "NotOffered";
 }
@@ -55,9 +55,12 @@ export class NotOffered extends Error {
 const steadyProgram = fileURLToPath(new URL("steady-load.js", import.meta.url));
 const startTimeoutMs = 60_000;
 const resultTimeoutMs = 60_000;
-/** What a request leaves behind belongs to it; no longer, or it would thin out the percentiles. */
+/**
+ * How long to keep measuring after the response, to include deferred work. A longer window would dilute the
+ * percentiles.
+ */
 const aftermathMs = 1000;
-/** Most that is waited for a server to put away what filled it. */
+/** The maximum wait for the server to become idle after it is filled. */
 const afterFillSecondsMax = 5;
 
 export async function measureRow(
@@ -83,7 +86,7 @@ export async function measureRow(
 
     const termBefore = await termOf(client);
     await hooks.onMeasure?.(running);
-    // Looking at the delay starts it anew.
+    // Scraping resets the event loop delay.
     await scrape(running.endpoint);
     const cpuSecondsBefore = running.cpuSeconds();
     steady.send({ kind: "begin" });

@@ -1,4 +1,4 @@
-// `npm run bench -- neighbours`: what one client's large request does to everybody else, on our member and on etcd.
+// `npm run bench -- neighbours`: the effect of one large request on other clients, on Quorate and on etcd.
 import { mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
@@ -14,7 +14,7 @@ import { type NeighbourOptions, neighboursUsage, parseNeighbourOptions } from ".
 import { profileNeighbours } from "./profile.ts";
 import { formatNeighbours, type MeasuredRow, neighboursNotes, neighboursToJson, summaryOf } from "./report.ts";
 
-/** Returns the status to exit with. */
+/** Returns the exit status. */
 export async function runNeighbours(args: readonly string[]): Promise<number> {
   const options = parseNeighbourOptions(args);
   if (options.help) {
@@ -51,7 +51,7 @@ function contendersOf({ etcd, baseline, only }: NeighbourOptions): readonly Cont
   const found = findEtcd();
   const folder = etcd ?? (found === undefined ? undefined : dirname(found));
   if (folder !== undefined) contenders.push(etcdContender(folder));
-  else process.stderr.write("no etcd in --etcd, QUORATE_ETCD_DIR or on PATH: our member alone\n");
+  else process.stderr.write("etcd not found in --etcd, QUORATE_ETCD_DIR or PATH; measuring only Quorate\n");
   if (contenders.length === 0) throw new Error("there is nothing to measure");
   return contenders;
 }
@@ -95,7 +95,7 @@ class Runs {
   }
 
   async add(row: NeighbourRow, options: NeighbourOptions): Promise<void> {
-    // A server that failed in a row fails in it again; the others go on.
+    // Skip a server that has already failed in this row.
     if (this.problem !== undefined || this.isNotOffered) return;
     try {
       this.runs.push(await measureRow(this.#contender, row, options));

@@ -7,7 +7,7 @@ import { type NeighbourRow, neighbourRows } from "./large-requests.ts";
 import type { MeasureRowOptions } from "./measure-row.ts";
 
 export interface NeighbourOptions extends MeasureRowOptions {
-  /** Folder with the program `etcd`; undefined for the one on PATH. */
+  /** The directory that contains `etcd`. Default: search PATH. */
   readonly etcd: string | undefined;
   /** Another build's main.js to compare with. */
   readonly baseline: string | undefined;

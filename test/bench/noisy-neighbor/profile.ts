@@ -1,4 +1,4 @@
-// Where the main thread's time goes while a large request is worked on.
+// Profiles the main thread during a large request.
 import { repositoryRoot } from "../../support/paths.ts";
 import { formatShort, formatTable } from "../lib/text-table.ts";
 import { type SelfTime, selfTimes } from "../profile/cpu-profile.ts";
@@ -31,7 +31,7 @@ export async function profileNeighbours(row: NeighbourRow, options: MeasureRowOp
   ].join("\n\n");
 }
 
-/** Starting to record takes a while itself. */
+/** Identifies the turn that starts the profiler, which is slow itself. */
 const isProfilers = ({ inclusive }: Turn): boolean =>
   inclusive.some(({ place }) => place.includes("bench/profile/preload"));
 

@@ -1,4 +1,4 @@
-// The table of neighbours' times, its notes and its JSON.
+// Formats the results as a table or JSON.
 import { type Spread, spreadOf } from "../lib/statistics.ts";
 import { type Column, formatRatio, formatShort, formatTable } from "../lib/text-table.ts";
 import type { NeighbourRow } from "./large-requests.ts";
@@ -8,9 +8,9 @@ import type { NeighbourMeasurement } from "./measure-row.ts";
 export interface NeighbourEntry {
   readonly contender: string;
   readonly runs: readonly NeighbourMeasurement[];
-  /** Why there are no runs, or fewer than wanted. */
+  /** The error that cut the runs short, if any. */
   readonly problem: string | undefined;
-  /** The server has no such request. */
+  /** The server does not implement the request. */
   readonly isNotOffered: boolean;
 }
 
@@ -37,17 +37,17 @@ const figures: readonly Figure[] = [
 
 const spread = ({ runs }: NeighbourEntry, figure: Figure): Spread => spreadOf(runs.map((run) => run[figure]));
 const medianOf = (entry: NeighbourEntry, figure: Figure): number => spread(entry, figure).median;
-/** Of what must not happen at all, the worst run counts. */
+/** Failure counts are reported from the worst run, not the median. */
 const worstOf = (entry: NeighbourEntry, figure: Figure): number => spread(entry, figure).max;
 
-/** Aims: of the neighbours' p99 in itself and to the other server's, and of the longest turn of the event loop. */
+/** Targets for the background p99, absolute and relative to the other server, and for the longest event loop turn. */
 const p99MsMax = 25;
 const p99RatioMax = 0.25;
 const loopDelayMsMax = 20;
-/** Above this the load's own delay is part of the times. */
+/** Above this, the generator's own delay distorts the latencies. */
 const lateMsMax = 10;
 
-/** Where two servers share a cell, the first one's figure comes first. */
+/** In cells with two values, the first server comes first. */
 export function formatNeighbours(measured: readonly MeasuredRow[], contenders: readonly string[]): string {
   const isPair = contenders.length === 2;
   const onlyPair = (title: string): Column[] => (isPair ? [{ title }] : []);
@@ -74,11 +74,11 @@ export function formatNeighbours(measured: readonly MeasuredRow[], contenders: r
   return [table, ...problems.map((problem) => `FAILED: ${problem}`)].join("\n");
 }
 
-/** A figure of all servers, the first one's first. */
+/** Formats one value for each server, in order. */
 const formatAll = (entries: readonly NeighbourEntry[], figure: Figure, of = medianOf): string =>
   entries.map((entry) => formatShort(of(entry, figure))).join(" / ");
 
-/** One line for a row that is done, while others are still measured. */
+/** A one-line summary, printed when a row completes. */
 export function summaryOf({ row, entries }: MeasuredRow): string {
   const all = (figure: Figure): string => formatAll(entries, figure);
   return `${row.description}: p99 ${all("p99Ms")} ms, request ${all("requestMs")} ms`;
@@ -127,7 +127,7 @@ function notesOf(entries: readonly NeighbourEntry[], isCompared: boolean): strin
   return notes;
 }
 
-/** Everything as plain values, for `--json`. */
+/** Returns the results for `--json`. */
 export function neighboursToJson(measured: readonly MeasuredRow[]): unknown {
   return measured.map(({ row, entries }) => ({
     row: row.name,
@@ -142,7 +142,7 @@ export function neighboursToJson(measured: readonly MeasuredRow[]): unknown {
   }));
 }
 
-/** How the figures come about; printed under the table. */
+/** The legend printed below the table. */
 export const neighboursNotes = `
 Times of 100 puts and 200 linearizable reads a second on ten connections, from when each was due (an open loop), from the
 large request's sending until a second after its answer; medians of the runs. max, failed, elections, leases lost and loop

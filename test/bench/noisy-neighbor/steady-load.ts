@@ -1,6 +1,5 @@
-// The neighbours: clients that put and read single keys at a fixed rate, whatever the server does (an open loop). A call
-// that is due is sent, however many are unanswered, and its time counts from when it was due. So a stall of a second
-// counts for all the calls that came in that second. A process of its own: nothing but this runs on its event loop.
+// The background load: single-key puts and reads at a fixed rate (open loop), in a separate process. Latency is
+// measured from each call's scheduled time, so a stall counts for every call that was due during it.
 import { performance } from "node:perf_hooks";
 import {
   LeaseGrantRequest,
@@ -20,12 +19,12 @@ const connections = 10;
 const callsPerSecond = 300;
 const betweenCallsMs = 1000 / callsPerSecond;
 const answerTimeoutMs = 30_000;
-/** Short enough that a server which stands for a few seconds loses them. */
+/** Short enough that a stall of a few seconds expires the leases. */
 const leaseTtlSeconds = 5;
-/** As clients do: three times in its life. */
+/** Three renewals per TTL, as in etcd's client. */
 const renewalMs = (leaseTtlSeconds * 1000) / 3;
 
-/** Outside the prefix that large requests are about. */
+/** Outside the prefix of the large requests. */
 const keyPrefix = "neighbour/";
 const keyCount = 1000;
 const keyText = keyPrefix + "0".repeat(12);
@@ -111,7 +110,7 @@ class SteadyLoad {
     this.#beginMs = performance.now();
   }
 
-  /** Counts no further calls and reports when those that count are answered. The load goes on meanwhile. */
+  /** Ends the measurement and reports once the counted calls have completed. The load continues. */
   end(): void {
     this.#endMs = performance.now();
     this.#reportWhenAnswered(this.#leases.answersAfterNextRound);
@@ -138,14 +137,14 @@ class SteadyLoad {
   }
 }
 
-/** Keeps leases alive, one after the other on one stream, as one client does for all of its leases. */
+/** Renews all leases on one stream, as a single client does. */
 class Leases {
   readonly #client: H2Client;
   readonly #ids: readonly bigint[];
   readonly #lost = new Set<bigint>();
   #stream = 0;
   #renewals = 0;
-  /** Renewals that were answered, or lost with their stream. */
+  /** Renewals that have completed or were lost with their stream. */
   #answers = 0;
 
   constructor(client: H2Client, ids: readonly bigint[]) {
@@ -157,7 +156,7 @@ class Leases {
     return this.#lost.size;
   }
 
-  /** Answers that there must be until each lease has been renewed once more, and what became of it is known. */
+  /** The response count at which every lease has been renewed once more. */
   get answersAfterNextRound(): number {
     return this.#renewals + this.#ids.length;
   }
@@ -184,7 +183,7 @@ class Leases {
     });
     this.#stream = this.#client.open(paths.leaseKeepAlive, {
       onData: (bytes, start, end) => messages.feed(bytes, start, end),
-      // A busy server may end it. Clients open another, and so does this one: what counts is whether leases are lost.
+      // A busy server may close the stream. Reopen it as real clients do; only lost leases count.
       onEnd: () => {
         this.#answers = this.#renewals;
         this.#open();
@@ -225,5 +224,5 @@ process.on("message", (command: SteadyCommand) => {
   } else if (command.kind === "begin") load?.begin();
   else load?.end();
 });
-// The parent is gone, or has what it wanted.
+// The parent has exited or finished.
 process.on("disconnect", () => process.exit());

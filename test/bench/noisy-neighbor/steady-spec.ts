@@ -1,15 +1,15 @@
-// What the process of the steady load is told, and what it answers.
+// The IPC messages of the background load process.
 import type { Failed } from "../lib/forked-program.ts";
 import type { HistogramData } from "../lib/histogram.ts";
 
 export interface SteadySpec {
   readonly host: string;
   readonly port: number;
-  /** Leases that are kept alive beside the calls. */
+  /** The number of leases to renew. */
   readonly leases: number;
 }
 
-/** In this order. Calls that were due between begin and end are counted, whenever they are answered. */
+/** Sent in this order. Calls scheduled between begin and end are counted, whenever they complete. */
 export type SteadyCommand =
   | { readonly kind: "start"; readonly spec: SteadySpec }
   | { readonly kind: "begin" }
@@ -21,14 +21,14 @@ export type SteadyReport =
   | Failed;
 
 export interface SteadyResult {
-  /** Calls that were due. */
+  /** The number of scheduled calls. */
   readonly calls: number;
-  /** Microseconds from when a call was due to its answer; calls that failed are not in it. */
+  /** Microseconds from the scheduled time to the response, for successful calls. */
   readonly latency: HistogramData;
-  /** Calls that were refused, failed, or had no answer in half a minute. */
+  /** Calls that failed or timed out after 30 seconds. */
   readonly failedCalls: number;
   readonly firstFailure: string | undefined;
   readonly leasesLost: number;
-  /** The latest that a call was sent after it was due: what of the latencies is the generator's own. */
+  /** The maximum delay between a call's scheduled time and its sending. */
   readonly lateMaxMs: number;
 }

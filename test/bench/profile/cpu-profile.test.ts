@@ -1,4 +1,4 @@
-// Time in itself, by function and by part, from a small profile made by hand.
+// Tests the profile analysis on small hand-written profiles.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type CpuProfile, selfTimes, selfTimesByPart } from "./cpu-profile.ts";
@@ -19,11 +19,11 @@ const profile: CpuProfile = {
     { id: 8, callFrame: frame("onread", "node:internal/stream_base_commons", 3) },
   ],
   samples: [2, 3, 2, 4, 5, 6, 7, 8],
-  // Clocks of different cores can disagree: a negative distance counts as none.
+  // Clocks of different cores can disagree. A negative delta counts as zero.
   timeDeltas: [100, 200, -50, 40, 30, 20, 10, 5],
 };
 
-test("time in itself adds up by function, wherever it was called from", () => {
+test("self time is summed by function across call sites", () => {
   assert.deepEqual(selfTimes(profile, "/top"), [
     { name: "put", place: "dist/server/state/apply-kv.js:10", micros: 300 },
     { name: "(anonymous)", place: "dist/server/wal/wal.js:5", micros: 40 },
@@ -34,7 +34,7 @@ test("time in itself adds up by function, wherever it was called from", () => {
   ]);
 });
 
-test("time in itself adds up by part of the program", () => {
+test("self time is summed by module", () => {
   const parts = selfTimesByPart(selfTimes(profile, "/top")).map(({ name, micros }) => [name, micros]);
   assert.deepEqual(parts, [
     ["server/state", 300],
@@ -46,7 +46,7 @@ test("time in itself adds up by part of the program", () => {
   ]);
 });
 
-test("the longest turns are told apart by pauses and by what began them", () => {
+test("event loop turns are delimited by idle time and by their entry callback", () => {
   const nodes = [
     { id: 1, callFrame: frame("(root)", ""), children: [2, 3, 4, 7] },
     { id: 2, callFrame: frame("(idle)", "") },
@@ -56,7 +56,7 @@ test("the longest turns are told apart by pauses and by what began them", () => 
     { id: 6, callFrame: frame("remove", "file:///top/dist/server/storage/buffered-backend.js", 4) },
     { id: 7, callFrame: frame("processImmediate", "node:internal/timers", 437) },
   ];
-  // Collecting garbage belongs to the turn that it interrupts, and is nobody's after a pause.
+  // Garbage collection counts toward the turn that it interrupts, and toward none after idle time.
   const samples = [6, 3, 5, 2, 3, 6, 7];
   const turns = longestTurns({ nodes, samples, timeDeltas: [50, 10, 40, 900, 5, 30, 60] }, "/top", 2);
   assert.deepEqual(

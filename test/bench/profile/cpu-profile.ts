@@ -1,26 +1,26 @@
-// Reads a V8 CPU profile: how much time each function, and each part of the program, spent in itself.
+// Computes self time by function and by module from a V8 CPU profile.
 
 /** The parts of V8's format that are used here. */
 export interface CpuProfile {
   readonly nodes: readonly {
     readonly id: number;
     readonly callFrame: { readonly functionName: string; readonly url: string; readonly lineNumber: number };
-    /** Ids of what it called; left out for none. */
+    /** The IDs of the callees, if any. */
     readonly children?: readonly number[];
   }[];
   readonly samples: readonly number[];
-  /** Microseconds from the sample before. */
+  /** Microseconds since the previous sample. */
   readonly timeDeltas: readonly number[];
 }
 
 export interface SelfTime {
   readonly name: string;
-  /** Where it is: a path from the checkout's top, `node:...`, or nothing for V8's own. */
+  /** A path relative to the repository, `node:...`, or empty for V8 internals. */
   readonly place: string;
   readonly micros: number;
 }
 
-/** Time in itself of each function, most first. `root` is cut off the front of paths. */
+/** Returns each function's self time, in descending order. `root` is stripped from paths. */
 export function selfTimes(profile: CpuProfile, root: string): readonly SelfTime[] {
   const microsOf = new Map<number, number>();
   for (const [i, id] of profile.samples.entries()) {
@@ -30,7 +30,7 @@ export function selfTimes(profile: CpuProfile, root: string): readonly SelfTime[
   for (const node of profile.nodes) {
     const { id, callFrame } = node;
     const micros = microsOf.get(id) ?? 0;
-    // The profiler's own messages to the inspector, at the start and the end.
+    // Skip the profiler's own inspector messages.
     if (micros === 0 || (callFrame.functionName === "dispatch" && callFrame.url === "")) continue;
     const { name, place } = functionOf(node, root);
     const key = `${name} ${place}`;
@@ -39,7 +39,7 @@ export function selfTimes(profile: CpuProfile, root: string): readonly SelfTime[
   return [...byFunction.values()].sort((a, b) => b.micros - a.micros);
 }
 
-/** A node's function as readers find it. `root` is cut off the front of paths. */
+/** Returns the name and location of a node's function. `root` is stripped from paths. */
 export function functionOf(
   { callFrame }: CpuProfile["nodes"][number],
   root: string,
@@ -56,7 +56,10 @@ function pathOf(url: string, root: string): string {
   return path.startsWith(`${root}/`) ? path.slice(root.length + 1) : path;
 }
 
-/** The same by part: `server/wal`, `node_modules/lmdb`, `node`, V8's `(garbage collector)`, most first. */
+/**
+ * Groups self time by module, such as `server/wal`, `node_modules/lmdb`, `node` or `(garbage collector)`, in descending
+ * order.
+ */
 export function selfTimesByPart(times: readonly SelfTime[]): readonly SelfTime[] {
   const byPart = new Map<string, number>();
   for (const { name, place, micros } of times) {

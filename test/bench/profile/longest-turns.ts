@@ -1,12 +1,12 @@
-// Finds in a V8 CPU profile what kept the event loop from everybody else: the longest stretches in which one callback of
-// Node's ran, and what it called. Two callbacks of one kind without a pause between them look like one.
+// Finds the callbacks that blocked the event loop longest in a V8 CPU profile. Consecutive callbacks of the same kind
+// without idle time between them appear as one.
 import { type CpuProfile, functionOf, type SelfTime } from "./cpu-profile.ts";
 
 export interface Turn {
   readonly micros: number;
-  /** What began it: `processTimers`, `processImmediate`, `onStreamRead` and so on. */
+  /** The entry callback, such as `processTimers`, `processImmediate` or `onStreamRead`. */
   readonly start: string;
-  /** Time in each function and in all that it called, most first. */
+  /** Inclusive time by function, in descending order. */
   readonly inclusive: readonly SelfTime[];
 }
 
@@ -18,11 +18,11 @@ interface Stretch {
   readonly microsOf: Map<ProfileNode, number>;
 }
 
-/** V8's names for what is no callback: the first ends a turn, the others may come in the middle of one. */
+/** V8's pseudo-functions. `(idle)` ends a turn; the others may occur within one. */
 const idle = "(idle)";
 const besides: readonly string[] = ["(program)", "(garbage collector)"];
 
-/** The `count` longest, longest first. `root` is cut off the front of paths. */
+/** Returns the `count` longest turns, in descending order. `root` is stripped from paths. */
 export function longestTurns(profile: CpuProfile, root: string, count: number): readonly Turn[] {
   return stretchesOf(profile)
     .sort((a, b) => b.micros - a.micros)
@@ -40,7 +40,7 @@ function stretchesOf(profile: CpuProfile): Stretch[] {
   let current: Stretch | undefined;
   for (const [i, id] of profile.samples.entries()) {
     const stack = stackOf(id);
-    // The root is below everything.
+    // Skip the root node.
     const top = stack[1] ?? stack[0]!;
     const { functionName } = top.callFrame;
     if (functionName === idle) current = undefined;
@@ -57,7 +57,7 @@ function stretchesOf(profile: CpuProfile): Stretch[] {
   return stretches;
 }
 
-/** Gives a node's callers and itself, the root first. */
+/** Returns a function that maps a node to its call stack, root first. */
 function stacksOf({ nodes }: CpuProfile): (id: number) => readonly ProfileNode[] {
   const nodeOf = new Map(nodes.map((node) => [node.id, node]));
   const callerOf = new Map(nodes.flatMap((node) => (node.children ?? []).map((child) => [child, node.id] as const)));
@@ -75,7 +75,7 @@ function inclusiveTimes(
 ): readonly SelfTime[] {
   const byFunction = new Map<string, SelfTime>();
   for (const [leaf, micros] of microsOf) {
-    // What calls itself is counted once.
+    // Count recursive calls once.
     const seen = new Set<string>();
     for (const node of stackOf(leaf.id).slice(2)) {
       const { name, place } = functionOf(node, root);

@@ -1,5 +1,5 @@
-// Loaded into a member before its program (`node --import`): lets another process record its CPU profile for a while.
-// The first SIGUSR2 starts recording, the second writes the profile to the file in QUORATE_BENCH_PROFILE.
+// Preloaded into a member with `node --import`. The first SIGUSR2 starts the CPU profiler, and the second writes the
+// profile to $QUORATE_BENCH_PROFILE.
 import { renameSync, writeFileSync } from "node:fs";
 import { Session } from "node:inspector";
 
@@ -20,7 +20,7 @@ if (file !== undefined) {
     }
     session.post("Profiler.stop", (error, result) => {
       if (error !== null) throw error;
-      // Whoever waits for the file must not find half of it.
+      // Write atomically, because the parent polls for the file.
       writeFileSync(`${file}.tmp`, JSON.stringify(result.profile));
       renameSync(`${file}.tmp`, file);
     });

@@ -1,5 +1,5 @@
-// Where the CPU time of one row goes: runs it against our member once, records a profile of the measured time only, and
-// prints functions and parts by the time they spent in themselves, and threads by CPU time.
+// Profiles the measured interval of one row on Quorate. Prints self time by function and module, and CPU time by
+// thread.
 import { repositoryRoot } from "../../support/paths.ts";
 import type { ThreadUsage } from "../lib/process-usage.ts";
 import { formatShape, type Shape } from "../lib/shape.ts";
@@ -12,11 +12,11 @@ import { recordProfile } from "./record.ts";
 const functionsShown = 40;
 
 export interface ProfileOptions extends MeasureOptions {
-  /** Whether the member's accounts are on. */
+  /** Whether auth is enabled. */
   readonly accounts: boolean;
 }
 
-/** Runs the row and returns the report. The profile itself stays in the folder for data, for other tools. */
+/** Runs the row and returns the report. The profile is kept in the data directory for other tools. */
 export async function profileRow(row: Row, shape: Shape, options: ProfileOptions): Promise<string> {
   const name = `${row.name}-${formatShape(shape)}`;
   const recording = await recordProfile(name, options.dataFolder, (contender, hooks) =>
@@ -50,7 +50,7 @@ function formatTimes(times: readonly SelfTime[], operations: number, shown: numb
   );
 }
 
-/** Threads that used any CPU, most first. Threads of one name and no note of their own are added up. */
+/** Formats the threads that used CPU, in descending order. Unlabeled threads with the same name are summed. */
 function formatThreads(before: readonly ThreadUsage[], after: readonly ThreadUsage[], seconds: number): string {
   const used = after
     .map(({ threadId, name, cpuSeconds }) => ({

@@ -1,4 +1,4 @@
-// Records V8's profile of a member's main thread over the measured time of whatever measures it.
+// Records a V8 CPU profile of a member's main thread during a measurement.
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -17,11 +17,11 @@ export interface Recording<Measured> {
   /** CPU time of the member's threads at the start and at the end. */
   readonly threadsBefore: readonly ThreadUsage[];
   readonly threadsAfter: readonly ThreadUsage[];
-  /** The whole profile, for other tools. */
+  /** The path of the saved profile. */
   readonly file: string;
 }
 
-/** @param name Of the file that the profile is kept in, below `dataFolder`. */
+/** @param name The name of the profile file in `dataFolder`. */
 export async function recordProfile<Measured>(
   name: string,
   dataFolder: string,

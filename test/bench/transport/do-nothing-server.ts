@@ -1,5 +1,5 @@
-// A server whose one unary method does nothing, for load generators: over this transport, or over @grpc/grpc-js for
-// comparison. `node dist/test/bench/transport/do-nothing-server.js transport|grpc-js [PORT]` prints the port it took.
+// A no-op unary server on Quorate's transport or on @grpc/grpc-js. Prints its port. Usage: `node
+// dist/test/bench/transport/do-nothing-server.js transport|grpc-js [PORT]`.
 
 import type { AddressInfo } from "node:net";
 import { createServer } from "node:net";
@@ -10,7 +10,7 @@ import { createGrpcServer } from "../../../server/transport/grpc-server.ts";
 const header = { clusterId: 1n, memberId: 2n, revision: 3n, raftTerm: 4n };
 const answer = PutResponse.encode(PutResponse.fromPartial({ header })).finish();
 
-/** Neither decodes nor encodes: what is left is the transport. */
+/** No serialization, so that only the transport is measured. */
 const definition = {
   put: {
     path: "/etcdserverpb.KV/Put",
@@ -35,7 +35,7 @@ const port = Number(process.argv[3] ?? 0);
 
 if (mode === "transport") {
   const server = createGrpcServer();
-  // A promise as a real handler's, or an answer at once.
+  // By default the handler returns a promise, like a real one.
   const isSync = process.argv[4] === "sync";
   server.add(definition, { put: isSync ? () => answer : async () => answer });
   const listener = createServer({ noDelay: true }, (socket) => {
@@ -52,5 +52,5 @@ if (mode === "transport") {
   console.log(await server.listen(`127.0.0.1:${port}`));
 }
 
-// A clean exit, so that a profile or a coverage report is written.
+// Exit normally, so that profiles and coverage reports are written.
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(0));

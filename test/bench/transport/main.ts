@@ -1,6 +1,5 @@
-// Compares this transport with @grpc/grpc-js, both behind a unary method that does nothing, under the same load from
-// h2load: `node dist/test/bench/transport/main.js [ROUNDS]`. Rounds alternate between the two, so that a noisy machine is
-// noisy for both; the table shows medians. Requests per second say little on another machine, ratios say more.
+// Compares Quorate's transport with @grpc/grpc-js on a no-op unary method, using h2load. Rounds alternate between the
+// two, and the table shows medians. Usage: `node dist/test/bench/transport/main.js [ROUNDS]`.
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,7 +10,7 @@ import { grpcMessage } from "../../server/transport/support/wire.ts";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 
 const servers = ["transport", "grpc-js"] as const;
-/** Connections, streams of each, and requests per round for either server. */
+/** Connections, streams per connection, and requests per round for each server. */
 const loads = [
   { connections: 1, streams: 1, requests: { transport: 20_000, "grpc-js": 10_000 } },
   { connections: 10, streams: 1, requests: { transport: 100_000, "grpc-js": 20_000 } },

@@ -8,16 +8,16 @@ export type AllowedDifference = {
   readonly reason: string;
 } & (
   | {
-      /** The answers of an earlier etcd, in etcd-LINE.recorded.json. */
+      /** Expect the responses of an earlier release, from etcd-LINE.recorded.json. */
       readonly kind: "as an earlier etcd";
       readonly line: "3.5" | "3.6";
     }
   | {
-      /** Answers of our own, by index; "end" for the state afterwards. What is not named must be as recorded. */
+      /** Expect the given responses, by index; "end" is the final state. All others must match the recording. */
       readonly kind: "answers of our own";
       readonly answers: { readonly [index: string]: Json };
     }
-  /** The same answer but for an error's text, which is the gRPC library's and not etcd's. The code must agree. */
+  /** Only the error text may differ, because it comes from the gRPC library. The code must match. */
   | { readonly kind: "other words" }
 );
 
@@ -259,7 +259,7 @@ export const allowedDifferences: readonly AllowedDifference[] = [
   },
 ];
 
-/** The difference that a case may show, if any. */
+/** Returns the allowed difference for a case, if any. */
 export function differenceOf(name: string): AllowedDifference | undefined {
   const group = `${name.slice(0, name.indexOf(":"))}: *`;
   return allowedDifferences.find(({ cases }) => cases.includes(name) || cases.includes(group));

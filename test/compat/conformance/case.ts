@@ -1,22 +1,22 @@
-// What a case of the table is: plain data, so that it can be printed, digested and sent to any server. The shorthands
-// that cases are written with are in steps.ts; what happens with them is in runner.ts.
+// The types of conformance cases. Cases are plain data, so that they can be printed, hashed and sent to any server.
+// steps.ts has the builders, and runner.ts executes them.
 
-/** A revision counted from the store's when the case began: `rev(0)` is that one, `rev(1)` the case's first write. */
+/** A revision relative to the start of the case: `rev(0)` is the initial revision, and `rev(1)` is the first write. */
 export interface RelativeRevision {
   readonly $rev: number;
 }
 
-/** An id that the server chose earlier in the case, by the name given with `as`; `self` is the member's own. */
+/** Refers to a server-assigned ID by the name given with `as`. `self` is the member's ID. */
 export interface ChosenId {
   readonly $id: string;
 }
 
-/** Writes a text's characters as single bytes, as {@link Loose} fields do; for places that are not typed as bytes. */
+/** Encodes a string as Latin-1, as {@link Loose} fields do, for fields that are not typed as bytes. */
 export const bytes = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "latin1"));
 
 /**
- * A request as cases write it: every field optional, text in place of bytes (each character is one byte, so "\x00" and
- * "\xff" can be written), relative revisions and chosen ids in place of 64-bit numbers.
+ * A request as written in a case. All fields are optional, bytes may be Latin-1 strings, and 64-bit integers may be
+ * relative revisions or named IDs.
  */
 export type Loose<T> = T extends bigint
   ? bigint | RelativeRevision | ChosenId
@@ -30,47 +30,44 @@ export type Loose<T> = T extends bigint
           ? { readonly [K in keyof T]?: Loose<T[K]> | undefined }
           : T;
 
-/** Bytes sent in place of an encoded request, for what no encoder writes. */
+/** Raw request bytes, for input that no encoder would produce. */
 export interface RawRequest {
   readonly $raw: Uint8Array;
 }
 
 export type Step =
-  /** One unary call; the answer is its response or error. */
+  /** A unary call. The result is its response or error. */
   | {
       readonly kind: "call";
       readonly method: string;
       readonly request: object;
-      /** Remember the response's `ID` under this name. */
+      /** Saves the response's `ID` under this name. */
       readonly as?: string;
       readonly metadata?: { readonly [key: string]: string };
-      /** Shows the token of this user's last login. */
+      /** Sends the token from this user's last login. */
       readonly user?: string;
-      /** Whether a lease has lost a second already depends on the machine here: it is not compared. */
+      /** Ignores the remaining TTL, which depends on timing here. */
       readonly timeLeftAside?: true;
-      /** Client's deadline, milliseconds; its passing is an answer too. */
+      /** The client deadline. DEADLINE_EXCEEDED is a valid result. */
       readonly deadlineMs?: number;
     }
-  /**
-   * One request by plain HTTP; the answer is its status and body. A body that is no text is written as JSON: bytes in
-   * base64, 64-bit numbers as text.
-   */
+  /** An HTTP request. The result is its status and body. A non-string body is sent as protobuf JSON. */
   | {
       readonly kind: "http";
       readonly method: string;
       readonly path: string;
       readonly body: string | object;
       readonly headers?: { readonly [name: string]: string };
-      /** The answer may have no end: so many lines of it are taken. */
+      /** Reads only this many lines of a streaming response. */
       readonly lines?: number;
-      /** Remember the answer's `ID` under this name. */
+      /** Saves the response's `ID` under this name. */
       readonly as?: string;
-      /** Nothing is to come within this time, in place of thirty seconds. */
+      /** Expects no response within this time. Replaces the default timeout of 30 seconds. */
       readonly silentMs?: number;
-      /** The answer's headers that count, in small letters. */
+      /** The lowercase names of the response headers to compare. */
       readonly shown?: readonly string[];
     }
-  /** Opens a stream (of any kind: all are alike on the wire) under a name of the case's own. No answer. */
+  /** Opens a named stream of any kind. Has no result. */
   | {
       readonly kind: "open";
       readonly stream: string;
@@ -81,68 +78,61 @@ export type Step =
   /** Logs in and keeps the token for the steps that name this user. */
   | { readonly kind: "login"; readonly user: string; readonly password: string }
   | { readonly kind: "send"; readonly stream: string; readonly request: object }
-  /** Waits for this many further responses; the answer lists them. Fewer after five seconds: those, and "silence". */
+  /** Receives this many responses. After five seconds, the result is those received so far plus "silence". */
   | {
       readonly kind: "receive";
       readonly stream: string;
       readonly count: number;
-      /** Watchers of one stream hear of a revision in no particular order: the answer is sorted. */
+      /** Sorts the result, because watchers on one stream are notified in no particular order. */
       readonly anyOrder?: true;
     }
   /**
-   * Waits until this many further events have come; the answer lists the responses, those of one catching up joined: where
-   * a server cuts a long history is its own affair. `fragment` marks go with the cuts.
+   * Receives this many events. Catch-up responses are merged, and `fragment` flags dropped, because servers may batch
+   * them differently.
    */
   | { readonly kind: "receive-events"; readonly stream: string; readonly events: number }
-  /** The answer lists what comes within the time: nothing, if all is well. */
+  /** Expects silence. The result lists any responses received within the time. */
   | { readonly kind: "silent"; readonly stream: string; readonly forMs: number }
-  /** Closes our half; the answer lists what still comes, then how the server ended the stream. */
+  /** Half-closes the stream. The result lists the remaining responses and the final status. */
   | { readonly kind: "finish"; readonly stream: string }
-  /** Closes our half and goes on. No answer. */
+  /** Half-closes the stream without waiting. Has no result. */
   | { readonly kind: "half-close"; readonly stream: string }
   /**
-   * The server process is killed without warning and starts again on its data; open streams are forgotten. Only in groups
-   * that have a server of their own. No answer.
+   * Kills and restarts the server, discarding open streams. Requires a group with a dedicated server. Has no result.
    */
   | { readonly kind: "restart" }
-  /** From here on revisions count from the store's current one: after steps that write as much as fits. No answer. */
+  /** Makes the current revision the new base, after steps with a variable number of writes. Has no result. */
   | { readonly kind: "rebase" }
   | { readonly kind: "sleep"; readonly forMs: number }
-  /** The same unary call again and again until it fails, for limits that have no exact place; the answer is the error. */
+  /** Repeats a call until it fails, for limits without an exact threshold. The result is the error. */
   | { readonly kind: "until-error"; readonly method: string; readonly request: object; readonly timesMax: number };
 
 export interface Case {
   /** Unique within its group. */
   readonly name: string;
-  /**
-   * It has to do with accounts: all users and roles are removed before it begins. Where `root` has logged in, accounts are
-   * switched off with its token when it is over.
-   */
+  /** Marks an auth case. All users and roles are removed first. If `root` logs in, auth is disabled afterwards. */
   readonly accounts?: true;
-  /**
-   * It has to do with `/v2/keys`: that store is emptied before it begins. In its requests and answers `Index=+2` counts from
-   * there.
-   */
+  /** Marks a v2 case. The v2 store is emptied first, and indexes such as `Index=+2` are relative to that point. */
   readonly v2?: true;
-  /** Rows of the behaviour table that the case covers: KV7, W5, L3. */
+  /** The rows of surface.ts that the case covers, such as KV7, W5 or L3. */
   readonly rows: readonly string[];
-  /** Why etcd 3.5 cannot be asked. */
+  /** Why the case cannot run on etcd 3.5. */
   readonly notOn35?: string;
-  /** What to know when the case surprises. */
+  /** An explanation of surprising behavior. */
   readonly note?: string;
-  /** Steps that must succeed and whose answers are not compared. */
+  /** Steps that must succeed. Their results are not compared. */
   readonly setup?: readonly Step[];
   readonly steps: readonly Step[];
 }
 
-/** Cases that share a server, one after the other; before each, all keys and leases are removed. */
+/** Cases that run sequentially on one server. All keys and leases are removed before each. */
 export interface Group {
   readonly name: string;
-  /** The server is the group's own, with these flags; it does not run against an endpoint that is already there. */
+  /** Server flags. A group with flags is skipped when testing an existing endpoint. */
   readonly flags?: readonly string[];
-  /** The same flags as etcd 3.5 spells them. */
+  /** The equivalent flags for etcd 3.5. */
   readonly flagsOn35?: readonly string[];
-  /** The first case needs a store at revision 1, all of them one that was never compacted before the group. */
+  /** Requires a new store: at revision 1 and never compacted. */
   readonly fresh?: true;
   readonly cases: readonly Case[];
 }

@@ -1,4 +1,4 @@
-// The judge itself: whatever is changed in an answer must be noticed, and an allowed difference must allow nothing more.
+// Tests the comparison itself: it must detect any change, and an allowed difference must permit nothing else.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedFromEnvironment } from "../../support/seed.ts";
@@ -9,7 +9,7 @@ import { oracle, recordedCase, referenceOf } from "./recorded.ts";
 import type { CaseAnswers } from "./runner.ts";
 import { caseName, groups } from "./table.ts";
 
-/** A small generator, good enough to pick places. */
+/** A small seeded random number generator. */
 function createPicker(seed: number): (below: number) => number {
   let state = seed >>> 0;
   return (below) => {
@@ -20,7 +20,7 @@ function createPicker(seed: number): (below: number) => number {
 
 const isList = (value: Json): value is readonly Json[] => Array.isArray(value);
 
-/** A copy that differs in one place, somewhere inside. */
+/** Returns a copy with one random nested change. */
 function changed(value: Json, pick: (below: number) => number): Json {
   if (typeof value === "string") return `${value}x`;
   if (typeof value === "number") return value + 1;
@@ -39,7 +39,7 @@ function changed(value: Json, pick: (below: number) => number): Json {
 
 const cases = groups.flatMap((group) => group.cases.map((item) => ({ name: caseName(group, item), item })));
 
-test("a change anywhere in an answer is noticed", (t) => {
+test("any change to a response is detected", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`seed ${seed}`);
   const pick = createPicker(seed);
@@ -63,7 +63,7 @@ test("a change anywhere in an answer is noticed", (t) => {
   t.diagnostic(`${changes} changed answers`);
 });
 
-test("an allowed difference allows what it says and nothing more", () => {
+test("an allowed difference permits only the declared change", () => {
   const answersOf = (name: string, line: "3.5" | "3.6" | "3.7"): CaseAnswers => {
     const { answers, end } = recordedCase(line, name) ?? { answers: [], end: null };
     return { answers, end };

@@ -1,4 +1,4 @@
-// Judges a case's answers: equal to the recorded ones, or different in exactly the way that allowed-differences.ts says.
+// Checks that a case's responses match the recording, or differ exactly as allowed-differences.ts declares.
 import { isDeepStrictEqual } from "node:util";
 import { differenceOf } from "./allowed-differences.ts";
 import type { Case, Step } from "./case.ts";
@@ -6,13 +6,13 @@ import { type Json, toJson } from "./normalise.ts";
 import { digestOf, type Line, recordedCase, referenceOf } from "./recorded.ts";
 import type { CaseAnswers } from "./runner.ts";
 
-/** Whose answers are judged: our member may differ where that is written down, an etcd of the recorded line may not. */
+/** The server under test. Allowed differences apply only to Quorate ("member"). */
 export type Party = "member" | Line;
 
 const hasAnswer = (step: Step): boolean =>
   !["open", "send", "half-close", "restart", "rebase", "sleep"].includes(step.kind);
 
-/** Error texts taken out, codes left: {"error":"Internal: ..."} and "ended, Internal: ...". */
+/** Removes error messages but keeps their codes: {"error":"Internal: ..."} and "ended, Internal: ...". */
 const withoutWords = (answer: Json): string =>
   JSON.stringify(answer).replace(/"((?:ended, )?[A-Z][A-Za-z]+: )(?:[^"\\]|\\.)*"/g, '"$1"');
 
@@ -23,7 +23,7 @@ const stepLine = (step: Step): string => {
 
 const scripts = new WeakMap<Case, string>();
 
-/** All steps, for people. Some cases have a thousand, and are told of more than once. */
+/** Formats the steps of a case for a report. Some cases have a thousand steps and are reported repeatedly. */
 function scriptOf(item: Case): string {
   const script = scripts.get(item) ?? [...(item.setup ?? []), ...item.steps].map(stepLine).join("\n");
   scripts.set(item, script);
@@ -33,7 +33,7 @@ function scriptOf(item: Case): string {
 const mismatch = (want: Json, have: Json): string =>
   `    expected ${JSON.stringify(want)}\n    got      ${JSON.stringify(have)}`;
 
-/** Readable account of what is wrong with the case's answers; empty where nothing is. */
+/** Describes the mismatches of a case. Empty if it passes. */
 export function problemsOf(name: string, item: Case, got: CaseAnswers, party: Party): string[] {
   const expected = recordedCase(party === "member" ? referenceOf(name) : party, name);
   if (expected === undefined || expected.digest !== digestOf(item))

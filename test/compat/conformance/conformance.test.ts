@@ -1,5 +1,5 @@
-// The table against our member and, where one is found, against a real etcd: both must give the recorded answers, ours
-// with the differences that allowed-differences.ts names.
+// Runs all cases against Quorate and, if installed, etcd. Both must match the recording; Quorate may differ as listed
+// in allowed-differences.ts.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -63,16 +63,16 @@ test("the table covers the surface and is recorded", (t) => {
     t.diagnostic(`${row}, ${surface.get(row)}: ${reason}`);
 });
 
-test("ids of members and clusters are etcd's", () => {
-  // Those of every etcd that was ever started without flags.
+test("member and cluster IDs are derived as in etcd", () => {
+  // The IDs of an etcd started with default flags.
   const member = memberIdOf(["http://localhost:2380"], "etcd-cluster");
   assert.equal(member.toString(16), "8e9e05c52164694d");
   assert.equal(clusterIdOf([member]).toString(16), "cdf818194e3a8c32");
 });
 
 /**
- * Here a lease runs out, a server's clock ticks, or it looks at accounts again, between two requests. On a machine that stands still for a second or
- * two at that moment it is another story that was told, by either server; so these are told again, a few times at most.
+ * Cases that depend on a lease expiry or server timer between two requests. A machine stall changes their results on
+ * either server, so they are retried a few times.
  */
 const timedCases: ReadonlySet<string> = new Set([
   "lease-keep-alive: keep-alive renews",
@@ -97,7 +97,7 @@ async function judge(program: Program, party: Party): Promise<{ readonly version
       return problemsOf(name, item, outcome.answers, party);
     };
     let found = problemsIn(outcomes);
-    // What a real etcd does now and then is its own affair, as long as it does what was recorded at other times.
+    // etcd is occasionally nondeterministic, so it only has to match the recording on some attempt.
     const isToldAgain = party !== "member" || timedCases.has(name);
     for (let tries = 1; found.length > 0 && isToldAgain && tries < triesMax; tries++) {
       found = problemsIn((await sweepProgram(program, groups, (wanted) => wanted === name)).outcomes);
@@ -109,7 +109,7 @@ async function judge(program: Program, party: Party): Promise<{ readonly version
   return { version, passed: outcomes.size };
 }
 
-test("our member answers as recorded", async (t) => {
+test("Quorate matches the recorded responses", async (t) => {
   const member = findMember();
   if (member === undefined) {
     t.diagnostic("left out: this checkout has no server yet (dist/server/server.js)");
@@ -119,7 +119,7 @@ test("our member answers as recorded", async (t) => {
   t.diagnostic(`${passed} cases pass on our member, which says it is ${version}`);
 });
 
-test("a real etcd still answers as recorded", async (t) => {
+test("etcd matches the recorded responses", async (t) => {
   const etcd = findEtcd();
   if (etcd === undefined) {
     t.diagnostic("left out: no etcd on PATH or in $QUORATE_ETCD_DIR");

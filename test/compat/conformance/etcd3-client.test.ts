@@ -1,5 +1,5 @@
-// npm's etcd3, an etcd client for Node that knows nothing of us, does what its users do with it: keys, txns, leases, watches,
-// locks, elections. On our member, and on a real etcd where one is found, so that a failure tells whose it is.
+// Exercises the third-party etcd3 npm client: keys, transactions, leases, watches, locks and elections. It also runs
+// against etcd, if installed, to distinguish client bugs from server bugs.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
@@ -99,7 +99,7 @@ const checks: { readonly [name: string]: Check } = {
     const gone = client.watch().key("kept").create();
     const watcher = await gone;
     const deleted = once(watcher, "delete");
-    // Without its owner's heartbeats the key must go by itself.
+    // The key must expire once keepalives stop.
     kept.release();
     await deleted;
     assert.equal(await client.get("kept"), null);
@@ -238,7 +238,7 @@ async function runChecks(program: Program): Promise<void> {
         client.close();
       }
     };
-    // That one waits for a lease to run out, and minds nobody.
+    // This scenario waits for a lease to expire and is independent of the others.
     const waiting = "leases";
     const others = async (): Promise<void> => {
       for (const name of Object.keys(checks)) if (name !== waiting) await run(name);
@@ -251,12 +251,12 @@ async function runChecks(program: Program): Promise<void> {
 
 test("npm's etcd3 works", { concurrency: true }, async (t) => {
   await Promise.all([
-    t.test("on a real etcd", async (t) => {
+    t.test("on etcd", async (t) => {
       const etcd = findEtcd();
       if (etcd === undefined) t.diagnostic("left out: no etcd on PATH or in $QUORATE_ETCD_DIR");
       else await runChecks(etcd);
     }),
-    t.test("on our member", async (t) => {
+    t.test("on Quorate", async (t) => {
       const member = findMember();
       if (member === undefined) t.diagnostic("left out: this checkout has no server yet (dist/server/server.js)");
       else await runChecks(member);

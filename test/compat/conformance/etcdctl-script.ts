@@ -1,24 +1,24 @@
-// What etcdctl 3.5 is asked to do, in order, on a fresh server. Data only; etcdctl.test.ts runs it.
+// The etcdctl commands that etcdctl.test.ts runs, in order, on a fresh server.
 
 export interface Command {
   readonly args: readonly string[];
   /** Standard input. */
   readonly input?: string;
-  /** A command that goes on: stopped once it printed so many lines, counted after the commands of `meanwhile` ran. */
+  /** For a long-running command: stop it after this many lines, once the `meanwhile` commands have run. */
   readonly lines?: number;
-  /** Run while this one goes on, once it printed `linesBefore` lines. */
+  /** Commands to run after this one has printed `linesBefore` lines. */
   readonly meanwhile?: readonly Command[];
   readonly linesBefore?: number;
-  /** The command prints a lease id, which goes by this name in later arguments: "$one". */
+  /** Saves the printed lease ID under this name, for use in later arguments: "$one". */
   readonly leaseAs?: string;
-  /** Exit status; 0 unless told. */
+  /** The expected exit status. Default: 0. */
   readonly status?: number;
 }
 
 const put = (...args: readonly string[]): Command => ({ args: ["put", ...args] });
 const get = (...args: readonly string[]): Command => ({ args: ["get", ...args] });
 const formats = ["simple", "json", "table", "fields"] as const;
-/** The same command in each output format; those that a command does not have are refused by etcdctl itself. */
+/** Repeats a command in each output format. etcdctl itself rejects the unsupported ones. */
 const inFormats = (args: readonly string[], refused: readonly string[] = []): Command[] =>
   formats.map((format) => ({ args: ["-w", format, ...args], ...(refused.includes(format) ? { status: 4 } : {}) }));
 const noTable = ["table"] as const;
@@ -134,6 +134,6 @@ export const script: readonly Command[] = [
     linesBefore: 2,
     meanwhile: [get("elections/e", "--prefix", "--print-value-only")],
   },
-  // Shorter than servers grant. Last of all, since nothing of the story may depend on when it ends.
+  // Below the minimum TTL. This comes last, so that no other command depends on when it expires.
   { args: ["-w", "fields", "lease", "grant", "1"], leaseAs: "four" },
 ];

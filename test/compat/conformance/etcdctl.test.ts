@@ -1,5 +1,5 @@
-// etcdctl 3.5 as a user runs it, against a real etcd and against our member: the same commands on fresh servers must print
-// the same, ids and sizes aside. What etcdctl prints is not recorded, so with one server alone only exit statuses count.
+// Runs the same etcdctl commands against etcd and Quorate. The output must match, apart from IDs and sizes. Without
+// etcd, only exit statuses are checked.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { launch } from "../../support/process.ts";
@@ -12,14 +12,14 @@ interface Printed {
   readonly errors: string;
 }
 
-/** A command that should print more lines and does not is stopped after this long. */
+/** How long to wait for a command's expected lines. */
 const patienceMs = 10_000;
 const atOnceMax = 6;
 
 class Session {
   readonly #etcdctl: string;
   readonly #endpoint: string;
-  /** What stands for what: lease names for ids. */
+  /** Lease IDs by name. */
   readonly #leases = new Map<string, string>();
 
   constructor(etcdctl: string, endpoint: string) {
@@ -49,7 +49,7 @@ class Session {
     const { stdout: out, stderr: errors } = child;
     if (command.leaseAs !== undefined) this.#remember(command.leaseAs, out);
     const printed = this.#normal(out, args);
-    // A command that was stopped may have been about to print another empty line.
+    // A killed command may not have printed its trailing blank line.
     return [
       { status, out: command.lines === undefined ? printed : printed.trimEnd(), errors: errorsOf(errors) },
       ...others,
@@ -77,7 +77,7 @@ class Session {
   }
 }
 
-/** Takes out what two servers may differ in: their ids, ports, terms, sizes, versions and the time things took. */
+/** Removes values that differ between servers: IDs, ports, terms, sizes, versions and durations. */
 function normal(text: string, args: readonly string[]): string {
   let plain = text
     .replace(/\d+\.\d+(?:ms|\u00b5s|s)\b/g, "TIME")
@@ -100,7 +100,7 @@ function normal(text: string, args: readonly string[]): string {
       .replace(/\b[\d.]+ [kM]?B\b/g, "SIZE")
       // etcdctl 3.6 and later also print the ratio of the two sizes.
       .replace(/\b\d+%/g, "RATIO");
-  // The last three numbers of the simple form, and the table's columns of the same.
+  // Mask the last three numbers of the simple format and the same columns of the table.
   if (args.includes("status")) plain = plain.replace(/(?<=[,│] *)\d+(?= *[,│])/g, "N");
   return plain
     .split("\n")
@@ -108,7 +108,7 @@ function normal(text: string, args: readonly string[]): string {
     .join("\n");
 }
 
-/** Of standard error: what was wrong, without etcdctl's log lines but with the codes in them. */
+/** Extracts errors from stderr. Of etcdctl's log lines, only the status codes are kept. */
 function errorsOf(text: string): string {
   const lines = text.split("\n").flatMap((line) => {
     const logged = /"error":"(rpc error[^"]*)"/.exec(line)?.[1];
@@ -118,13 +118,13 @@ function errorsOf(text: string): string {
   return lines.join("\n");
 }
 
-/** Does it leave everything as it was? */
+/** Whether the command is read-only. */
 function onlyLooks({ args, meanwhile }: Command): boolean {
   const looks = ["get", "watch", "endpoint", "member", "timetolive", "list"];
   return meanwhile === undefined && args.some((word) => looks.includes(word));
 }
 
-/** What only looks runs a few at a time; everything else alone. */
+/** Batches read-only commands to run concurrently. Other commands run alone. */
 function inTurns(commands: readonly Command[]): Command[][] {
   const turns: Command[][] = [];
   for (const command of commands) {
@@ -148,7 +148,7 @@ async function runScript(etcdctl: string, program: Program): Promise<Printed[][]
   }
 }
 
-test("etcdctl prints the same on our member as on a real etcd", async (t) => {
+test("etcdctl prints the same output for Quorate and etcd", async (t) => {
   const etcdctl = findEtcdctl();
   if (etcdctl === undefined) {
     t.diagnostic("left out: no etcdctl on PATH or in $QUORATE_ETCD_DIR");

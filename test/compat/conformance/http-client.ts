@@ -1,4 +1,4 @@
-// Plain HTTP to a server's client port: any method and body, and answers that have no end, of which lines are taken.
+// A plain HTTP client that supports any method and body, and line-delimited streaming responses.
 import { Agent, request } from "node:http";
 
 export interface HttpCase {
@@ -7,7 +7,7 @@ export interface HttpCase {
   readonly path: string;
   readonly body: string;
   readonly headers?: { readonly [name: string]: string } | undefined;
-  /** Take so many lines of the answer and hang up. Default: wait for its end. */
+  /** Reads this many lines and disconnects. Default: read to the end. */
   readonly lines?: number | undefined;
 }
 
@@ -19,7 +19,10 @@ export interface HttpAnswer {
 
 const agent = new Agent({ keepAlive: true });
 
-/** @param endpoint host:port, without TLS. @param timeoutMs What has come by then is the answer; nothing is status 0. */
+/**
+ * @param endpoint host:port, without TLS.
+ * @param timeoutMs After this time, the partial response is returned, or status 0 if there is none.
+ */
 export function askHttp(endpoint: string, question: HttpCase, timeoutMs: number): Promise<HttpAnswer> {
   const { method, path, body, headers, lines = Number.POSITIVE_INFINITY } = question;
   const [host, port] = endpoint.split(":");
@@ -48,9 +51,9 @@ export function askHttp(endpoint: string, question: HttpCase, timeoutMs: number)
     const timer = setTimeout(hangUp, timeoutMs);
     exchange.on("error", (error) => {
       clearTimeout(timer);
-      // Hanging up is an error, too, and our own doing.
+      // Ignore the error caused by our own disconnect.
       if (isOver) return;
-      // The server had closed a connection that was kept for the next question, which it never saw.
+      // The server closed the keep-alive connection before it read the request, so retry.
       if (exchange.reusedSocket && status === 0) resolve(askHttp(endpoint, question, timeoutMs));
       else reject(error);
     });
@@ -63,7 +66,7 @@ export function askHttp(endpoint: string, question: HttpCase, timeoutMs: number)
         if (text.split("\n").length > lines) hangUp();
       });
       response.on("end", finish);
-      // Hanging up in the middle is our own doing.
+      // Disconnecting mid-response causes an error.
       response.on("error", () => undefined);
     });
     exchange.end(body);

@@ -1,12 +1,12 @@
-// Answers of the JSON gateway, made comparable as normalise.ts does with messages: what differs between two honest servers
-// is taken out or made relative, and everything else stays in the form it came in.
+// Normalizes JSON gateway responses, as normalise.ts does for gRPC. Server-specific values are removed or made
+// relative; the rest keeps its original form.
 import type { HttpAnswer } from "./http-client.ts";
 import { type Context, headerText, idText, type Json, portless, relative, statusText } from "./normalise.ts";
 import { normaliseV2, relativeIndex, shapeOf } from "./v2-store.ts";
 
 const revisionFields = new Set(["create_revision", "mod_revision", "compact_revision", "hash_revision", "rev"]);
 const idFields = new Set(["ID", "lease", "memberID"]);
-/** Numbers that no two servers have in common. */
+/** Fields whose values are server-specific. */
 const ownNumbers = new Set([
   "dbSize",
   "dbSizeInUse",
@@ -23,7 +23,7 @@ type JsonObject = { readonly [key: string]: Json };
 function normalise(value: Json, field: string, context: Context): Json {
   if (Array.isArray(value)) {
     const list = value.map((item: Json) => normalise(item, field, context));
-    // Those of a lease, which etcd keeps in no order.
+    // etcd returns a lease's keys in arbitrary order.
     return field === "keys" ? list.sort() : list;
   }
   if (typeof value === "object" && value !== null) {
@@ -50,16 +50,19 @@ function normaliseHeader(header: JsonObject, context: Context): Json {
   return headerText({ clusterId, memberId, revision: number("revision"), raftTerm: number("raft_term") }, context);
 }
 
-/** A failure as code and text; anything else as it came, line by line where there are several. */
+/** Normalizes one line of a body. Errors are reduced to their code and message. */
 function bodyOf(line: string, context: Context): Json {
   const body = JSON.parse(line) as JsonObject;
   const { code, message } = body;
   if (typeof code !== "number" || typeof message !== "string") return normalise(body, "", context);
-  // Go's protobuf library puts one of two kinds of space there, by chance.
+  // Go's protobuf library deliberately varies between a space and a no-break space here.
   return { error: statusText({ code, message: message.replace(/^proto:\u00a0/, "proto: ") }) };
 }
 
-/** @param path Some pages have values or an order that no two servers have in common. @param shown Headers that count. */
+/**
+ * @param path Some endpoints need their values masked or their lines sorted.
+ * @param shown The headers to compare.
+ */
 export function normaliseHttp(path: string, answer: HttpAnswer, context: Context, shown: readonly string[] = []): Json {
   const { status, body } = answer;
   if (status === 0) return "silence";

@@ -1,24 +1,24 @@
-// Turns requests of the table into what is sent, and responses into what is compared: everything that a server answers,
-// with only that taken out or made relative which differs between two honest servers (ids they choose, where the
-// revision started, seconds that passed). Unset and zero fields are left out; whether a header is there is not.
+// Resolves the placeholders in requests and normalizes responses for comparison. Only server-specific values are
+// removed or made relative: assigned IDs, the base revision and elapsed time. Zero-valued fields are omitted, but the
+// presence of a header is compared.
 import { createHash } from "node:crypto";
 import type { LeaseTimeToLiveResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb/kv.ts";
 import type { Status } from "./wire-client.ts";
 
-/** What one case knows while it runs. */
+/** The state of a running case. */
 export interface Context {
   /** Store revision when the case began, or at its last rebase. */
   base: bigint;
   readonly clusterId: bigint;
   readonly memberId: bigint;
-  /** Ids that the server chose, by the case's name for them. */
+  /** Server-assigned IDs by name. */
   readonly chosen: Map<string, bigint>;
-  /** Tokens of those who have logged in. */
+  /** Auth tokens by user. */
   readonly tokens: Map<string, string>;
-  /** Revision of the accounts when the case began. */
+  /** The auth revision at the start of the case. */
   readonly authBase: bigint;
-  /** Index of the store behind `/v2/keys` when the case began. */
+  /** The v2 store index at the start of the case. */
   readonly v2Base?: number;
 }
 
@@ -28,7 +28,7 @@ export type Json = null | boolean | number | string | readonly Json[] | { readon
 const bytesFields = new Set(["key", "rangeEnd", "range_end", "value"]);
 const revisionFields = new Set(["createRevision", "modRevision", "compactRevision", "hashRevision", "rev"]);
 const idFields = new Set(["ID", "lease"]);
-/** Longer bytes are shown by their beginning, length and digest. */
+/** Longer values are abbreviated to a prefix, length and digest. */
 const bytesShownMax = 160;
 
 const itemsShownMax = 20;
@@ -55,7 +55,7 @@ const codeNames = [
 
 export const sha256 = (data: string | Uint8Array): string => createHash("sha256").update(data).digest("hex");
 
-/** Fills in a request: relative revisions, chosen ids, text for bytes. */
+/** Resolves relative revisions, named IDs, and strings in bytes fields. */
 export function resolveRequest(value: unknown, context: Context, field = ""): unknown {
   if (typeof value === "string") return bytesFields.has(field) ? Uint8Array.from(Buffer.from(value, "latin1")) : value;
   if (typeof value !== "object" || value === null || value instanceof Uint8Array) return value;
@@ -92,7 +92,7 @@ export function idText(value: bigint, context: Context): Json {
   return `${value}`;
 }
 
-/** "+3" for a full header at that revision; what is missing or foreign in it is said. */
+/** Formats a header as its relative revision, such as "+3", noting any missing or unexpected field. */
 export function headerText(header: { [key: string]: unknown }, context: Context): string {
   const { clusterId, memberId, revision, raftTerm } = header as {
     clusterId: bigint;
@@ -109,7 +109,7 @@ export function headerText(header: { [key: string]: unknown }, context: Context)
   return [text, ...strange].join(" ");
 }
 
-/** Time left is granted, or less: a busy machine may lose many seconds between two calls, but not half of what there is. */
+/** Masks the remaining TTL. A busy machine may lose many seconds between calls, but not half of the TTL. */
 function timeLeftText(ttl: bigint, granted: bigint): Json {
   if (ttl <= 0n || ttl > granted || ttl * 2n < granted) return `${ttl}`;
   return ttl === granted ? "granted" : "a little below granted";
@@ -136,7 +136,7 @@ export function kvText(kv: KeyValue, context: Context): string {
 
 const isKeyValue = (message: object): message is KeyValue => "createRevision" in message && "version" in message;
 
-/** Long lists by their first and last item and a digest of all. */
+/** Abbreviates a long list to its first and last items and a digest. */
 function shortened(list: readonly Json[]): Json {
   if (list.length <= itemsShownMax) return list;
   const [first = null, last = null] = [list[0], list[list.length - 1]];
@@ -172,7 +172,7 @@ function normaliseMessage(message: object, context: Context): Json {
   }
   if (isTimeToLive(message)) {
     result["TTL"] = timeLeftText(message.TTL, message.grantedTTL);
-    // etcd keeps a lease's keys in a hash map and lists them in no order.
+    // etcd returns a lease's keys in arbitrary order.
     const keys = [...message.keys].sort(Buffer.compare);
     if (keys.length > 0) result["keys"] = normaliseField("keys", keys, context);
   }
@@ -181,7 +181,7 @@ function normaliseMessage(message: object, context: Context): Json {
 
 export const portless = (url: Json): Json => (typeof url === "string" ? url.replace(/:\d+$/, ":PORT") : url);
 
-/** What else is taken out of single methods' responses. */
+/** Additional normalization by method. */
 const perMethod: { readonly [method: string]: (message: Json, context: Context) => Json } = {
   "/etcdserverpb.Maintenance/Status": (message, context) => {
     const { leader, dbSize, dbSizeInUse, raftIndex, raftAppliedIndex, raftTerm, version, ...rest } = message as {
@@ -226,11 +226,11 @@ export function normaliseResponse(path: string, response: object, context: Conte
   return { begins: text.slice(0, 300), characters: text.length, sha256: sha256(text).slice(0, 16) };
 }
 
-/** The client library tells of a deadline that passed how long it waited for what. */
+/** Formats a status. grpc-js includes timing details in deadline errors, which are not comparable. */
 export const statusText = ({ code, message }: Status): string =>
   `${codeNames[code] ?? `code ${code}`}: ${message.replace(/^(Deadline exceeded) after .*/, "$1")}`;
 
-/** A case's data as JSON, for digests and for people: bytes as text, 64-bit numbers as decimals. */
+/** Converts case data to JSON for digests and reports, with bytes as strings and 64-bit integers as decimals. */
 export function toJson(value: unknown): Json {
   if (typeof value === "bigint") return `${value}`;
   if (value instanceof Uint8Array) return bytesText(value);

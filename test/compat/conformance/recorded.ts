@@ -1,5 +1,4 @@
-// The recorded answers of a real etcd: one file, one line per answer, in the table's order, so that a change of the table
-// shows as the lines it changed.
+// Reads and writes etcd's recorded responses. A file has one response per line, in case order, to keep diffs small.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -38,19 +37,19 @@ export const recordedFile = (line: Line): string =>
   join(repositoryRoot, "test", "compat", "conformance", `etcd-${line}.recorded.json`);
 
 export interface RecordedCase extends CaseAnswers {
-  /** Of the case's data: tells an answer to another question from an answer to this one. */
+  /** A hash of the case, which detects a stale recording. */
   readonly digest: string;
 }
 
 export interface Recorded {
-  /** The version that answered. */
+  /** The etcd version that was recorded. */
   readonly etcd: string;
   readonly cases: { readonly [name: string]: RecordedCase };
 }
 
 const digests = new WeakMap<Case, string>();
 
-/** Rows and notes may change without asking the server again. */
+/** Excludes rows and notes, so that they can change without a new recording. */
 export function digestOf(item: Case): string {
   const digest =
     digests.get(item) ?? sha256(JSON.stringify(toJson({ setup: item.setup ?? [], steps: item.steps }))).slice(0, 12);

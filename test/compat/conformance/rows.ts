@@ -1,10 +1,10 @@
-// Which rows of the surface no case of one healthy member can show, and where they are shown; and the error texts that cases
-// must bring out.
+// The rows of surface.ts that cannot be tested on one healthy member, with the tests that cover them, and the errors
+// that cases must trigger.
 
 export interface Elsewhere {
-  /** From the repository's root. */
+  /** Relative to the repository root. */
   readonly file: string;
-  /** Part of the test's name. */
+  /** The prefix of the test title. */
   readonly test: string;
 }
 
@@ -22,7 +22,7 @@ export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   X9: { file: "test/server/replica/admission.test.ts", test: "proposals are rejected when more than 5000" },
   X10: cluster("a partitioned leader serves no reads"),
   X11: { file: "test/server/transport/lifecycle.test.ts", test: "keepalive: pings no closer than five seconds" },
-  C8: { file: "test/compat/conformance/conformance.test.ts", test: "ids of members and clusters are etcd's" },
+  C8: { file: "test/compat/conformance/conformance.test.ts", test: "member and cluster IDs are derived as in etcd" },
   C2: cluster("strict reconfiguration"),
   C3: learner,
   M7: { file: "test/server/backup/snapshots.test.ts", test: "a snapshot under writes holds whole transactions" },
@@ -35,10 +35,10 @@ export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   H12: { file: "test/server/transport/connection-mux.test.ts", test: "HTTP/1.1, plain HTTP/2 and gRPC share a port" },
 };
 
-/** What no test shows, and why. */
+/** Untested rows, with the reason. */
 export const notShown: { readonly [row: string]: string } = {};
 
-/** What we do otherwise on purpose and no answer shows. Answers that differ are in allowed-differences.ts. */
+/** Intentional differences that no response reveals. The others are in allowed-differences.ts. */
 export const deliberateDifferences: { readonly [row: string]: string } = {
   L6: "a switch for waiting less: a heartbeat never waits for more than it needs, so there is nothing to switch",
   G10: "spaces between the fields of an answer, which clients must not depend on and cases do not compare",

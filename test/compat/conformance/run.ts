@@ -1,6 +1,6 @@
-// Runs the table against any endpoint and prints pass or fail for each case, compared with the recorded answers.
-// Usage: node dist/test/compat/conformance/run.js --endpoint HOST:PORT [--only WORD] [--as member|etcd]
-// or, without --endpoint, --program member|etcd to start servers for it. WORD is part of a case's name or a row (KV7).
+// Runs the cases and prints pass or fail for each. Usage: node dist/test/compat/conformance/run.js --endpoint HOST:PORT
+// [--only WORD] [--as member|etcd]. Use --program member|etcd instead of --endpoint to start the servers. WORD is part
+// of a case name, or a row such as KV7.
 import { parseArgs } from "node:util";
 import { type Party, problemsOf } from "./compare.ts";
 import { lineOf, oracle, readRecorded } from "./recorded.ts";

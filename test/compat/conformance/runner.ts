@@ -1,4 +1,4 @@
-// Runs cases against an endpoint and brings back normalised answers. It judges nothing: comparing is compare.ts's.
+// Runs cases against an endpoint and returns normalized responses, which compare.ts checks.
 import type {
   AuthenticateResponse,
   AuthRoleListResponse,
@@ -27,15 +27,15 @@ import { normaliseHttp } from "./normalise-json.ts";
 import { emptyV2, fromHere, v2State } from "./v2-store.ts";
 import { type CallResult, WireClient, type WireStream } from "./wire-client.ts";
 
-/** What one case brought: an answer for each step that has one, and what was left when it was over. */
+/** The result of each step that has one, and the final state. */
 export interface CaseAnswers {
   readonly answers: readonly Json[];
-  /** Keys, leases and revision after the last step, and what streams said that no step had asked for. */
+  /** The keys, leases and revision after the last step, and any unread stream responses. */
   readonly end: Json;
 }
 
 const receiveTimeoutMs = 30_000;
-/** After the last step, streams must hold their peace for this long. */
+/** How long streams must stay silent after the last step. */
 const quietMs = 110;
 const notFound = 5;
 const keysShownMax = 12;
@@ -47,13 +47,13 @@ async function mustCall<T>(client: WireClient, method: string, request: object):
   return result.response as T;
 }
 
-/** Removes all keys and leases, so that cases do not see each other, and notes where the revision stands. */
+/** Removes all keys and leases to isolate cases, and records the base revision. */
 async function reset({ client, endpoint }: Connection, self: Identity, item: Case): Promise<Context> {
   const [{ header }, { leases }] = await Promise.all([
     mustCall<DeleteRangeResponse>(client, "KV/DeleteRange", everything),
     mustCall<LeaseLeasesResponse>(client, "Lease/LeaseLeases", {}),
   ]);
-  // Leases without keys end without a revision, so the header's stands.
+  // Revoking a lease without keys creates no revision, so the header's revision stays valid.
   for (const { ID } of leases) {
     const result = await client.call("Lease/LeaseRevoke", { ID });
     // It may have expired meanwhile.
@@ -65,7 +65,7 @@ async function reset({ client, endpoint }: Connection, self: Identity, item: Cas
   return { ...self, base: header?.revision ?? 0n, chosen: new Map(), tokens: new Map(), authBase, v2Base };
 }
 
-/** Returns where the revision of accounts stands. */
+/** Returns the resulting auth revision. */
 async function removeAccounts(client: WireClient): Promise<bigint> {
   const { users } = await mustCall<AuthUserListResponse>(client, "Auth/UserList", {});
   for (const name of users) await mustCall(client, "Auth/UserDelete", { name });
@@ -84,7 +84,7 @@ export interface ServerFacts extends Identity {
   readonly revision: bigint;
 }
 
-/** Who answers there. Throws where nobody does. */
+/** Identifies the server. Throws if it is unreachable. */
 export async function factsOf(client: WireClient): Promise<ServerFacts> {
   const { header, version } = await mustCall<StatusResponse>(client, "Maintenance/Status", {});
   return {
@@ -95,7 +95,7 @@ export async function factsOf(client: WireClient): Promise<ServerFacts> {
   };
 }
 
-/** One line a key; beyond a dozen keys their number and a digest. */
+/** Describes the final state with one line per key, or a count and digest for more than 12 keys. */
 async function endState(client: WireClient, context: Context, rest: { [stream: string]: Json }): Promise<Json> {
   const [range, { leases }] = await Promise.all([
     mustCall<RangeResponse>(client, "KV/Range", everything),
@@ -113,13 +113,13 @@ async function endState(client: WireClient, context: Context, rest: { [stream: s
 const digestOf = (lines: readonly string[]): string =>
   `${lines.length} keys, sha256 ${sha256(lines.join("\n")).slice(0, 16)}`;
 
-/** Where cases run, and a way to restart the server if it is ours to restart. */
+/** The endpoint, and a restart function if the runner owns the server. */
 export interface Place {
   readonly endpoint: string;
   readonly restart?: () => Promise<void>;
 }
 
-/** What the cases of one server share. Close it in the end. */
+/** The connection shared by the cases on one server. Must be closed. */
 export class Connection {
   readonly #place: Place;
   #client: WireClient;
@@ -138,7 +138,7 @@ export class Connection {
     return this.#client;
   }
 
-  /** Who answered there at first. */
+  /** The server's identity, cached from the first call. */
   async facts(): Promise<ServerFacts> {
     this.#facts ??= await factsOf(this.#client);
     return this.#facts;
@@ -160,7 +160,7 @@ class CaseRun {
   readonly #connection: Connection;
   readonly #context: Context;
   readonly #streams = new Map<string, WireStream>();
-  /** Streams whose end is in an answer already. */
+  /** Streams whose final status has already been reported. */
   readonly #told = new Set<WireStream>();
 
   constructor(connection: Connection, context: Context) {
@@ -176,7 +176,7 @@ class CaseRun {
     return this.#connection.client;
   }
 
-  /** What streams that are still open have said and nobody took. Cancels them. */
+  /** Returns the unread responses of open streams, and cancels the streams. */
   async drain(): Promise<{ [stream: string]: Json }> {
     const rest: { [stream: string]: Json } = {};
     await Promise.all(
@@ -198,7 +198,7 @@ class CaseRun {
     return endState(this.#client, this.#context, rest);
   }
 
-  /** The step's answer, or undefined where it has none. */
+  /** Runs a step and returns its result, if it has one. */
   async step(step: Step): Promise<Json | undefined> {
     switch (step.kind) {
       case "call":
@@ -294,7 +294,6 @@ class CaseRun {
     return { ...metadata, token };
   }
 
-  /** Opens the server to everybody again. */
   async switchAccountsOff(): Promise<void> {
     const token = this.#context.tokens.get("root");
     if (token === undefined) return;
@@ -345,13 +344,13 @@ class CaseRun {
   }
 }
 
-/** For JSON.stringify: a message's values as protobuf has them in JSON. */
+/** A JSON.stringify replacer for protobuf's JSON mapping. */
 function inProtoJson(_field: string, value: unknown): unknown {
   if (typeof value === "bigint") return `${value}`;
   return value instanceof Uint8Array ? Buffer.from(value).toString("base64") : value;
 }
 
-/** Both bring events of one watcher, seen at one revision of the store. */
+/** Whether both responses have events for the same watcher and the same header revision. */
 const continues = (one: WatchResponse, next: WatchResponse): boolean =>
   one.events.length > 0 &&
   next.events.length > 0 &&
@@ -369,7 +368,7 @@ function chosenId(response: object): bigint {
   return chosen;
 }
 
-/** Runs one case. Throws where the case could not be run at all: setup refused, no connection. */
+/** Runs one case. Throws if the setup or the connection fails. */
 export async function runCase(connection: Connection, item: Case): Promise<CaseAnswers> {
   const run = new CaseRun(connection, await reset(connection, await connection.facts(), item));
   try {

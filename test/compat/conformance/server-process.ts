@@ -1,23 +1,23 @@
-// The two programs that the table runs on, and a fresh server of either. The servers themselves come from test/support.
+// Adapts the servers of test/support for the conformance runner.
 import { spawnSync } from "node:child_process";
 import { findEtcd as findTool, type Target, targets } from "../../support/server-under-test.ts";
 
 export interface Program {
   readonly name: "quorate" | "etcd";
   readonly target: Target;
-  /** A real etcd's own word; undefined for our member. */
+  /** The version that etcd reports. Undefined for Quorate. */
   readonly version: string | undefined;
 }
 
 export interface RunningServer {
   /** host:port for clients; the same after a restart. */
   readonly endpoint: string;
-  /** Kills the process without warning and starts it again on its data. */
+  /** Kills the process and restarts it with the same data. */
   restart(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** A real etcd, or undefined: $QUORATE_ETCD_DIR first, then PATH. */
+/** Finds etcd in $QUORATE_ETCD_DIR or on PATH. */
 export function findEtcd(): Program | undefined {
   const file = findTool("etcd");
   const target = targets().find(({ name }) => name === "etcd");
@@ -27,16 +27,14 @@ export function findEtcd(): Program | undefined {
   return version === undefined ? undefined : { name: "etcd", target, version };
 }
 
-/** The etcdctl program's file, or undefined. */
 export const findEtcdctl = (): string | undefined => findTool("etcdctl");
 
-/** Our member, or undefined while the checkout has none. */
 export function findMember(): Program | undefined {
   const target = targets().find(({ name }) => name === "quorate");
   return target === undefined ? undefined : { name: "quorate", target, version: undefined };
 }
 
-/** Starts a fresh server; it serves when this resolves. */
+/** Starts a fresh server and resolves when it is ready. */
 export async function startServer(program: Program, flags: readonly string[] = []): Promise<RunningServer> {
   const server = await program.target.start({ name: "conformance", args: flags });
   return {
@@ -45,7 +43,7 @@ export async function startServer(program: Program, flags: readonly string[] = [
       await server.kill();
       await server.start();
     },
-    // Nothing in its data matters any more, so there is no need to ask it nicely.
+    // The data is discarded, so skip the graceful shutdown.
     close: async () => {
       await server.kill();
       await server.dispose();

@@ -1,4 +1,4 @@
-// Shorthands that cases are written with. Each makes one step or one part of a request and decides nothing.
+// Builders for the steps and requests of cases.
 import type {
   Compare,
   DeleteRangeRequest,
@@ -78,13 +78,13 @@ export const cmp = {
   lease: comparer<Id>(4, "lease"),
 };
 
-/** The same step in the name of a user who has logged in. */
+/** Runs a step as a logged-in user. */
 export const by = <S extends Step>(user: string, step: S): S => ({ ...step, user });
 export const login = (user: string, password: string): Step => ({ kind: "login", user, password });
 
 export const grant = (ttlSeconds: bigint, leaseId: bigint, more: Loose<LeaseGrantRequest> = {}): Step =>
   call("Lease/LeaseGrant", { TTL: ttlSeconds, ID: leaseId, ...more });
-/** The server chooses the id; it goes by this name for the rest of the case. */
+/** Grants a lease with a server-assigned ID and saves the ID under `name`. */
 export const grantAs = (name: string, ttlSeconds: bigint): Step =>
   call("Lease/LeaseGrant", { TTL: ttlSeconds }, { as: name });
 export const revoke = (leaseId: Id): Step => call("Lease/LeaseRevoke", { ID: leaseId });
@@ -106,14 +106,14 @@ export const cancel = (watchId: bigint, stream = "w"): Step =>
 export const progress = (stream = "w"): Step => send(stream, { requestUnion: { $case: "progressRequest", value: {} } });
 export const keepAlive = (leaseId: Id, stream = "ka"): Step => send(stream, { ID: leaseId });
 export const receive = (count: number, stream = "w"): Step => ({ kind: "receive", stream, count });
-/** For several watchers of one stream that hear of the same revision. */
+/** For several watchers on one stream that receive the same revision. */
 export const receiveAnyOrder = (count: number, stream = "w"): Step => ({
   kind: "receive",
   stream,
   count,
   anyOrder: true,
 });
-/** For a history that a server may cut where it likes. */
+/** For historical events, which servers may batch differently. */
 export const receiveEvents = (events: number, stream = "w"): Step => ({ kind: "receive-events", stream, events });
 export const silent = (stream = "w", forMs = 250): Step => ({ kind: "silent", stream, forMs });
 export const finish = (stream = "w"): Step => ({ kind: "finish", stream });

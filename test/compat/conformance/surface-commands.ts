@@ -1,5 +1,4 @@
-// The commands of etcdctl and etcdutl with their flags, and which of them are otherwise here. That commands do and print the
-// same is shown by the tests named.
+// The commands and flags of etcdctl and etcdutl, the differences in Quorate, and the tests that cover their behavior.
 import { inFile, otherwise, type Row, row } from "./surface-row.ts";
 
 /** Flags that every command takes. */
@@ -9,7 +8,7 @@ max-recv-bytes insecure-transport insecure-discovery insecure-skip-tls-verify ce
 discovery-srv discovery-srv-name
 `);
 
-/** By the command's words. */
+/** Flags by command name. */
 export const commandFlags: ReadonlyMap<string, readonly string[]> = new Map(
   `
 get: consistency order sort-by limit prefix from-key rev keys-only count-only print-value-only min-create-rev max-create-rev min-mod-rev max-mod-rev stream
@@ -76,7 +75,7 @@ check v2store:
     .map((line) => [line.slice(0, line.indexOf(":")), words(line.slice(line.indexOf(":") + 1))] as const),
 );
 
-/** Commands, and flags as "command --flag", that are not here, with the reason. */
+/** Unsupported commands and flags ("command --flag"), with the reason. */
 export const missingCommands: { readonly [command: string]: string } = {
   "get --stream": "large lists come whole as they are",
   "defrag --data-dir": "a member does it itself before it serves: --bootstrap-defrag-threshold-megabytes",
@@ -152,7 +151,7 @@ export const commandRows: readonly Row[] = [
   row(
     "UT3",
     "defrag without a member",
-    inFile("robustness/crash/defragment")("a member that is killed in the middle of it"),
+    inFile("robustness/crash/defragment")("a member killed during defragmentation loses nothing, and can defragment at startup"),
     otherwise("a member does it before it serves; nothing else opens its store"),
   ),
   row("UT4", "hashkv of a file", operators),

@@ -1,4 +1,4 @@
-// Errors of etcd that no case of one healthy member brings out. Those that cases do bring out stand in rows.ts.
+// etcd errors that cannot be triggered on one healthy member. The others are listed in rows.ts.
 import { inFile, notShown, otherwise, type Shown } from "./surface-row.ts";
 
 const learner = inFile("server/services/learner")("a learner serves its status");
@@ -6,7 +6,7 @@ const leaderless = inFile("server/replica/cluster")("without a leader, proposals
 const timedOut = otherwise("it is `request timed out`, whatever the reason");
 const givenUp = otherwise("whoever has gone hears nothing, and a deadline is told in gRPC's own words");
 
-/** By the text, without `etcdserver: `. */
+/** Keyed by message, without the `etcdserver: ` prefix. */
 export const otherErrors: { readonly [text: string]: Shown } = {
   "invalid client api version": otherwise("metadata that is no UTF-8 is passed over: nothing depends on it"),
   "watch canceled": givenUp,

@@ -1,5 +1,5 @@
-// Where each flag of a member that does something is shown to do it. That all of etcd's flags are known, and which of them
-// do nothing here and why, stands in server/cli/serve/flags-table.ts and is shown by test/e2e/cli/flags.test.ts.
+// Maps each effective server flag to the tests that cover it. test/e2e/cli/flags.test.ts checks that all of etcd's
+// flags are accepted.
 import { cases, inFile, notShown, type Shown } from "./surface-row.ts";
 
 const flags = inFile("e2e/cli/flags");
@@ -11,7 +11,6 @@ const outsiders = inFile("server/transport/tls-rejections")(
 );
 const keepalive = inFile("server/transport/lifecycle");
 
-/** Flags, and what shows them. */
 export const shownFlags: readonly (readonly [names: string, ...shown: readonly Shown[]])[] = [
   [
     `name data-dir config-file listen-client-urls advertise-client-urls listen-peer-urls initial-advertise-peer-urls`,
@@ -23,7 +22,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     flags("the first cluster follows the name"),
   ],
   ["version", serve("wrong flags end with status 2")],
-  ["wal-dir", inFile("robustness/crash/wal-dir")("a log in a folder of its own")],
+  ["wal-dir", inFile("robustness/crash/wal-dir")("a separate WAL directory survives a crash, and a foreign one is rejected")],
   [
     "snapshot-catchup-entries",
     flags("defaults are etcd's"),
@@ -41,9 +40,9 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ["host-whitelist", cases("hosts: a host that is not on the list")],
   [
     "bootstrap-defrag-threshold-megabytes",
-    inFile("robustness/crash/defragment")("a member that is killed in the middle of it"),
+    inFile("robustness/crash/defragment")("a member killed during defragmentation loses nothing, and can defragment at startup"),
   ],
-  ["force-new-cluster", inFile("robustness/chaos/new-cluster")("two of three machines are gone")],
+  ["force-new-cluster", inFile("robustness/chaos/new-cluster")("--force-new-cluster recovers from one of three members and rejects the old members")],
   [
     "max-concurrent-streams",
     flags("defaults are etcd's"),

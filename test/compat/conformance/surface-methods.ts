@@ -1,4 +1,4 @@
-// Every RPC that a client port answers, as the .proto files have them. That those are etcd's own is shown in test/compat/proto.
+// Every client RPC in the .proto files.
 import {
   AuthDefinition,
   ClusterDefinition,

@@ -1,4 +1,4 @@
-// Etcd's metrics that are not here, with the reason. All others are under their names.
+// The etcd metrics that Quorate does not export, with the reason. All others keep their names.
 
 const group = (reason: string, names: string) =>
   names
@@ -6,7 +6,6 @@ const group = (reason: string, names: string) =>
     .split(/\s+/)
     .map((name) => [name, reason] as const);
 
-/** By name. */
 export const missingMetrics: ReadonlyMap<string, string> = new Map([
   ...group(
     "counts what etcd's first store or the old proxy did, which are not here",

@@ -1,4 +1,4 @@
-// What running etcds and the programs around them were seen to do, beyond what their documentation says.
+// Observed but undocumented behavior of etcd and its tools.
 import { cases, inFile, notShown, otherwise, type Row, row } from "./surface-row.ts";
 
 const access = inFile("server/services/auth/matrix")("everybody may do what it may");

@@ -1,5 +1,4 @@
-// What somebody meets who starts etcd: codes of errors, the command line, configuration files, limits. Which flags,
-// commands and metrics there are stands in files of their own.
+// etcd's operational behavior: error codes, the command line, configuration files and limits.
 import { cases, inFile, otherwise, type Row, row } from "./surface-row.ts";
 
 const flags = inFile("e2e/cli/flags");
@@ -20,7 +19,7 @@ export const commandLineRows: readonly Row[] = [
   row(
     "E5",
     "clients that ask again go by the code",
-    inFile("compat/conformance/compare")("a change anywhere in an answer is noticed"),
+    inFile("compat/conformance/compare")("any change to a response is detected"),
     inFile("sdk/parts")("only what provably was not processed is repeated"),
   ),
   row(
@@ -103,7 +102,7 @@ export const commandLineRows: readonly Row[] = [
 const lessor = inFile("server/replica/lessor");
 const compactor = inFile("server/replica/auto-compactor");
 
-/** N1 and N2 are rows of surface.ts: cases name them. */
+/** N1 and N2 are in surface.ts, because cases refer to them. */
 export const limitRows: readonly Row[] = [
   row(
     "N3",

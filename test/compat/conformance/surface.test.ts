@@ -24,12 +24,12 @@ import { caseName, groups } from "./table.ts";
 const rows = [...observedRows, ...commandLineRows, ...limitRows, ...commandRows];
 const caseNames = new Set(groups.flatMap((group) => group.cases.map((item) => caseName(group, item))));
 
-/** What is said to show something and does not exist. */
+/** Returns the references to cases or tests that do not exist. */
 function faultsOf(what: string, shown: Shown): readonly string[] {
   if (shown.kind === "cases")
     return shown.names.filter((name) => !caseNames.has(name)).map((name) => `${what}: no such case: ${name}`);
   if (shown.kind !== "test") return [];
-  // Titles stand behind the name of a function that makes a test, and may be followed by more.
+  // Match a title prefix in the first argument of a call.
   const source = readFileSync(join(repositoryRoot, "test", shown.file), "utf8");
   const isThere = ['"', "`"].some(
     (quote) => source.includes(`(${quote}${shown.test}`) || source.includes(`\n  ${quote}${shown.test}`),
@@ -37,7 +37,7 @@ function faultsOf(what: string, shown: Shown): readonly string[] {
   return isThere ? [] : [`${what}: no such test in ${shown.file}: ${shown.test}`];
 }
 
-test("every row is shown by cases or tests that exist, or differs for a reason", (t) => {
+test("every row refers to existing cases or tests, or gives a reason", (t) => {
   const ids = [...surface.keys(), ...rows.map(({ id }) => id)];
   assert.equal(new Set(ids).size, ids.length, "two rows have one name");
   const older = Object.entries(shownElsewhere).map(([id, { file, test }]) => {
@@ -69,13 +69,13 @@ test("every RPC is called by a case", () => {
   );
 });
 
-test("every flag that does something is shown to do it", () => {
+test("every effective flag is covered by a test", () => {
   const used = [...flagsByName.values()].filter(({ effect }) => effect.kind === "used").map(({ name }) => name);
   const shown = shownFlags.flatMap(([names]) => names.split(/\s+/));
   assert.deepEqual(shown.toSorted(), used.filter((name) => name !== "help").toSorted());
 });
 
-test("the commands of etcdctl and etcdutl are there with their flags", async () => {
+test("the commands and flags of etcdctl and etcdutl are supported", async () => {
   const ours = new Map<string, readonly string[]>(
     (await loadCommands(commandTable)).map(({ name, flags }) => [name, flags.map((flag) => flag.name)]),
   );
@@ -92,7 +92,7 @@ test("the commands of etcdctl and etcdutl are there with their flags", async () 
   );
 });
 
-test("etcd's metrics are there, or it is said why not", async (t) => {
+test("no metric that is listed as missing is exported", async (t) => {
   const metrics = new PrometheusMetrics();
   t.after(() => metrics.close());
   const offered = new Set([...(await metrics.scrape()).matchAll(/^# TYPE (\S+) /gm)].map(([, name]) => name!));

@@ -1,7 +1,7 @@
-// What etcd does that a client can see, a line a behaviour, in the order of its services. Cases name the rows that they show;
-// for a row that no case of one healthy member can show, rows.ts names the test that does.
+// etcd's client-visible behaviors, one per row, grouped by service. Cases list the rows that they cover; rows.ts maps
+// the remaining rows to other tests.
 
-/** By row: KV12, W3. */
+/** Keyed by row ID, such as KV12 or W3. */
 export const surface: ReadonlyMap<string, string> = new Map(
   `
 KV1 one key, a range, everything from a key on, everything; a range that ends before it begins is empty

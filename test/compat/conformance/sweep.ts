@@ -1,4 +1,4 @@
-// Runs groups of the table, several at a time on a few servers, or one after the other against an endpoint.
+// Runs groups of cases, concurrently on several servers or sequentially against one endpoint.
 import type { Group } from "./case.ts";
 import { isRecordedFrom, lineOf } from "./recorded.ts";
 import { type CaseAnswers, Connection, factsOf, runCase } from "./runner.ts";
@@ -8,13 +8,13 @@ import { caseName } from "./table.ts";
 export type Outcome = { readonly answers: CaseAnswers } | { readonly problem: string };
 
 export interface Sweep {
-  /** The server's own word. */
+  /** The version that the server reports. */
   readonly version: string;
   /** By "group: case". */
   readonly outcomes: ReadonlyMap<string, Outcome>;
 }
 
-/** Without flags. Many cases wait for silence, so a few servers share the machine well; each more costs its start. */
+/** The number of servers with default flags. Many cases mostly wait, so a few run well in parallel. */
 const plainServers = 5;
 
 const is35 = (program: Program): boolean => program.version?.startsWith("3.5.") ?? false;
@@ -24,8 +24,9 @@ type Wanted = (name: string) => boolean;
 const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
 
 /**
- * @param connect gives the connection for the next case. @param spoil is told of a server that may not be fit for one.
- * @returns the server's version
+ * @param connect Returns the connection for the next case.
+ * @param spoil Called if the server may no longer be usable.
+ * @returns The server's version.
  */
 async function runGroup(
   connect: () => Promise<Connection>,
@@ -51,7 +52,10 @@ async function runGroup(
   return version;
 }
 
-/** Servers with the same flags, one after the other: each serves until a group needs a fresh one or it is spoilt. */
+/**
+ * A sequence of servers with the same flags. A server is replaced when a group needs a fresh one or it becomes
+ * unusable.
+ */
 class Lane {
   readonly #program: Program;
   readonly #flags: readonly string[];
@@ -106,7 +110,7 @@ export async function sweepProgram(program: Program, groups: readonly Group[], w
     const flags = (is35(program) ? group.flagsOn35 : undefined) ?? group.flags ?? [];
     const known = queues.get(flags.join(" ")) ?? { flags, queue: [] };
     queues.set(flags.join(" "), known);
-    // A fresh server is had for nothing at the beginning.
+    // Run groups that need a fresh server first, which saves a restart.
     if (group.fresh === true) known.queue.unshift(group);
     else known.queue.push(group);
   }
@@ -120,7 +124,7 @@ export async function sweepProgram(program: Program, groups: readonly Group[], w
   return { version, outcomes };
 }
 
-/** The groups that can run on a server that is already there; the others are named in `leftOut` with the reason. */
+/** Runs the groups that work on an existing server. `leftOut` lists the others with the reason. */
 export async function sweepEndpoint(
   endpoint: string,
   groups: readonly Group[],

@@ -1,4 +1,4 @@
-// The whole table: all groups, and what can be said of them without a server.
+// The list of all conformance groups.
 import type { Case, Group } from "./case.ts";
 import { accounts } from "./cases/accounts.ts";
 import { accountsAndKeys } from "./cases/accounts-keys.ts";
@@ -33,7 +33,7 @@ import { watchOrder } from "./cases/watch-order.ts";
 import { watchProgress } from "./cases/watch-progress.ts";
 
 export const groups: readonly Group[] = [
-  // The slowest first: groups run side by side.
+  // Slowest first, because groups run concurrently.
   leaseExpiry,
   restarts,
   leaseKeepAlive,

@@ -1,14 +1,15 @@
-// The store behind `/v2/keys`, which etcd keeps apart: emptied between cases, its indices counted from where a case began.
+// Resets and normalizes the v2 store, which etcd keeps separate from v3. Indexes are made relative to the start of the
+// case.
 import { askHttp } from "./http-client.ts";
 import type { Context, Json } from "./normalise.ts";
 
 type JsonObject = { readonly [key: string]: Json };
 
 const timeoutMs = 10_000;
-/** Lists leave out names that begin so; cases use no other. */
+/** The hidden nodes that cases use. Listings omit names that start with an underscore. */
 const hidden = ["/_hidden", "/_dir"];
 
-/** Removes all nodes. Returns the index where the store stands. */
+/** Removes all nodes and returns the store index. */
 export async function emptyV2(endpoint: string): Promise<number> {
   const ask = (method: string, key: string) =>
     askHttp(endpoint, { method, path: `/v2/keys${encodeURI(key)}?recursive=true`, body: "" }, timeoutMs);
@@ -26,7 +27,7 @@ export async function v2State(endpoint: string, context: Context): Promise<Json>
   return normaliseV2(JSON.parse(body) as Json, "", true, context);
 }
 
-/** `prevIndex=+2` and `waitIndex=+2` as the store counts. */
+/** Resolves relative indexes such as `prevIndex=+2` and `waitIndex=+2`. */
 export const fromHere = (text: string, { v2Base = 0 }: Context): string =>
   text.replace(/(Index=)\+(\d+)/g, (_, name: string, offset: string) => `${name}${v2Base + Number(offset)}`);
 
@@ -35,7 +36,7 @@ export const relativeIndex = (index: number, { v2Base = 0 }: Context): string =>
 
 const keyOf = (node: Json): string => String((node as JsonObject)["key"]);
 
-/** @param isSorted The lists' order was asked for; otherwise it is the server's affair. */
+/** @param isSorted Whether the request asked for sorted nodes. Otherwise their order is ignored. */
 export function normaliseV2(value: Json, field: string, isSorted: boolean, context: Context): Json {
   if (Array.isArray(value)) {
     const list = value.map((item: Json) => normaliseV2(item, "", isSorted, context));
@@ -45,7 +46,7 @@ export function normaliseV2(value: Json, field: string, isSorted: boolean, conte
     return Object.fromEntries(
       Object.entries(value).map(([name, item]) => [name, normaliseV2(item, name, isSorted, context)]),
     );
-  // A node that is set again keeps its beginning with us, and has a new one with etcd.
+  // Overwriting a node keeps its createdIndex in Quorate but not in etcd.
   if (field === "createdIndex") return `a ${typeof value}`;
   if (field === "modifiedIndex" || field === "index") return relativeIndex(Number(value), context);
   if (field === "expiration") return Number.isNaN(Date.parse(String(value))) ? value : "a time";
@@ -59,7 +60,7 @@ export function normaliseV2(value: Json, field: string, isSorted: boolean, conte
     );
 }
 
-/** What there is, without how much: counters and times of `/v2/stats`. */
+/** Reduces a value to its structure, for the counters and times of `/v2/stats`. */
 export function shapeOf(value: Json): Json {
   if (typeof value !== "object" || value === null) return `a ${typeof value}`;
   if (Array.isArray(value)) return value.map(shapeOf);

@@ -1,5 +1,5 @@
-// A bare gRPC client over the generated definitions: any method by name, any request down to raw bytes, no retries, no
-// defaults of our own. The table is about the wire, so the SDK has no part in it.
+// A low-level gRPC client that calls any method by name and can send raw bytes. It has no retries or defaults, so that
+// conformance tests do not depend on the SDK.
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import {
   Client,
@@ -46,7 +46,7 @@ interface Definition {
   };
 }
 
-/** "KV/Range" to what is needed to call it. */
+/** Method definitions by short name, such as "KV/Range". */
 const methods = new Map<string, Method>();
 for (const definition of [
   KVDefinition,
@@ -62,14 +62,14 @@ for (const definition of [
   for (const method of Object.values(definition.methods))
     methods.set(`${definition.name}/${method.name}`, { ...method, path: `/${definition.fullName}/${method.name}` });
 
-/** For methods that nobody has: bytes in, bytes out. */
+/** A pass-through codec for unknown methods. */
 const rawCodec: MessageCodec = {
   encode: () => ({ finish: () => new Uint8Array() }),
   decode: (input) => ({ bytes: input.len }),
   fromPartial: (partial) => partial,
 };
 
-/** @param name "KV/Range" of what we know, or a full path "/package.Service/Method" of what nobody knows */
+/** @param name A known method such as "KV/Range", or the full path of an unknown one. */
 function methodOf(name: string): Method {
   if (name.startsWith("/")) return { path: name, requestType: rawCodec, responseType: rawCodec };
   const method = methods.get(name);
@@ -77,7 +77,7 @@ function methodOf(name: string): Method {
   return method;
 }
 
-/** Encodes a request; `$raw` bytes go as they are. */
+/** Encodes a request. `$raw` bytes are sent unchanged. */
 function serialize(method: Method, request: object): Buffer {
   if ("$raw" in request) return Buffer.from(request.$raw as Uint8Array);
   return Buffer.from(method.requestType.encode(method.requestType.fromPartial(request) as never).finish());
@@ -90,8 +90,8 @@ export const encodeRequest = (name: string, request: object): Buffer => serializ
 export const decodeResponse = (name: string, response: Uint8Array): object => deserialize(methodOf(name), response);
 
 /**
- * Generated decoders refuse messages nested deeper than 100, and a txn may be nested deeper than that. They count in a
- * field of the reader, so a reader that starts far below zero goes deeper.
+ * The generated decoders reject nesting deeper than 100, which a transaction may exceed. Starting the reader's depth
+ * counter far below zero lifts the limit.
  */
 function deserialize(method: Method, data: Uint8Array): object {
   const reader = Object.assign(new BinaryReader(Uint8Array.from(data)), { __tsProtoDecodeDepth: -1000 });
@@ -104,7 +104,6 @@ function toMetadata(entries: { readonly [key: string]: string } | undefined): Me
   return metadata;
 }
 
-/** How a call ended. */
 export interface Status {
   readonly code: number;
   readonly message: string;
@@ -114,17 +113,17 @@ export type CallResult = { readonly response: object } | { readonly status: Stat
 
 export interface CallOptions {
   readonly metadata?: { readonly [key: string]: string } | undefined;
-  /** Milliseconds; ten seconds unless told. */
+  /** Default: 10 seconds. */
   readonly deadlineMs?: number | undefined;
 }
 
-/** Both sides mind a deadline, to the millisecond. Which of them says first that it has passed is chance, and no answer. */
+/** Client and server both enforce the deadline, and either may report it first, so the two forms are made equal. */
 function statusOf({ code, details }: ServiceError, deadlineMs: number): Status {
   const hasPassed = details === "context deadline exceeded" && Date.now() >= deadlineMs - 1;
   return { code, message: hasPassed ? "Deadline exceeded" : details };
 }
 
-/** One stream: responses queue up until asked for. The queue is as long as the table's longest script: bounded by it. */
+/** A stream whose responses are queued until they are read. The queue is bounded only by the length of the case. */
 export class WireStream {
   readonly #received: object[] = [];
   readonly #call: ClientDuplexStream<object, object>;
@@ -149,7 +148,7 @@ export class WireStream {
       this.#status = { code: status.code, message: status.details };
       this.#wake();
     });
-    // The status event says the same in a form that also covers success.
+    // The `status` event reports errors too.
     this.#call.on("error", () => {});
   }
 
@@ -159,7 +158,7 @@ export class WireStream {
   }
 
   send(request: object): void {
-    // After the server ended the stream a write would only raise an error that the status has told already.
+    // A write after the server has closed the stream would only raise a redundant error.
     if (this.#status === undefined) this.#call.write(request);
   }
 
@@ -171,7 +170,7 @@ export class WireStream {
     this.#call.cancel();
   }
 
-  /** Takes up to `count` responses, waiting until they came, the stream ended, or the time is over. */
+  /** Takes up to `count` responses. Returns fewer if the stream ends or the timeout expires. */
   async take(count: number, timeoutMs: number): Promise<readonly object[]> {
     const deadline = Date.now() + timeoutMs;
     while (this.#received.length < count && this.#status === undefined) {
@@ -182,7 +181,7 @@ export class WireStream {
     return this.#received.splice(0, count);
   }
 
-  /** How the stream ended, or undefined while it goes on (after waiting for it that long). */
+  /** Waits for the final status. Returns undefined on timeout. */
   async ended(timeoutMs: number): Promise<Status | undefined> {
     const deadline = Date.now() + timeoutMs;
     while (this.#status === undefined && Date.now() < deadline) await this.#woken(deadline - Date.now());
@@ -215,7 +214,7 @@ export class WireClient {
 
   call(name: string, request: object, options: CallOptions = {}): Promise<CallResult> {
     const method = methodOf(name);
-    // As with a member that has gone: whoever chose it a moment ago gets an answer, not an exception.
+    // Report an error status instead of throwing, as for a stopped member. A caller may have just selected this client.
     if (this.#isClosed)
       return Promise.resolve({ status: { code: status.UNAVAILABLE, message: "the client is closed" } });
     const deadline = Date.now() + (options.deadlineMs ?? 10_000);

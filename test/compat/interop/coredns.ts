@@ -1,4 +1,4 @@
-// CoreDNS answers from the keys of a cluster: records come, change and go with them, also while members die.
+// CoreDNS serves records from the cluster and reflects changes, also while members are killed.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -47,7 +47,7 @@ export async function tryCoreDns(program: string, members: readonly ServerUnderT
   }
 }
 
-/** No answer is an answer too. */
+/** Returns an empty list if the lookup fails. */
 async function answerOf<Answer>(ask: () => Promise<readonly Answer[]>): Promise<readonly Answer[]> {
   try {
     return await ask();
@@ -82,9 +82,9 @@ async function membersDie(client: Client, resolver: Resolver, members: readonly 
   await whileEachIsAway(members, async () => {
     const host = `10.0.1.${++written}`;
     await waitFor(
-      "what is written while a member is away is found",
+      "a record written while a member is down resolves",
       async () => {
-        // The same again does no harm.
+        // The put is idempotent, so it can be retried.
         if (!(await isWritten(client.kv.put("/skydns/local/skydns/after/1", JSON.stringify({ host }))))) return false;
         return (await answerOf(() => resolver.resolve4("after.skydns.local")))[0] === host;
       },
@@ -93,7 +93,7 @@ async function membersDie(client: Client, resolver: Resolver, members: readonly 
   });
 }
 
-/** False where a member died too early to say so. */
+/** Returns false if the member died before it responded. */
 async function isWritten(write: Promise<unknown>): Promise<boolean> {
   try {
     await write;

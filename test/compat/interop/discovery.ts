@@ -1,5 +1,5 @@
-// Programs that know Prometheus' HTTP service discovery or Consul's catalogue find a service of a cluster through our discovery
-// server, follow it when it moves, and notice its end.
+// Clients of Prometheus HTTP service discovery and of Consul's catalog API must find a service through `quorate
+// discovery`, and notice when it moves or is removed.
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -18,20 +18,20 @@ import { cacheFolder, firstMissing, run, sources } from "./prepare.ts";
 const patienceMs = 60_000;
 const consulTemplate = "github.com/hashicorp/consul-template@v0.41.1";
 
-/** Somebody's program that runs. */
+/** A running third-party client. */
 interface Running {
   readonly program: TestProcess;
-  /** Where it finds the service: `127.0.0.1:8080`. */
+  /** The addresses that it has discovered, such as `127.0.0.1:8080`. */
   found(): Promise<readonly string[]> | readonly string[];
 }
 
 interface Reader {
   readonly name: string;
-  /** Default: one with a slash. */
+  /** Default: a name that contains a slash. */
   readonly service?: string;
-  /** Fetches or builds the program, and returns its path; `undefined` where that cannot be done here. */
+  /** Downloads or builds the program and returns its path. Undefined if that is not possible. */
   prepare(): string | undefined;
-  /** `catalogue` is the discovery server's `host:port`; `folder` is for files and goes afterwards. */
+  /** `catalogue` is the discovery server's `host:port`; `folder` is a temporary directory. */
   start(path: string, catalogue: string, folder: string): Promise<Running>;
 }
 
@@ -70,7 +70,7 @@ const prometheus: Reader = {
   },
 };
 
-/** Debian's Prometheus is built without it. */
+/** Tested as a Go package, because Debian's Prometheus is built without Consul support. */
 const prometheusPackage: Reader = {
   name: "Prometheus' package for Consul",
   prepare() {
@@ -126,7 +126,7 @@ function traefik(isWatching: boolean): Reader {
 
 const templates: Reader = {
   name: "consul-template",
-  // It takes no slash in a service's name.
+  // consul-template does not accept a slash in a service name.
   service: "billing",
   prepare() {
     const folder = cacheFolder("discovery");
@@ -137,7 +137,7 @@ const templates: Reader = {
   async start(path, catalogue, folder) {
     const [template, output] = [join(folder, "template"), join(folder, "output")];
     writeFileSync(template, '{{ range service "billing" }}{{ .Address }}:{{ .Port }}\n{{ end }}');
-    // It ends by SIGINT otherwise, and by nothing else.
+    // By default it exits only on SIGINT.
     const args = ["-kill-signal", "SIGTERM", "-consul-addr", catalogue, "-template", `${template}:${output}`];
     const program = startBackground({ program: path, args });
     const found = (): readonly string[] =>
@@ -152,7 +152,7 @@ const templates: Reader = {
 
 const readers: readonly Reader[] = [prometheus, prometheusPackage, traefik(false), traefik(true), templates];
 
-/** What can be had of them; the rest is left out, and said so. */
+/** Prepares the available clients, and prints a notice for each one that is skipped. */
 export function prepareReaders(): (members: readonly ServerUnderTest[]) => Promise<readonly Outcome[]> {
   const prepared = readers.map((reader) => ({ reader, path: reader.prepare() }));
   for (const { reader, path } of prepared)
@@ -187,7 +187,7 @@ async function tryReader(reader: Reader, path: string, client: Client): Promise<
         patienceMs,
       );
     await finds("it finds the service", first.address);
-    // Nothing but its port changes, and somebody still answers at the old one: who goes on using that has not heard of it.
+    // Only the port changes, and the old one still responds, so a client that missed the update keeps using it.
     await client.kv.put(key, goValue(second.address));
     await finds("it follows the service", second.address);
     await client.kv.delete(key);
@@ -201,7 +201,7 @@ interface Instance extends AsyncDisposable {
   readonly address: string;
 }
 
-/** It answers every question with its address, and has no metrics. */
+/** Starts an HTTP server that responds with its own address. */
 async function startInstance(): Promise<Instance> {
   const server = createServer((request, response) => response.end(request.url === "/metrics" ? "" : address));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -215,7 +215,7 @@ async function startInstance(): Promise<Instance> {
   };
 }
 
-/** Empty for what is no good answer. */
+/** Returns an empty string if the request fails. */
 function bodyOf(url: string, headers: { readonly [name: string]: string } = {}): Promise<string> {
   return new Promise((resolve) => {
     get(url, { headers, agent: false }, (response) => {

@@ -1,8 +1,7 @@
-// Members that die and come back while somebody's program goes on.
 import { connect } from "../../../sdk/index.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 
-/** Kills each member once, the leader first, and starts it again when `work` is done. */
+/** Kills each member in turn, starting with the leader, and restarts it after `work` completes. */
 export async function whileEachIsAway(members: readonly ServerUnderTest[], work: () => Promise<void>): Promise<void> {
   const leader = await leaderAmong(members);
   for (const dying of [leader, ...members.filter((member) => member !== leader)]) {

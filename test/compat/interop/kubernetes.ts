@@ -1,4 +1,4 @@
-// Kubernetes' own tests of the layer that keeps its objects, on a member of ours and on the etcd that they are written for.
+// Runs the Kubernetes storage layer tests against Quorate and against the etcd version that they target.
 import { spawnSync } from "node:child_process";
 import { copyFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -29,7 +29,7 @@ export const kubernetes = {
   },
 };
 
-/** Builds the tests with our way to start a server in them, and the etcd of their version. Returns where both are. */
+/** Builds the tests with our server launcher, and the matching etcd. Returns the directory that contains both. */
 function prepare(): string {
   const folder = cacheFolder("kubernetes");
   const copy = join(folder, "apiserver");
@@ -39,7 +39,7 @@ function prepare(): string {
   const { Dir: fetched } = JSON.parse(found.stdout) as { readonly Dir: string };
   rmSync(copy, { recursive: true, force: true });
   run("cp", ["-R", fetched, copy], folder);
-  // What Go fetches cannot be written to.
+  // Go's module cache is read-only.
   run("chmod", ["-R", "u+w", copy], folder);
   copyFileSync(join(sources, "kubernetes", "test_server.go"), join(copy, storage, "testserver", "test_server.go"));
   run("go", ["mod", "edit", "-replace", `${apiServer}=./apiserver`], folder);
@@ -48,10 +48,10 @@ function prepare(): string {
   return folder;
 }
 
-/** What Go says of a test, as an object for each line. */
+/** One line of `go test -json` output. */
 interface TestEvent {
   readonly Action: string;
-  /** Of a part of one: `Test/Part`. */
+  /** Subtests are named `Test/Subtest`. */
   readonly Test?: string;
   readonly Output?: string;
   readonly Elapsed?: number;
@@ -77,7 +77,7 @@ async function runTests(folder: string, server: readonly string[]): Promise<read
   return [...outcomes, { case: "the tests end", fault: `they ended with ${end}`, milliseconds: 0 }];
 }
 
-/** The end of what a test and its parts said. */
+/** Returns the end of the output of a test and its subtests. */
 function whatFailed(events: readonly TestEvent[], test: string): string {
   const said = events.filter(({ Action, Test }) => Action === "output" && Test?.split("/")[0] === test);
   return said

@@ -1,4 +1,4 @@
-// The languages whose gRPC libraries interop drives: how each is found, prepared and run.
+// The gRPC libraries under test, and how to build and run their programs.
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -7,11 +7,10 @@ import { cacheFolder, firstMissing, pythonWith, run, sources } from "./prepare.t
 
 export interface Language {
   readonly name: string;
-  /** The gRPC implementation that is tried. */
   readonly implementation: string;
-  /** What is missing on this machine, if anything. */
+  /** Returns the missing prerequisite, if any. */
   missing(): string | undefined;
-  /** Fetches and builds; throws when that fails. Returns how to run the program. */
+  /** Downloads and builds the program, and returns how to run it. Throws on failure. */
   prepare(): Launch;
 }
 

@@ -1,5 +1,4 @@
-// Drives members with clients, libraries and programs of others, and prints what came of it: `npm run interop [NAME...]`.
-// See README.md beside the sources.
+// `npm run interop [NAME...]` runs third-party clients against Quorate and prints the results. See README.md.
 import { TestPki } from "../../server/transport/support/certificates.ts";
 import { http1 } from "../../server/transport/support/clients.ts";
 import { startCluster, type TestOwner } from "../../server/transport/support/member.ts";
@@ -10,7 +9,7 @@ import { type Language, languages } from "./languages.ts";
 import { type Launch, type Outcome, outcomeOf, type Run, runCases, tableOf } from "./outcomes.ts";
 import { type User, users } from "./users.ts";
 
-/** What can be asked for by name. */
+/** A suite that can be selected by name. */
 interface Subject {
   readonly name: string;
   readonly implementation: string;
@@ -57,7 +56,7 @@ async function main(wanted: readonly string[]): Promise<number> {
   return faults.length === 0 ? 0 : 1;
 }
 
-/** The same trial on a genuine etcd's cluster, where there is an etcd, and on ours. */
+/** Runs a suite against an etcd cluster, if etcd is installed, and against a Quorate cluster. */
 async function runUser(user: User): Promise<readonly Run[]> {
   const tries = user.prepare();
   const runs: Run[] = [];
@@ -93,7 +92,7 @@ async function runAgainstMembers(launch: Launch, isTls: boolean): Promise<readon
   const args = isTls ? ["--cert-file", certFile, "--key-file", keyFile] : [];
   try {
     const [member] = await startCluster(owner, { size: 1, clientScheme: scheme, args: () => args });
-    // Reads of one that has lost its quorum wait, for as long as a test likes.
+    // Reads block on a member without a quorum, which lets tests exercise cancellation.
     const [stuck, lost] = await startCluster(owner, { size: 2, clientScheme: scheme, args: () => args });
     await lost!.stop();
     const targets = [member!, stuck!].map(({ endpoint }) => new URL(endpoint).host);
@@ -104,7 +103,7 @@ async function runAgainstMembers(launch: Launch, isTls: boolean): Promise<readon
   }
 }
 
-/** Whether the members heard of what their clients gave up: nothing of it is left. */
+/** Checks that the members have released the calls and watches that clients canceled. */
 async function whatTheyNoticed(member: ServerUnderTest, stuck: ServerUnderTest, ca: string): Promise<Outcome> {
   const metricsOf = async ({ endpoint }: ServerUnderTest): Promise<string> =>
     (await http1(`${endpoint}/metrics`, {}, { ca })).body;
@@ -123,6 +122,6 @@ async function whatTheyNoticed(member: ServerUnderTest, stuck: ServerUnderTest, 
   });
 }
 
-// So that what we started ends with us.
+// Exit normally, so that child processes are cleaned up.
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(1));
 process.exitCode = await main(process.argv.slice(2));

@@ -1,5 +1,5 @@
-// Every way to ask `quorate discovery`, while an instance dies and while the whole store is away. All are processes of their own,
-// and time is the real one.
+// Queries every interface of `quorate discovery` while an instance dies and while the whole cluster is unavailable.
+// Uses real processes and real time.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
 import Consul from "consul";
@@ -14,7 +14,7 @@ import { type Outcome, outcomeOf } from "./outcomes.ts";
 
 const ttlSeconds = 5;
 const outageMs = 60_000;
-/** Leases from before an outage end in this time, and instances come back under new ones. */
+/** Within this time after an outage, the old leases expire and instances register again. */
 const aftermathMs = 4 * ttlSeconds * 1000;
 
 export async function tryOutage(members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
@@ -32,7 +32,7 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
 
   const count = counterAt(dnsPort, httpPort);
   const untilAllFind = (service: string, instances: number): Promise<void> =>
-    waitFor(`all find ${instances} of ${service}`, async () => (await count(service)) === `${instances}`);
+    waitFor(`every interface reports ${instances} instances of ${service}`, async () => (await count(service)) === `${instances}`);
   const expectNoChange = async (when: string, forMs: number): Promise<void> => {
     for (const endMs = performance.now() + forMs; performance.now() < endMs; await sleep(20)) {
       assert.deepEqual([when, await count("web"), await count("db")], [when, "2", "1"]);
@@ -47,7 +47,7 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
       await Promise.all(members.map(end));
     }
     await expectNoChange("afterwards", aftermathMs);
-    // A view that has stopped following would have passed as well.
+    // Register another instance, because a frozen cache would also have passed the checks above.
     await using late = register("web", 5);
     await untilAllFind("web", 3);
     await late.stop();
@@ -56,7 +56,7 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
   await untilAllFind("db", 1);
   await untilAllFind("web", 3);
   return [
-    // How long that takes is for the reader to judge.
+    // The duration is reported, not asserted.
     await outcomeOf(`gone from every answer after a kill (TTL ${ttlSeconds} s)`, async () => {
       await dying.kill();
       await untilAllFind("web", 2);
@@ -76,11 +76,14 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
   ];
 }
 
-/** Asks in every way how many instances a service has: one number where all agree, else all that was said, errors too. */
+/**
+ * Returns a function that counts a service's instances through every interface. It yields one number if all agree, and
+ * otherwise all results and errors.
+ */
 function counterAt(dnsPort: number, httpPort: number): (service: string) => Promise<string> {
   const consul = new Consul({ host: "127.0.0.1", port: httpPort });
   return async (service) => {
-    // A new one remembers nothing.
+    // Use a new resolver to avoid its cache.
     const resolver = new Resolver();
     resolver.setServers([`127.0.0.1:${dnsPort}`]);
     const name = `${service}.service.quorate`;

@@ -1,11 +1,10 @@
-// Runs a program that prints what came of its cases, and shows that as a table.
+// Runs a program that prints one result per case, and formats the results as a table.
 import { formatTable } from "../../bench/lib/text-table.ts";
 import { run } from "../../support/process.ts";
 
-/** What became of one case. */
 export interface Outcome {
   readonly case: string;
-  /** `null` where there was none. */
+  /** The failure message, or null on success. */
   readonly fault: string | null;
   readonly milliseconds: number;
 }
@@ -19,14 +18,14 @@ export interface Run {
 export interface Launch {
   readonly program: string;
   readonly args: readonly string[];
-  /** Default: ours. */
+  /** Default: the current directory. */
   readonly cwd?: string;
   readonly env?: { readonly [name: string]: string };
 }
 
 const runTimeoutMs = 300_000;
 
-/** Runs it with more arguments; an end that is not a good one is an outcome too. */
+/** Runs the program with additional arguments. A non-zero exit is reported as a failed case. */
 export async function runCases(launch: Launch, more: readonly string[]): Promise<readonly Outcome[]> {
   const { lines, end } = await linesOf({ ...launch, args: [...launch.args, ...more] }, runTimeoutMs);
   const outcomes = lines.map((line) => JSON.parse(line) as Outcome);
@@ -34,7 +33,7 @@ export async function runCases(launch: Launch, more: readonly string[]): Promise
   return [...outcomes, { case: "the program ends", fault: `it ended with ${end}`, milliseconds: 0 }];
 }
 
-/** What a program wrote until it ended, without empty lines, and its exit status or the signal that ended it. */
+/** Runs a program and returns its non-empty output lines and its exit status or signal. */
 export async function linesOf(
   { program, args, cwd, env }: Launch,
   timeoutMs: number,
@@ -44,7 +43,7 @@ export async function linesOf(
   return { lines: stdout.split("\n").filter((line) => line !== ""), end: String(signal ?? status) };
 }
 
-/** Runs one case of ours. */
+/** Runs an in-process case. */
 export async function outcomeOf(name: string, work: () => Promise<unknown>): Promise<Outcome> {
   const startMs = performance.now();
   let fault: string | null = null;

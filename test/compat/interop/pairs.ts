@@ -1,4 +1,4 @@
-// Our recipes and those of other languages under one name: whoever holds, the other side waits, and both take turns.
+// Checks that Quorate's recipes and those of other clients exclude each other when they use the same name.
 import assert from "node:assert/strict";
 import {
   Barrier,
@@ -16,7 +16,7 @@ import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type Launch, type Outcome, outcomeOf } from "./outcomes.ts";
 
-/** Somebody's program that uses its recipes as it is told. */
+/** A program that runs another client's recipes on command. */
 class Peer implements AsyncDisposable {
   readonly #process: TestProcess;
   readonly #answers = new Map<string, (line: string) => void>();
@@ -27,7 +27,7 @@ class Peer implements AsyncDisposable {
     this.#process.onLine("stdout", (line) => this.#answers.get(line.split(" ")[0]!)?.(line));
   }
 
-  /** Resolves when it has done so, with what it says. */
+  /** Sends a command and resolves with its response. */
   async ask(...command: readonly string[]): Promise<string> {
     const id = String(++this.#asked);
     const answer = new Promise<string>((resolve) => this.#answers.set(id, resolve));
@@ -43,7 +43,7 @@ class Peer implements AsyncDisposable {
   }
 }
 
-/** What one side of a pair can hold. */
+/** One client's handle on a lock or election. */
 interface Side {
   take(): Promise<() => Promise<unknown>>;
 }
@@ -62,7 +62,7 @@ const ours = (lock: Lockable): Side => ({
   },
 });
 
-/** One holds, the other comes and waits until that one has released. `prefix`: where those who wait are seen. */
+/** Checks that the waiter blocks until the holder releases. `prefix` contains the waiters' keys. */
 async function takeTurns(client: Client, prefix: string, holder: Side, waiter: Side): Promise<void> {
   const release = await holder.take();
   let isIn = false;
@@ -71,7 +71,7 @@ async function takeTurns(client: Client, prefix: string, holder: Side, waiter: S
     return done;
   });
   waiting.catch(() => undefined);
-  await waitFor("it waits", async () => (await client.kv.keys({ prefix })).length === 2, 60_000);
+  await waitFor("the waiter is queued", async () => (await client.kv.keys({ prefix })).length === 2, 60_000);
   assert.equal(isIn, false, "both are in");
   await release();
   const releaseWaiter = await waiting;
@@ -105,7 +105,7 @@ const common =
     ];
   };
 
-/** What only Go has, in its experimental recipes. */
+/** Recipes that only Go's experimental package has. */
 const experimental: Pairs = (client, peer) => {
   const name = "pairs/go/catalogue";
   const lock = new ReadWriteLock(client, name);
@@ -131,7 +131,7 @@ async function waitAtOurs(client: Client, peer: Peer): Promise<void> {
   const passing = peer.ask("wait", barrier.name).then(() => {
     hasPassed = true;
   });
-  // Nothing in the store tells that somebody waits at a barrier: a question behind it gives it time to get there.
+  // A barrier waiter leaves no key, so send other commands to give it time to block.
   for (let i = 0; i < 20; i++) await peer.ask("add", "pairs/go/ticks");
   assert.equal(hasPassed, false);
   await barrier.release();
@@ -145,7 +145,7 @@ async function waitAtTheirs(client: Client, peer: Peer): Promise<void> {
   const passing = barrier.wait().then(() => {
     hasPassed = true;
   });
-  await waitFor("it waits", () => client.inspect().watches.some(({ keys }) => keys === barrier.name));
+  await waitFor("the waiter is queued", () => client.inspect().watches.some(({ keys }) => keys === barrier.name));
   assert.equal(hasPassed, false);
   await peer.ask("release", barrier.name, "hold");
   await passing;
@@ -155,7 +155,7 @@ async function meet(client: Client, peer: Peer): Promise<void> {
   const barrier = new DoubleBarrier(client, "pairs/go/round", { count: 2 });
   for (const comesFirst of ["we", "they"]) {
     const prefix = `${barrier.name}/waiters/`;
-    const there = () => waitFor("one has come", async () => (await client.kv.keys({ prefix })).length === 1);
+    const there = () => waitFor("one participant has entered", async () => (await client.kv.keys({ prefix })).length === 1);
     let entering: ReturnType<DoubleBarrier["enter"]>;
     let theirEntering: Promise<string>;
     if (comesFirst === "we") {

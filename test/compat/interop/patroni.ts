@@ -1,5 +1,5 @@
-// Patroni keeps one PostgreSQL leader with a cluster's help, over the JSON gateway: also while the cluster's
-// members die in turn, and it hands over when PostgreSQL's leader ends.
+// Patroni, using the JSON gateway, must keep one PostgreSQL primary while members are killed in turn, and must switch
+// over when the primary stops.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -14,12 +14,12 @@ import { whileEachIsAway } from "./dying-members.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
 const patienceMs = 180_000;
-/** The least that Patroni takes: for so long its leader stays without the cluster's word. */
+/** Patroni's minimum leader TTL. */
 const leaderTtlSeconds = 20;
-/** Debian keeps PostgreSQL's server programs off PATH, in a folder for each version. */
+/** Debian installs PostgreSQL's server binaries outside PATH, in one directory per version. */
 const debianFolder = "/usr/lib/postgresql";
 
-/** Where PostgreSQL's server programs are. */
+/** Returns the directory of PostgreSQL's server binaries. */
 export function findPostgres(): string | undefined {
   const versions = existsSync(debianFolder) ? readdirSync(debianFolder).sort((a, b) => Number(b) - Number(a)) : [];
   return [...(process.env["PATH"] ?? "").split(":"), ...versions.map((version) => join(debianFolder, version, "bin"))]
@@ -27,7 +27,7 @@ export function findPostgres(): string | undefined {
     .find((folder) => ["initdb", "postgres", "psql"].every((program) => existsSync(join(folder, program))));
 }
 
-/** PostgreSQL does not run as root: root runs it in a namespace where it has another number. */
+/** PostgreSQL refuses to run as root, so map root to another UID in a user namespace. */
 const asOrdinaryUser = process.getuid?.() === 0 ? ["unshare", "--map-user=1000", "--map-group=1000"] : [];
 
 export function canRunPostgres(): boolean {
@@ -43,10 +43,10 @@ interface Node {
   readonly postgresPort: number;
 }
 
-/** What Patroni's own API says of a node. */
+/** A node's status from Patroni's REST API. */
 interface NodeStatus {
   readonly state: string;
-  /** Of a replica. */
+  /** Set only on replicas. */
   readonly replication_state?: string;
   readonly role: string;
   readonly timeline: number;
@@ -142,7 +142,7 @@ async function statusOf({ restPort }: Node): Promise<NodeStatus | undefined> {
   }
 }
 
-/** Those whose PostgreSQL takes writes. There must never be two. */
+/** Returns the nodes that accept writes. There must never be more than one. */
 async function leadersOf(nodes: readonly Node[]): Promise<readonly Node[]> {
   const statuses = await Promise.all(nodes.map(statusOf));
   const leaders = nodes.filter((_, index) => {
@@ -168,8 +168,8 @@ async function untilSo(what: string, nodes: readonly Node[], condition: () => Pr
 }
 
 /**
- * Each member is away for longer than PostgreSQL's leadership lasts by itself: the same PostgreSQL leads and takes writes.
- * One of the members is the one that Patroni speaks to.
+ * Stops each member, including the one that Patroni uses, for longer than the leader TTL. The primary must not change
+ * and must keep accepting writes.
  */
 async function membersDie(nodes: readonly Node[], members: readonly ServerUnderTest[], query: Query): Promise<void> {
   const before = await statusOf(nodes[0]!);

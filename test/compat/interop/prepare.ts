@@ -1,5 +1,4 @@
-// Fetches and builds what interop runs. It is kept in the user's cache folder, so that the second run is quick and works
-// without a network.
+// Downloads and builds the interop programs. They are cached in the user's cache directory, so later runs work offline.
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
 import { homedir } from "node:os";
@@ -15,7 +14,7 @@ export function cacheFolder(name: string): string {
   return folder;
 }
 
-/** How programs are asked for their version that do not take `--version`. */
+/** Version arguments for programs that do not support `--version`. */
 const versionArguments: { readonly [program: string]: string } = { dig: "-v", go: "version", unbound: "-V" };
 
 const isInstalled = (program: string): boolean =>
@@ -25,14 +24,14 @@ export function firstMissing(...programs: readonly string[]): string | undefined
   return programs.find((program) => !isInstalled(program));
 }
 
-/** @throws Error with what the command said when it fails. */
+/** @throws Error, which includes the output, if the command fails. */
 export function run(program: string, args: readonly string[], cwd: string): void {
   const { error, status, stdout, stderr } = spawnSync(program, args, { cwd, encoding: "utf8" });
   if (error !== undefined) throw error;
   if (status !== 0) throw new Error(`${program} ${args.join(" ")} failed:\n${stdout}${stderr}`);
 }
 
-/** A Python of its own for one of the folders here, with that folder's requirements. Returns its path. */
+/** Creates a virtual environment with the requirements of a subdirectory. Returns the path of its Python. */
 export function pythonWith(name: string): string {
   const folder = cacheFolder(name);
   const environment = join(folder, "venv");

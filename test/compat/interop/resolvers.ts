@@ -1,4 +1,4 @@
-// Those who ask DNS: dig, Node's resolver, and what the C libraries have, which ask only at port 53 of the servers in
+// Tests DNS clients: dig, Node's resolver, and the C libraries. The C libraries only query port 53 of the servers in
 // /etc/resolv.conf. So they run with a file of their own in that place, which takes root.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -15,7 +15,7 @@ import { waitFor } from "../../support/wait.ts";
 import { startBackground } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
-/** An address of this machine that few programs listen at; systemd-resolved has 127.0.0.53. */
+/** A rarely used loopback address. systemd-resolved uses 127.0.0.53. */
 const host = "127.0.86.53";
 const port = 53;
 const many = 60;
@@ -49,7 +49,7 @@ export async function tryResolvers(
       (await resolver.resolve4(`${name}.service.quorate`).catch(() => [])).length > 0;
     await waitFor(`the services are found\n${server.output}`, () => isThere("one"));
 
-    /** By the shell's own file system, in which the configuration is another. */
+    /** Runs the lookup in a mount namespace with its own resolv.conf. */
     const lookup = (program: string, name: string): number => {
       const script = 'mount --bind "$0" /etc/resolv.conf && exec "$1" "$2"';
       const shell = ["--mount", "sh", "-c", script, configuration, program, `${name}.service.quorate`];
@@ -74,7 +74,7 @@ export async function tryResolvers(
       }),
       await outcomeOf("musl", async () => {
         assert.equal(lookup(programs.musl, "one"), 1);
-        // Older versions take what fits; newer ones ask by TCP, and take 48 at most.
+        // Older versions use the truncated response. Newer ones retry over TCP and return at most 48 addresses.
         assert(lookup(programs.musl, "many") > 20);
       }),
       await outcomeOf("Unbound, label by label", () => tryUnbound(folder)),
@@ -89,7 +89,7 @@ export async function tryResolvers(
   }
 }
 
-/** A resolver in front of ours that asks for each label of a name in turn, and believes the first "no". */
+/** Tests Unbound with strict QNAME minimization: it queries each label in turn and stops at the first NXDOMAIN. */
 async function tryUnbound(folder: string): Promise<void> {
   const [ownPort] = await freePorts(1);
   const configFile = join(folder, "unbound.conf");
@@ -112,7 +112,7 @@ async function tryUnbound(folder: string): Promise<void> {
     `,
   );
   await using unbound = startBackground({ program: "unbound", args: ["-dd", "-c", configFile] });
-  await waitFor("it serves", () => {
+  await waitFor("Unbound is ready", () => {
     assert(unbound.isRunning, unbound.output);
     return unbound.output.includes("start of service");
   });

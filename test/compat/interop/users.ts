@@ -1,4 +1,4 @@
-// Programs and libraries that people run on etcd: how each is found, prepared and run against a cluster.
+// The third-party etcd clients and applications under test, and how to build and run each.
 import { join } from "node:path";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { tryCoreDns } from "./coredns.ts";
@@ -11,13 +11,13 @@ import { cacheFolder, firstMissing, pythonWith, run, sources } from "./prepare.t
 import { tryResolvers } from "./resolvers.ts";
 
 export interface User {
-  /** Also its folder here. */
+  /** Also the name of its subdirectory. */
   readonly name: string;
-  /** What of others' is tried. */
+  /** A description of the software under test. */
   readonly implementation: string;
-  /** What is missing on this machine, if anything. */
+  /** Returns the missing prerequisite, if any. */
   missing(): string | undefined;
-  /** Fetches and builds; throws when that fails. Returns what tries it on the members of one cluster. */
+  /** Downloads and builds the software, and returns a function that tests it against a cluster. Throws on failure. */
   prepare(): Trial;
 }
 
@@ -26,7 +26,7 @@ export type Trial = (members: readonly ServerUnderTest[]) => Promise<readonly Ou
 const hostsOf = (members: readonly ServerUnderTest[]): string =>
   members.map(({ endpoint }) => new URL(endpoint).host).join(",");
 
-/** Builds the Go program of one of the folders here. Returns its path. */
+/** Builds the Go program in a subdirectory and returns its path. */
 function buildGo(name: string): string {
   const program = join(cacheFolder(name), "interop");
   run("go", ["build", "-o", program, "."], join(sources, name));
@@ -43,7 +43,7 @@ const go: User = {
   },
 };
 
-/** Our recipes beside Go's, under one name. */
+/** Quorate's recipes contending with Go's. */
 const recipes: User = {
   name: "recipes",
   implementation: "Go's concurrency and experimental recipes, each waiting behind ours and before it",
@@ -118,7 +118,7 @@ const patroni: User = {
   },
 };
 
-/** Everybody who asks DNS finds services that are registered in the cluster. */
+/** DNS clients resolving registered services. */
 const resolvers: User = {
   name: "resolvers",
   implementation: "dig, Unbound, and the resolvers of glibc, musl and Node, on `quorate discovery`",

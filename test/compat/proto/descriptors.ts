@@ -1,5 +1,5 @@
-// Reads the .proto files through buf into plain shapes: what each message, enum and service looks like on the wire.
-// Knows nothing of the generated code, so that the two can be compared.
+// Uses buf to parse the .proto files into plain descriptors. It is independent of the generated code, so that the two
+// can be compared.
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { repositoryRoot } from "../../support/paths.ts";
@@ -14,7 +14,7 @@ export interface FieldShape {
 }
 
 export interface MethodShape {
-  /** Full names; "stream " in front where the side streams. */
+  /** Fully qualified type names, prefixed with "stream " for a streaming side. */
   readonly request: string;
   readonly response: string;
 }
@@ -92,7 +92,7 @@ export interface Protocol {
   readonly files: readonly { readonly name: string; readonly package: string }[];
 }
 
-/** Everything under proto/. Throws with buf's own words where a file does not compile. */
+/** Parses everything under proto/. Throws with buf's output if a file does not compile. */
 export function readProtocol(): Protocol {
   const buf = join(repositoryRoot, "node_modules", ".bin", "buf");
   const args = ["build", "--as-file-descriptor-set", "--exclude-source-info", "-o", "-#format=json"];

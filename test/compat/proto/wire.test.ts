@@ -42,7 +42,7 @@ function varint(value: bigint): Buffer {
   return Buffer.from(bytes);
 }
 
-/** A value for the field, and the bytes that proto3 prescribes for it, worked out here and not by the generated code. */
+/** Returns a sample value for a field and its proto3 encoding, computed independently of the generated code. */
 function sampleOf(field: FieldShape): { readonly value: unknown; readonly wire: Buffer } {
   const tag = (wireType: number): Buffer => varint(BigInt(field.number * 8 + wireType));
   const delimited = (bytes: Buffer): Buffer => Buffer.concat([tag(2), varint(BigInt(bytes.length)), bytes]);
@@ -115,7 +115,7 @@ test("generated code writes and reads every field as the .proto files say", (t) 
   t.diagnostic(`${fields} fields`);
 });
 
-test("unknown fields and unknown enum values pass through a reader unharmed", () => {
+test("decoding tolerates unknown fields and enum values", () => {
   const unknownField = Buffer.concat([Buffer.from([0x0a, 0x01, 0x6b]), varint(15000n * 8n + 2n), Buffer.from([1, 7])]);
   assert.equal(Buffer.from(RangeRequest.decode(unknownField).key).toString(), "k");
   assert.equal(RangeRequest.decode(Buffer.from([0x28, 0x2a])).sortOrder, 42);

@@ -1,5 +1,4 @@
-// What the actors share: each is a process of its own, told what to do over its channel to the director. One that has
-// lost its director ends.
+// Common code of the demo's child processes. Each receives commands over IPC and exits if its parent does.
 import { type Client, connect, type DurationString } from "../../../sdk/index.ts";
 import type { Order, Report } from "./messages.ts";
 
@@ -7,7 +6,7 @@ export const report = (message: Report): void => {
   process.send?.(message);
 };
 
-/** Connects to the endpoints, with the name and TTL that the director gave. `onOrder` gets the orders, one after the other. */
+/** Connects using the endpoints, name and TTL from the command line. `onOrder` receives commands sequentially. */
 export async function enter(
   play: (client: Client, name: string, ttl: DurationString) => Promise<(order: Order) => Promise<void> | void>,
 ): Promise<void> {
@@ -17,7 +16,7 @@ export async function enter(
   }
   process.on("disconnect", () => process.exit(1));
   const client = await connect({ endpoints: endpoints.split(",") });
-  // Orders may come while the play is still being set up.
+  // Commands may arrive before the setup is complete.
   const early: Order[] = [];
   let onOrder = (order: Order): Promise<void> | void => {
     early.push(order);
@@ -30,7 +29,7 @@ export async function enter(
   for (const order of early.splice(0)) work = work.then(() => onOrder(order));
 }
 
-/** Says goodbye and ends. */
+/** Reports the shutdown to the parent and exits. */
 export async function leave(client: Client): Promise<never> {
   await client.close();
   await new Promise<void>((resolve) => {

@@ -1,4 +1,4 @@
-// The acts. Each tells one thing that the platform is for, and checks that it is true.
+// The demo's scenarios. Each shows and verifies one feature.
 import * as grpc from "@grpc/grpc-js";
 import { z } from "zod";
 import {
@@ -27,7 +27,7 @@ export interface Scene {
 
 const limitMs = 60_000;
 
-/** Waits until something holds; false if that takes too long. */
+/** Like `waitFor`, but returns false on timeout. */
 async function comesTrue(condition: () => boolean | Promise<boolean>): Promise<boolean> {
   const endMs = performance.now() + limitMs;
   while (!(await condition())) {
@@ -40,8 +40,8 @@ async function comesTrue(condition: () => boolean | Promise<boolean>): Promise<b
 const nameOf = ({ metadata }: Endpoint): string => (metadata as { readonly name: string }).name;
 
 /**
- * What a client of any service should tell gRPC: a greeting may be asked for twice, so one that was on its way to an
- * instance that dies goes to another. The dead instance stays in the list until its lease has run out.
+ * Enables gRPC retries, so that a call to a dead instance is retried on another. A dead instance stays listed until its
+ * lease expires.
  */
 const serviceConfig = {
   loadBalancingConfig: [{ round_robin: {} }],
@@ -59,7 +59,7 @@ const serviceConfig = {
   ],
 };
 
-/** A client of the service that knows its name and nothing else. */
+/** A gRPC client that finds the service by name. */
 class Greetings implements Disposable {
   readonly #client = new grpc.Client(`quorate:///${serviceName}`, grpc.credentials.createInsecure());
 
@@ -84,7 +84,7 @@ class Greetings implements Disposable {
   }
 }
 
-/** Instances register, a client finds them, one dies without a word. */
+/** Service discovery: instances register, a client finds them, and one is killed. */
 export async function discovery({ stage, client, cast }: Scene): Promise<void> {
   stage.act("Two instances of a service, and a client that knows only its name");
   const registry = new Registry(client);
@@ -117,9 +117,8 @@ async function oneDies(
   ttlMs: number,
 ): Promise<void> {
   stage.act("One instance is killed without warning");
-  // The server lets a lease live a tenth longer than its TTL, for clocks that run at different speeds, and counts from
-  // the last sign of life. So the victim dies some time after one. Until then it stands still: keepalives come early
-  // by chance, and one that has left is reported only when it is answered.
+  // The server adds 10% to a TTL for clock drift, counted from the last keepalive, so kill the victim some time after
+  // one. Suspend it until then: keepalives are jittered, and one in flight is reported only when its response arrives.
   const headStartMs = ttlMs * 0.28;
   await victim.hears("renewed", victim.count("renewed"));
   await victim.freeze();
@@ -143,7 +142,7 @@ async function oneDies(
   stage.claim(`meanwhile ${answers.length} calls of the client were answered, all by ${survivor.name}`, isUnhurt);
 }
 
-/** Two workers, one lock, and a pause that would have been a disaster. */
+/** Locks: fencing rejects a write from a holder that was paused past its TTL. */
 export async function lock({ stage, client, cast }: Scene): Promise<void> {
   stage.act("Two workers, one lock, and a pause at the worst moment");
   const mutex = new Mutex(client, lockName);
@@ -187,7 +186,7 @@ export async function lock({ stage, client, cast }: Scene): Promise<void> {
 
 const isFree = async (mutex: Mutex): Promise<boolean> => (await mutex.inspect()).holder === undefined;
 
-/** A leader, its death, its successor, and somebody who watches. */
+/** Leader election: the leader is killed, and an observer sees its successor. */
 export async function election({ stage, client, cast }: Scene): Promise<void> {
   stage.act("A leader is elected, dies, and is replaced");
   const seen: string[] = [];
@@ -233,7 +232,7 @@ const settingsSchema = z.object({
   mode: z.enum(["fast", "safe"]),
 });
 
-/** A typed configuration, changed while it is in use. */
+/** Configuration: typed values are reloaded while in use. */
 export async function config({ stage, client }: Scene): Promise<void> {
   stage.act("A typed configuration that reloads while the program runs");
   const prefix = "demo/config/";

@@ -1,4 +1,4 @@
-// Stands for election, and leads when it is its turn.
+// A process that campaigns in an election.
 import { Election } from "../../../recipes/index.ts";
 import { enter, leave, report } from "./actor.ts";
 import { electionName } from "./messages.ts";

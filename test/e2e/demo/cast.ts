@@ -1,4 +1,4 @@
-// The processes of the story: started, listened to, and ended by their own process ids, however the story ends.
+// Starts and controls the demo's child processes.
 import { fileURLToPath } from "node:url";
 import { launchNode, type TestProcess } from "../../support/process.ts";
 import { waitFor } from "../../support/wait.ts";
@@ -6,10 +6,9 @@ import { type Order, type Report, type ReportOf, shortTtl } from "./messages.ts"
 
 export type Role = "greeter" | "worker" | "candidate";
 
-/** The longest that anybody waits for anybody. */
+/** How long to wait for a report. */
 const patienceMs = 60_000;
 
-/** One process. */
 export class Actor {
   readonly name: string;
   readonly #process: TestProcess;
@@ -31,7 +30,7 @@ export class Actor {
     return this.#reports.filter((message) => message.kind === kind).length;
   }
 
-  /** The report of a kind with this number, waiting for it if it has not come yet. */
+  /** Waits for the report of a kind with the given index. */
   async hears<K extends Report["kind"]>(kind: K, index = 0): Promise<ReportOf<K>> {
     const find = (): Report | undefined => this.#reports.filter((message) => message.kind === kind)[index];
     // The IPC channel closes only after every message has been delivered.
@@ -45,12 +44,11 @@ export class Actor {
     this.#process.child.send(order);
   }
 
-  /** Ends it without a word. */
   async kill(): Promise<void> {
     await this.#process.kill();
   }
 
-  /** Stops it from running, as a long pause of the machine does. */
+  /** Suspends the process, simulating a long GC or VM pause. */
   freeze(): Promise<void> {
     return this.#process.suspend();
   }
@@ -59,7 +57,7 @@ export class Actor {
     this.#process.resume();
   }
 
-  /** Has it leave as it should; true if it did. */
+  /** Requests a graceful shutdown. Returns true if the process exits with status 0. */
   async leaves(): Promise<boolean> {
     this.tell({ kind: "leave" });
     await this.hears("left");
@@ -68,17 +66,17 @@ export class Actor {
   }
 }
 
-/** Everybody who was started. */
+/** All child processes. Disposal kills them. */
 export class Cast implements AsyncDisposable {
   readonly #endpoint: string;
   readonly #actors: Actor[] = [];
 
-  /** @param endpoint Several with commas between. */
+  /** @param endpoint One or more comma-separated endpoints. */
   constructor(endpoint: string) {
     this.#endpoint = endpoint;
   }
 
-  /** @param ttl Of its leases. Default: as short as the story is told best with. */
+  /** @param ttl The TTL of the process's leases. */
   start(role: Role, name: string, ttl: string = shortTtl): Actor {
     const actor = new Actor(role, name, this.#endpoint, ttl);
     this.#actors.push(actor);

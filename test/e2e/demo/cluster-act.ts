@@ -1,4 +1,4 @@
-// The act of the cluster: three members, one of which leads and is killed in the middle of everything.
+// The failover scenario: the leader of a three-member cluster is killed under load.
 import { type Client, ClientError, connect } from "../../../sdk/index.ts";
 import { sleep } from "../../support/wait.ts";
 import type { Scene } from "./acts.ts";
@@ -10,10 +10,10 @@ import { type Stage, seconds } from "./stage.ts";
 const prefix = "demo/journal/";
 const entryOf = (number: number): string => `${prefix}${String(number).padStart(6, "0")}`;
 
-/** Writes numbered entries one after the other, and remembers which of them it was told are safe. */
+/** Writes numbered entries sequentially and records which were acknowledged. */
 class Journal {
   readonly acknowledged: number[] = [];
-  /** When the newest of them was. */
+  /** The time of the latest acknowledgement. */
   lastMs = 0;
   readonly #client: Client;
   #isWriting = true;
@@ -31,14 +31,14 @@ class Journal {
         this.acknowledged.push(number);
         this.lastMs = performance.now();
       } catch {
-        // Nobody said yes: this one may be there or not, and it is not counted. The next one has a number of its own.
+        // The outcome is unknown, so the entry is not counted. The next write uses a new number.
         await sleep(10);
       }
       await sleep(2);
     }
   }
 
-  /** Waits until so many more are acknowledged. */
+  /** Waits for `by` more acknowledgements. */
   async grows(by: number): Promise<void> {
     const count = this.acknowledged.length + by;
     while (this.acknowledged.length < count) await sleep(5);
@@ -50,7 +50,6 @@ class Journal {
   }
 }
 
-/** Members elect a leader, lose it, and go on with all that was promised. */
 export async function cluster({ stage }: Scene): Promise<void> {
   stage.act("Three members, and the one that leads is killed");
   const members = await Member.startCluster(["north", "east", "west"]);
@@ -100,7 +99,7 @@ async function play(stage: Stage, members: readonly Member[], client: Client, ca
   stage.claim("the worker leaves as it should", await worker.leaves());
 }
 
-/** Waits for somebody to lead, somebody else where there was a leader before. */
+/** Waits for a leader other than `before`. */
 async function leaderOf(members: readonly Member[], client: Client, before?: Member): Promise<Member> {
   for (;;) {
     try {
@@ -110,7 +109,7 @@ async function leaderOf(members: readonly Member[], client: Client, before?: Mem
       const leader = members.find((member) => member.name === name);
       if (leader !== undefined && leader !== before) return leader;
     } catch (error) {
-      // Between two leaders nobody can say.
+      // Requests may fail during an election.
       if (!(error instanceof ClientError)) throw error;
     }
     await sleep(50);

@@ -1,4 +1,4 @@
-// The demo tells what it should, checks it, and leaves nothing behind, also when it is interrupted.
+// The demo must pass its own checks and leave no processes behind, even if interrupted.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -15,7 +15,7 @@ const startDemo = (): TestProcess =>
 const pidsOf = ({ output }: TestProcess): number[] =>
   [...output.matchAll(/\(process (\d+)\)/g)].map(([, pid]) => Number(pid));
 
-test("the demo is true from beginning to end, and plain where nobody sees colours", async () => {
+test("the demo passes, and prints no colors when piped", async () => {
   await using run = startDemo();
   assert.deepEqual(await run.closed, [0, null], run.output);
   assert.match(run.output, /That was all true: \d+ claims/);
@@ -24,7 +24,7 @@ test("the demo is true from beginning to end, and plain where nobody sees colour
   assert.deepEqual(pidsOf(run).filter(isAlive), []);
 });
 
-test("interrupted in the middle it says so, ends everybody that it started, and is no success", async () => {
+test("an interrupted demo stops its processes and exits with status 1", async () => {
   await using run = startDemo();
   await run.waitForOutput("Act 2", 240_000);
   run.signal("SIGINT");

@@ -1,4 +1,4 @@
-// An instance of a service: a real gRPC server that registers itself and says how its lease fares.
+// A gRPC server that registers itself and reports its lease renewals.
 import { subscribe } from "node:diagnostics_channel";
 import * as grpc from "@grpc/grpc-js";
 import { Registry } from "../../../recipes/index.ts";

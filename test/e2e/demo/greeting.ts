@@ -1,4 +1,4 @@
-// The one method of the story's service, as client and server see it. Text in, text out.
+// The demo service's only method, which takes and returns a string.
 import type { MethodDefinition } from "@grpc/grpc-js";
 
 const serialize = (text: string): Buffer => Buffer.from(text);

@@ -1,5 +1,5 @@
-// `npm run demo`: what Quorate is for, told in one terminal in less than a minute, on members that it starts itself.
-// Every step is checked; the exit status is 0 only if all of it was true.
+// `npm run demo`: a tour of Quorate in under a minute, on members that it starts itself. Every step is verified, and
+// the exit status is 0 only if all checks pass.
 import { connect } from "../../../sdk/index.ts";
 import { config, discovery, election, lock, type Scene } from "./acts.ts";
 import { Cast } from "./cast.ts";
@@ -7,13 +7,13 @@ import { cluster } from "./cluster-act.ts";
 import { Member } from "./member.ts";
 import { Stage, seconds } from "./stage.ts";
 
-/** In the order in which they are played. Each begins and ends with a member that nobody uses; the last brings its own. */
+/** The scenarios, in order. They share one member, except the last, which starts its own cluster. */
 const acts: readonly ((scene: Scene) => Promise<void>)[] = [discovery, lock, election, config, cluster];
-/** For people under a minute; a test on a busy machine gives it more. */
+/** The time limit. Tests raise it for busy machines. */
 const limitMs = Number(process.env["QUORATE_DEMO_LIMIT_MS"] ?? 58_000);
-/** Plays; returns when all is told, and everything that was started has ended. */
+/** Runs all scenarios and stops every process that they started. */
 async function play(stage: Stage, interrupted: Promise<never>): Promise<void> {
-  stage.title("Quorate: find services, agree on one, reload settings, survive");
+  stage.title("Quorate: service discovery, locks, leader election, configuration and failover");
   await using member = await Member.start();
   stage.say(`A member runs at ${member.endpoint} (process ${member.pid}), with an empty data directory.`);
   stage.aside("etcdctl, and any other client of etcd v3, can talk to it while this runs");
@@ -44,7 +44,7 @@ try {
   stage.end(`That was all true: ${stage.claims} claims checked in ${seconds(stage.elapsedMs)}.`);
   process.exit(0);
 } catch (error) {
-  // Told already, unless it never began.
+  // Prints nothing if a failure has already been reported.
   stage.failure(`The story could not begin: ${error instanceof Error ? error.message : String(error)}`);
   process.exit(1);
 }

@@ -1,5 +1,4 @@
-// The members that the story plays on: the program that users run, on free ports of this machine, with data directories
-// that go away with them.
+// The demo's members: the production CLI on free ports, with temporary data directories.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -46,12 +45,12 @@ export class Member implements AsyncDisposable {
     return launchNode([quorateProgram, ...this.#flags], { stopTimeoutMs, maxOutputBytes: 8192 });
   }
 
-  /** Starts one and resolves once it serves. */
+  /** Starts a single member and resolves when it is ready. */
   static async start(): Promise<Member> {
     return (await Member.startCluster(["demo"]))[0] as Member;
   }
 
-  /** Starts the members of one cluster and resolves once all of them serve. */
+  /** Starts a cluster and resolves when all members are ready. */
   static async startCluster(names: readonly string[]): Promise<readonly Member[]> {
     for (let attempt = 1; ; attempt++) {
       const plans = await planOf(names);
@@ -69,12 +68,11 @@ export class Member implements AsyncDisposable {
     }
   }
 
-  /** Ends it without a word. */
   async kill(): Promise<void> {
     await this.#process.kill();
   }
 
-  /** Starts it again after its end, with the data that it had. */
+  /** Restarts a killed member with its data. */
   async restart(): Promise<void> {
     this.#process = this.#launch();
     await this.#untilReady();

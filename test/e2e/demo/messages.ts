@@ -1,11 +1,11 @@
-// What the programs of the story say to one another: the director to an actor, an actor to the director.
+// The IPC messages between the demo and its child processes.
 
 export type Order =
-  /** Lock: write something now. */
+  /** Writes a value under the lock. */
   | { readonly kind: "write"; readonly text: string }
-  /** Lock: send what was prepared while the lock was held. */
+  /** Sends the write that was prepared while the lock was held. */
   | { readonly kind: "send-prepared" }
-  /** Leave as one should. */
+  /** Shuts down gracefully. */
   | { readonly kind: "leave" };
 
 export type Report =
@@ -21,11 +21,11 @@ export type Report =
 export type ReportOf<K extends Report["kind"]> = Extract<Report, { readonly kind: K }>;
 
 /**
- * The leases that run out in the story: as short as a cluster with default election timeouts allows. A test takes longer
- * ones, since a busy machine may stand still for a second.
+ * The TTL of leases that are meant to expire: the minimum at default election timeouts. Tests use a longer one, because
+ * a busy machine may stall.
  */
 export const shortTtl = process.env["QUORATE_DEMO_TTL"] ?? "4s";
-/** The lease that is to outlive a leader, also where the machine is slow and the election takes its time. */
+/** The TTL of a lease that must survive a failover, even on a slow machine. */
 export const longTtl = "15s";
 export const serviceName = "demo/greeter";
 export const lockName = "demo/ledger";

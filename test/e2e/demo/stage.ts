@@ -1,9 +1,8 @@
-// Tells the story: headings, lines, and claims that are checked while they are told. Coloured on a terminal, plain where
-// the output goes anywhere else.
+// Prints the demo's headings, text and checks. Uses colors only on a terminal.
 const styles = { bold: "1", dim: "2", green: "32", red: "31", cyan: "36", yellow: "33" } as const;
 type Style = keyof typeof styles;
 
-/** A claim of the story that did not hold. */
+/** A failed check. */
 export class ClaimFailed extends Error {
   override readonly name = "ClaimFailed";
 }
@@ -23,7 +22,7 @@ export class Stage {
     };
   }
 
-  /** Claims that have held so far. */
+  /** The number of checks passed. */
   get claims(): number {
     return this.#claims;
   }
@@ -32,7 +31,7 @@ export class Stage {
     return performance.now() - this.#startMs;
   }
 
-  /** Text in a style, where there are colours. */
+  /** Applies a style if colors are enabled. */
   paint(style: Style, text: string): string {
     return this.#isColoured ? `\u001b[${styles[style]}m${text}\u001b[0m` : text;
   }
@@ -41,7 +40,7 @@ export class Stage {
     this.#write(`\n${this.paint("bold", text)}\n`);
   }
 
-  /** Opens the next act. */
+  /** Prints the heading of the next scenario. */
   act(name: string): void {
     this.#acts += 1;
     this.#write(`\n${this.paint("cyan", `Act ${this.#acts}. ${name}`)}\n`);
@@ -51,17 +50,17 @@ export class Stage {
     this.#write(`  ${text}\n`);
   }
 
-  /** Something beside the story: what to know about it. */
+  /** Prints a side note. */
   aside(text: string): void {
     this.#write(`  ${this.paint("dim", text)}\n`);
   }
 
-  /** What somebody in the story does or says. */
+  /** Prints a line attributed to a process. */
   line(who: string, text: string): void {
     this.#write(`  ${this.paint("yellow", who.padEnd(10))} ${text}\n`);
   }
 
-  /** States something and checks it. The story ends where it is not true. */
+  /** Prints a check. Throws if it does not hold. */
   claim(text: string, holds: boolean): void {
     this.#write(`  ${holds ? this.paint("green", "✓") : this.paint("red", "✗")} ${text}\n`);
     if (!holds) throw new ClaimFailed(text);
@@ -72,12 +71,12 @@ export class Stage {
     this.#write(`\n${this.paint("green", text)}\n\n`);
   }
 
-  /** Ends the story before its end. Nothing is told after it, though those on the stage may need a moment to stop. */
+  /** Reports a failure and suppresses further output, since scenarios may take a moment to stop. */
   failure(text: string): void {
     this.#write(`\n${this.paint("red", text)}\n\n`);
     this.#isOver = true;
   }
 }
 
-/** Milliseconds as people read them. */
+/** Formats milliseconds as seconds. */
 export const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;

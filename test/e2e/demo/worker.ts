@@ -1,4 +1,4 @@
-// Works under a lock, and tries to go on working when it should not any more.
+// A lock holder that tries to write after it has lost the lock.
 import { LockLostError, Mutex } from "../../../recipes/index.ts";
 import { op } from "../../../sdk/index.ts";
 import { enter, leave, report } from "./actor.ts";

@@ -11,7 +11,7 @@ const hunts: readonly (readonly [bug: string, file: string, test: string])[] = [
   ["state/scrub-end-unseen", "server/state/scrub", "stale and missing rows are detected"],
   ["replica/majority-of-answers", "server/replica/corruption-checks", "members that differ from the majority"],
   ["replica/first-hash-is-right", "server/replica/corruption-checks", "members that differ from the majority"],
-  ["storage/oldest-files-count", "robustness/crash/defragment", "whatever a crash leaves of it"],
+  ["storage/oldest-files-count", "robustness/crash/defragment", "recovery from an interrupted defragmentation keeps one complete store"],
   ["storage/commit-failure-ignored", "server/storage/generations", "a store rejects writes after a failure"],
   ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
 ];

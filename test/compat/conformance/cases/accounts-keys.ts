@@ -1,4 +1,4 @@
-// What users may do with keys, leases and the cluster while accounts are on.
+// Permissions on keys, leases and cluster operations when auth is enabled.
 import type { Case, Group, Step } from "../case.ts";
 import {
   by,
@@ -27,8 +27,8 @@ import { forbid, giveRole, permit, roleAdd, rootOnly, userAdd } from "./accounts
 import { confined } from "./tuned.ts";
 
 /**
- * alice reads and writes ["a", "c") and what follows up to "e", in two roles; reads "r", writes "w". bob has nothing.
- * There are a key of hers and one that is not, and a lease on each and one on both.
+ * alice has read-write access to ["a", "c") and ["c", "e") through two roles, can read "r", and can write "w". bob has
+ * no permissions. There is one key inside her range and one outside, with a lease on each and a lease on both.
  */
 const cast: readonly Step[] = [
   userAdd("alice", "1"),

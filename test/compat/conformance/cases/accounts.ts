@@ -1,4 +1,4 @@
-// Users, roles, and the switch: accounts as such, whatever they may do with keys.
+// Managing users and roles, and enabling and disabling auth.
 import type { Case, Group, Step } from "../case.ts";
 import { by, call, login, range } from "../steps.ts";
 import { confined } from "./tuned.ts";
@@ -18,7 +18,7 @@ const roleGet = (role: string): Step => call("Auth/RoleGet", { role });
 const status = call("Auth/AuthStatus");
 export const enable = call("Auth/AuthEnable");
 
-/** Accounts on, with root logged in. */
+/** Enables auth and logs in as root. */
 export const rootOnly: readonly Step[] = [userAdd("root", "r"), giveRole("root", "root"), enable, login("root", "r")];
 
 const named = (name: string, rows: readonly string[], steps: readonly Step[], setup: readonly Step[] = []): Case => ({

@@ -1,18 +1,18 @@
-// Every path of the JSON gateway with what any client gets wrong, made from the .proto files: no message, a value of the
-// wrong type in each field, another method, an older name of the path.
+// Generates cases for every JSON gateway path from the .proto files: an empty body, a wrong type in each field, a wrong
+// HTTP method, and the legacy path prefixes.
 import { type FieldShape, messageShapes, methodShapes } from "../../../../proto/gen/descriptors.ts";
 import { gatewayMethods } from "../../../../server/services/gateway/gateway-paths.ts";
 import type { Case, Group, Step } from "../case.ts";
 import { compact, json, put, rev } from "../steps.ts";
 
-/** No field of the type takes it. */
+/** Returns a JSON value that is invalid for the field's type. */
 function wrongValueOf({ type, isRepeated }: FieldShape): string {
   if (isRepeated === true) return "{}";
   if (type === "bool") return '"true"';
   return type in messageShapes ? "1" : "true";
 }
 
-/** Paths whose empty message waits for something to happen, or answers with other bytes each time. */
+/** Paths for which an empty request blocks or returns nondeterministic data. */
 const withoutEnd: { readonly [path: string]: Partial<Extract<Step, { kind: "http" }>> } = {
   watch: { silentMs: 200 },
   "election/observe": { silentMs: 200 },
@@ -20,7 +20,8 @@ const withoutEnd: { readonly [path: string]: Partial<Extract<Step, { kind: "http
 };
 
 /**
- * In place of nothing: an id where the server would choose one, and no compaction, which would show in later answers.
+ * Replacements for the empty request. They fix IDs that the server would choose, and avoid a compaction that would
+ * affect later cases.
  */
 const firstMessages: { readonly [path: string]: string } = {
   "kv/compaction": '{"revision":-1}',
@@ -29,7 +30,7 @@ const firstMessages: { readonly [path: string]: string } = {
   "election/campaign": '{"lease":1}',
 };
 
-/** Answers that tell of the last compaction, which may have been in another case. */
+/** Setup for responses that include the compact revision, which another case may have changed. */
 const setups: { readonly [path: string]: readonly Step[] } = {
   "maintenance/hashkv": [put("a", "1"), put("a", "2"), compact(rev(1))],
 };
@@ -47,7 +48,7 @@ const rowOf: { readonly [service: string]: string } = {
 function casesOf(path: string, method: string): Case[] {
   const type = methodShapes[method]!.request;
   const fields = messageShapes[type]!;
-  // A stream that etcd cannot read it leaves hanging.
+  // etcd hangs on a streaming request that it cannot parse.
   const isRead = methodShapes[method]!.requestStream === false;
   return [
     {

@@ -1,4 +1,4 @@
-// Values in the JSON of the gateway: each way that clients write a number, bytes, a name or a list, and where it ends.
+// The JSON encodings of numbers, bytes, enums and lists that the gateway accepts, and their limits.
 import type { Case, Group } from "../case.ts";
 import { json } from "../steps.ts";
 
@@ -14,7 +14,7 @@ const casesOf = (path: string, rows: readonly Row[]): readonly Case[] =>
     steps: bodies.map((body) => json(path, body)),
   }));
 
-/** As the limit of a range over everything. */
+/** Uses each value as the limit of a range over all keys. */
 const limits = (...values: readonly string[]): readonly string[] =>
   values.map((value) => `{"key":"AA==","range_end":"AA==","keys_only":true,"limit":${value}}`);
 const keysOf = (...values: readonly string[]): readonly string[] => values.map((value) => `{"key":${value}}`);

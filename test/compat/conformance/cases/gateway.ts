@@ -1,4 +1,4 @@
-// The JSON gateway as its clients use it: what they send is written here as JSON has it, so that spelling counts.
+// The JSON gateway as real clients use it. Requests are literal JSON, so field spelling is tested too.
 import type { Case, Group } from "../case.ts";
 import { id, json, rev } from "../steps.ts";
 
@@ -8,7 +8,7 @@ const put = (key: string, value: string, more: object = {}) => json("kv/put", { 
 const txn = (compare: object[], success: object[], failure?: object[]) =>
   json("kv/txn", { compare, success, ...(failure === undefined ? {} : { failure }) });
 
-/** One request a case: a name, a path, a body. */
+/** Builds single-request cases from a name, path and body. */
 const single = (rows: string, requests: readonly (readonly [name: string, path: string, body: string])[]): Case[] =>
   requests.map(([name, path, body]) => ({
     name,
@@ -20,7 +20,7 @@ const single = (rows: string, requests: readonly (readonly [name: string, path: 
 const member = { key: "/service/batman/members/one", value: '{"state":"running"}' };
 const leader = "/service/batman/leader";
 
-/** Patroni 4.1 with one PostgreSQL server, from its start to the next leader. */
+/** The requests of Patroni 4.1 with one PostgreSQL server, from startup to a leader change. */
 const patroni: Case = {
   name: "Patroni",
   rows: ["G1", "G3", "G4"],
@@ -70,7 +70,7 @@ const patroni: Case = {
   ],
 };
 
-/** etcd3gw 2.7: locks with a lease whose id goes back as a bare number of 63 bits. */
+/** etcd3gw 2.7 locks, which send the lease ID as an unquoted 63-bit number. */
 const etcd3gw: Case = {
   name: "etcd3gw",
   rows: ["G3", "G5"],

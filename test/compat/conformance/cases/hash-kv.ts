@@ -1,5 +1,5 @@
-// Maintenance.HashKV: the very hashes that etcd gives. They depend on revisions as such, so the store must be fresh, and the
-// cases stand in an order that stays.
+// Maintenance.HashKV must return the same hashes as etcd. They depend on absolute revisions, so the group needs a fresh
+// store and a fixed case order.
 import type { Group, RelativeRevision } from "../case.ts";
 import { call, compact, del, op, put, rev, txn } from "../steps.ts";
 

@@ -1,4 +1,4 @@
-// KV.Compact: which revisions it takes, what stays readable, what it leaves alone.
+// KV.Compact: valid revisions, and what remains readable.
 import type { Group } from "../case.ts";
 import { all, call, compact, del, grant, op, put, range, rev, revoke, timeToLive, txn } from "../steps.ts";
 

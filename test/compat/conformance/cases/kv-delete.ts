@@ -1,4 +1,4 @@
-// KV.DeleteRange: the same range rules as Range, one revision for all, none for nothing.
+// KV.DeleteRange: range rules as for Range, one revision per deletion, and none if no key matches.
 import type { Group } from "../case.ts";
 import { all, call, del, grant, put, range, rev, revoke, timeToLive } from "../steps.ts";
 

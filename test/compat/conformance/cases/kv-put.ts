@@ -1,4 +1,4 @@
-// KV.Put: leases, previous values, keeping value or lease, and what a refused put leaves behind.
+// KV.Put: leases, prev_kv, ignore_value, ignore_lease, and rejected puts.
 import type { Group } from "../case.ts";
 import { all, call, del, grant, grantAs, id, put, range, rev, revoke, timeToLive } from "../steps.ts";
 

@@ -1,4 +1,4 @@
-// KV.Range: what a range is, at which revision it is read, limits and counts.
+// KV.Range: key ranges, revisions, limits and counts.
 import type { Group } from "../case.ts";
 import { all, call, compact, del, grant, put, range, raw, rev } from "../steps.ts";
 

@@ -1,4 +1,4 @@
-// KV.Range: sorting by five targets, the four revision filters, and how both go together with limits and counts.
+// KV.Range: the five sort targets and four revision filters, combined with limits and counts.
 import type { Case, Group } from "../case.ts";
 import { all, del, grant, put, range, rev } from "../steps.ts";
 
@@ -11,7 +11,7 @@ const CREATE = 2;
 const MOD = 3;
 const VALUE = 4;
 
-/** Keys whose order is another one for each sort target. */
+/** Keys that sort differently for each sort target. */
 const mixed = [
   put("b", "m"),
   put("d", "a"),

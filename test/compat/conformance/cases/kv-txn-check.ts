@@ -1,4 +1,4 @@
-// KV.Txn, what is refused before anything runs: empty keys and unions, too many operations, one key written twice.
+// KV.Txn validation: empty keys and operations, too many operations, and duplicate keys.
 
 import type { RequestOp } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Case, Group, Loose } from "../case.ts";
@@ -9,7 +9,7 @@ const puts = (count: number, prefix = "k"): Loose<RequestOp>[] =>
   Array.from({ length: count }, (_, index) => op.put(`${prefix}${index}`, "v"));
 const ranges = (count: number): Loose<RequestOp>[] => Array.from({ length: count }, () => op.range("a"));
 
-/** Two operations in every relation that matters, each in one list, and across nesting. */
+/** Pairs of overlapping and disjoint operations, tested in one branch and across nested transactions. */
 const pairs: { readonly [name: string]: readonly [Loose<RequestOp>, Loose<RequestOp>] } = {
   "put and put of one key": [op.put("a", "1"), op.put("a", "2")],
   "put and put of two keys": [op.put("a", "1"), op.put("b", "2")],

@@ -1,5 +1,5 @@
-// KV.Txn, conditions: five targets, four relations, ranges, missing keys, odd unions. The txns have no operations: the
-// answer's `succeeded` is what is asked for.
+// KV.Txn comparisons: five targets, four operators, ranges, missing keys and mismatched unions. The transactions have
+// no operations; only `succeeded` matters.
 import type { Case, Group } from "../case.ts";
 import { call, cmp, compact, del, grant, grantAs, id, put, type Relation, rev, txn } from "../steps.ts";
 

@@ -1,4 +1,4 @@
-// Txns with two faults each: which of them is told, and in what words. Every pair of faults, beside each other and nested.
+// Transactions with two errors: which one is reported. Covers every pair, both adjacent and nested.
 import type { RequestOp } from "../../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Case, Group, Loose, Step } from "../case.ts";
 import { all, compact, op, put, rev, txn } from "../steps.ts";
@@ -7,7 +7,7 @@ type Operation = Loose<RequestOp>;
 
 const unknownLease = 99n;
 
-/** One operation for each thing that only the state can refuse, as the first or the second of its txn. */
+/** One operation for each error that is detected at apply time. */
 const faults: readonly ((place: string) => Operation)[] = [
   () => op.range("a", { revision: rev(100) }),
   () => op.range("a", { revision: rev(1) }),

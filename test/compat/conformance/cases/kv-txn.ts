@@ -1,4 +1,4 @@
-// KV.Txn, operations: order, revisions, nesting, reads of own writes, what a refused txn leaves behind.
+// KV.Txn operations: order, revisions, nesting, read-your-writes, and atomicity on failure.
 import type { Group } from "../case.ts";
 import {
   all,

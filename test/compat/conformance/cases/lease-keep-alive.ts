@@ -1,4 +1,4 @@
-// Lease: keep-alive, and what happens without it.
+// Lease keepalive and expiry.
 import type { Group } from "../case.ts";
 import {
   all,
@@ -126,7 +126,7 @@ export const leaseKeepAlive: Group = {
   ],
 };
 
-/** Apart, since these wait for seconds. */
+/** A separate group, because these cases take seconds. */
 export const leaseExpiry: Group = {
   name: "lease-expiry",
   cases: [

@@ -21,12 +21,12 @@ import {
 
 const everything = { rangeEnd: "\x00" } as const;
 const MiB = 1024 * 1024;
-/** etcd's limit, which counts the whole proposal, not the value alone. */
+/** etcd's limit, which applies to the whole proposal. */
 const maxRequestBytes = 1.5 * MiB;
 
 const lengths = [1, 2, 1000, 1977, 1978, 1979, 2000, 10_000, 200_000];
 
-/** Keys that share long beginnings, so that an order by a prefix or a digest would show. */
+/** Keys with long common prefixes, to detect ordering by a truncated key or a hash. */
 const perLength: readonly Case[] = lengths.map((length) => {
   const key = "k".repeat(length);
   const before = `${"k".repeat(length - 1)}j`;

@@ -1,4 +1,4 @@
-// More revisions and watchers than one batch of etcd's catching up holds.
+// More revisions and watchers than etcd syncs in one batch.
 import type { Group } from "../case.ts";
 import {
   compact,
@@ -22,7 +22,7 @@ const everything = { rangeEnd: "\x00" } as const;
 const revisions = 1100;
 const watchers = 530;
 
-/** Put in ten txns of 128, in an order that is not theirs. */
+/** Writes keys out of order, in ten transactions of 128. */
 const manyKeysOf = (lease: bigint) =>
   Array.from({ length: 10 }, (_, batch) =>
     txn({

@@ -1,4 +1,4 @@
-// The Lock and Election services, one client after the other.
+// The Lock and Election services, with sequential clients.
 import { bytes, type Group, type Step } from "../case.ts";
 import { all, call, del, grant, leases, put, receive, rev, revoke, send, sleep } from "../steps.ts";
 
@@ -8,12 +8,12 @@ const unlock = (key: string): Step => call("Lock/Unlock", { key });
 const campaign = (name: string, lease: bigint, value: string): Step =>
   call("Election/Campaign", { name: bytes(name), lease, value });
 const leaderOf = (name: string): Step => call("Election/Leader", { name: bytes(name) });
-/** The leader under lease 100, as its campaign was answered. */
+/** The leader key that Campaign returns for lease 100. */
 const leaderAt = (revision: number): object => ({ name: bytes("e"), key: "e/64", rev: rev(revision), lease: 100n });
 const proclaim = (leader: object, value: string): Step => call("Election/Proclaim", { leader, value });
 const resign = (leader: object): Step => call("Election/Resign", { leader });
 
-/** Whoever gave up takes its key away when its client has gone. */
+/** The server deletes a canceled waiter's key asynchronously. */
 const untilLeft = sleep(400);
 
 export const ownership: Group = {

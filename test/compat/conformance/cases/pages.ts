@@ -1,4 +1,4 @@
-// What a client port answers to plain HTTP beside the gateway: version, health, probes, and what is not there.
+// HTTP endpoints other than the gateway: version, health, probes and unknown paths.
 import type { Case, Group, Step } from "../case.ts";
 import { call } from "../steps.ts";
 import { confined } from "./tuned.ts";

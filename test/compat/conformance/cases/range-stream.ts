@@ -1,5 +1,4 @@
-// KV.RangeStream. etcd 3.5 does not have it: our answers are compared with 3.7's. How chunks of large values are cut is
-// left to the server.
+// KV.RangeStream, which etcd 3.5 lacks. Chunk boundaries for large values are not compared.
 import type { Group } from "../case.ts";
 import { compact, finish, put, rev, send } from "../steps.ts";
 

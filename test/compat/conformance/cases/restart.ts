@@ -1,4 +1,4 @@
-// What a server still knows after it was killed without warning and started again.
+// The state that survives a SIGKILL and restart.
 import type { Group } from "../case.ts";
 import {
   all,

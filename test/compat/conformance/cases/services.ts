@@ -1,10 +1,10 @@
-// Cluster, Maintenance and Health as far as one member shows them, the services beside them, and what is not there.
+// The Cluster, Maintenance and Health services on a single member, and unknown services.
 import type { Case, Group } from "../case.ts";
 import { all, call, halfClose, put, raw, receive, send, silent } from "../steps.ts";
 
 const open = (method: string, stream = "s") => ({ kind: "open", stream, method }) as const;
 
-/** One harmless request to every RPC that a first member may not serve. */
+/** One harmless request for each RPC that a minimal server might not implement. */
 const perhapsNotServed: readonly (readonly [string, object])[] = [
   ["Cluster/MemberRemove", { ID: 4242n }],
   ["Cluster/MemberUpdate", { ID: 4242n, peerURLs: ["http://127.0.0.1:1"] }],

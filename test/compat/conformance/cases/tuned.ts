@@ -1,4 +1,4 @@
-// Servers with flags of their own: small limits, a small quota, quick progress notifications.
+// Cases that need server flags: small limits, a small quota and a short progress interval.
 import { bytes, type Group, type Step } from "../case.ts";
 import {
   all,
@@ -27,12 +27,12 @@ import {
 const everything = { rangeEnd: "\x00" } as const;
 const KiB = 1024;
 
-// Groups with the same flags share a server, so as many as can have the same.
+// Groups with identical flags share a server, so reuse these where possible.
 const impatient = {
   flags: ["--watch-progress-notify-interval=1s", "--max-txn-ops=3", "--max-request-bytes=4096"],
   flagsOn35: ["--experimental-watch-progress-notify-interval=1s", "--max-txn-ops=3", "--max-request-bytes=4096"],
 } as const;
-/** Accounts cost little here, and two megabytes are plenty for them. */
+/** A low bcrypt cost and a 2 MB quota, which is enough for the auth cases. */
 export const confined = {
   flags: ["--bcrypt-cost=4", "--quota-backend-bytes=2000000", "--host-whitelist=127.0.0.1"],
   flagsOn35: ["--bcrypt-cost=4", "--quota-backend-bytes=2000000", "--host-whitelist=127.0.0.1", "--enable-v2=true"],

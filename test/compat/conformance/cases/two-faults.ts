@@ -1,4 +1,4 @@
-// Requests with more than one thing wrong: which fault is told is what clients see, and they match on the text.
+// Requests with several errors. Clients match on the error text, so the same one must be reported.
 import { bytes, type Case, type Group, type Step } from "../case.ts";
 import {
   call,
@@ -180,7 +180,7 @@ const caseOf = ([row, name, ...steps]: Row): Case => ({
 
 export const twoFaults: Group = { name: "two-faults", cases: rows.map(caseOf) };
 
-/** Apart, since others compare the accounts' revision. */
+/** A separate group, because other cases compare the auth revision. */
 export const accountFaults: Group = {
   name: "account-faults",
   ...confined,

@@ -1,5 +1,5 @@
-// `/v2/keys`, the HTTP API of old tutorials, one behaviour a case. A line is what people type: method, key with its query,
-// and the form's fields. `Index=+2` counts from where the case began.
+// The v2 keys API. Each line gives the method, the key with its query string, and the form fields. `Index=+2` is
+// relative to the start of the case.
 import type { Case, Group, Step } from "../case.ts";
 import { confined } from "./tuned.ts";
 

@@ -1,4 +1,4 @@
-// Watch: what one response holds, order, cancelling.
+// Watch: event batching, ordering and cancellation.
 import type { Group } from "../case.ts";
 import {
   call,
