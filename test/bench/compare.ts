@@ -166,7 +166,7 @@ function notesOf(ratioMin: number, entries: readonly Entry[], isPair: boolean): 
   const median = (i: number, figure: Figure): number => spread(entries[i]!, figure).median;
   const ratio = (figure: Figure): number => median(0, figure) / median(1, figure);
   if (isPair) {
-    if (ratio("operationsPerSecond") < ratioMin) notes.push("below aim");
+    if (ratio("operationsPerSecond") < ratioMin) notes.push("below target");
     if (ratio("p99Ms") > 1) notes.push("p99 above");
     if (ratio("peakMemoryMib") > memoryRatioMax) notes.push("memory above 2x");
   }
@@ -207,10 +207,9 @@ export function comparisonToJson(compared: readonly ComparedRow[]): unknown {
 
 /** The legend printed below the table. */
 export const comparisonNotes = `
-ops/s: median over the runs (smallest..largest). ratio: of the medians. aim: the ratio that is aimed at.
-by: h2load sends one constant request; "own" is this bench's generator. Both are closed loops: a stream sends its next
-call when the last one is answered, so a stall counts once per stream (coordinated omission), not for calls that a fixed
-rate would have sent meanwhile. Watch rows count events, and their times are from sending the put to receiving the event.
-cpu: user and system time of the server's processes over the measured time; generator and server share the cores.
-peak: largest resident set of a member, pages of the mapped store included. Each run has new processes and new data.
-loop: longest delay of the member's event loop, median of the runs. others: cores that were busy with something else.`.trim();
+ops/s: median of the runs (min..max). ratio: ratio of the medians. aim: target ratio.
+by: the load generator, h2load or the built-in one ("own"). Both are closed-loop, so a stall counts once per stream
+(coordinated omission). Watch rows count events, with latency measured from the put to the event.
+cpu: user plus system time of the server processes; the generator shares their cores.
+peak: highest RSS of a member, including memory-mapped store pages. Each run uses new processes and data.
+loop: maximum event loop delay, median of the runs. others: cores used by unrelated processes.`.trim();

@@ -77,7 +77,7 @@ async function runTimed(program: string, args: readonly string[]): Promise<{ out
 export function parseH2load(output: string): Omit<H2loadResult, "latency" | "cpuSeconds"> {
   const find = (pattern: RegExp): number => {
     const match = pattern.exec(output)?.[1];
-    if (match === undefined) throw new Error(`h2load said something unexpected:\n${output}`);
+    if (match === undefined) throw new Error(`failed to parse the output of h2load:\n${output}`);
     return Number(match);
   };
   return {

@@ -83,7 +83,7 @@ async function runPart(part: InProcessPart, options: BenchOptions): Promise<{ fi
 }
 
 function contendersOf({ etcd, baseline, only, accounts }: BenchOptions): readonly Contender[] {
-  if (accounts) return [{ ...quorateContender("accounts on"), hasAccounts: true }, quorateContender("off")];
+  if (accounts) return [{ ...quorateContender("auth on"), hasAccounts: true }, quorateContender("off")];
   const contenders: Contender[] = [];
   if (only !== "etcd") contenders.push(quorateContender());
   if (only === "quorate") return contenders;
@@ -97,7 +97,7 @@ async function runComparison(options: BenchOptions, machine: MachineFacts): Prom
   const say = (text: string): void => void (options.json ? process.stderr : process.stdout).write(`${text}\n`);
   say(formatMachineFacts(machine));
   say(contenders.map(({ name, version, program }) => `${name}: ${version} (${program})`).join("\n"));
-  if (!hasH2load()) say("h2load is not installed: the bench's own generator drives every row");
+  if (!hasH2load()) say("h2load is not installed; using the built-in generator for every row");
   say(`${options.runs} interleaved runs of ${options.warmUpSeconds} s warm-up and ${options.seconds} s each\n`);
   const compared: ComparedRow[] = [];
   await compare({ ...options, contenders }, (row) => {

@@ -243,7 +243,7 @@ async function driveWithH2load(
   const operations = result.operations - failed.failedCalls;
   if (result.bodyBytes < operations * work.responseBytesMin) {
     throw new Error(
-      `${row.name}: ${operations} answers of ${result.bodyBytes} bytes together are too short to be right`,
+      `${row.name}: ${result.bodyBytes} bytes is too small for ${operations} responses`,
     );
   }
   return {
@@ -340,11 +340,11 @@ function checkAnswers(row: Row, shape: Shape, load: LoadFigures, { handled, revi
   const slack = underWay * 2 + (load.generator === "own" ? load.operationsPerSecond * 0.2 : 0);
   if (Math.abs(ok - load.operations) > slack) {
     throw new Error(
-      `${row.name}: the generator counted ${load.operations} answers, the server ${ok} calls that ended with OK`,
+      `${row.name}: the generator counted ${load.operations} responses, but the server counted ${ok} OK calls`,
     );
   }
   // Each write in these rows creates one revision.
   if (row.method !== "Range" && Math.abs(revisions - load.operations) > slack) {
-    throw new Error(`${row.name}: ${load.operations} writes were answered, the store has ${revisions} more revisions`);
+    throw new Error(`${row.name}: ${load.operations} writes were acknowledged, but the revision grew by ${revisions}`);
   }
 }

@@ -38,37 +38,38 @@ export const inProcessParts = ["puts", "open", "start"] as const;
 export type InProcessPart = (typeof inProcessParts)[number];
 
 export const usage = `Usage: npm run bench -- [options]
-       npm run bench -- neighbours [options]    what one large request does to everybody else; has its own --help
-       npm run bench -- leases [options]        what keeping thousands of leases alive costs a client; likewise
-       npm run bench -- locks [options]         how quickly a lock changes hands; likewise
-       npm run bench -- growth [options]        what a store of millions of keys costs; likewise
+       npm run bench -- neighbours [options]    effect of a large request on other clients
+       npm run bench -- leases [options]        client cost of keeping many leases alive
+       npm run bench -- locks [options]         lock handoff latency
+       npm run bench -- growth [options]        cost of a store with millions of keys
+Each subcommand has its own --help.
 
 Without --etcd, --only, --baseline, --accounts or --profile: measures in process, no etcd needed.
   --part NAMES         any of ${inProcessParts.join(", ")}; default all
   --keys N             keys of the large store; default 1000000
-  --fresh              build the large store anew
+  --fresh              rebuild the large store
 
 Comparison over the wire:
   --etcd DIR           compare with the etcd in DIR
   --baseline MAIN_JS   compare with another build's dist/server/cli/main.js instead
-  --accounts           what accounts cost: our member with them on, and again with them off
+  --accounts           compare Quorate with auth enabled and disabled
   --only NAME          measure quorate or etcd alone
   --rows NAMES         any of ${rows.map(({ name }) => name).join(", ")}; default all
   --shapes SHAPES      connections x streams, such as 1x1,10x50; default 1x1,10x1,100x1,500x1,10x50
   --runs N             interleaved runs of each; default 5
   --seconds N          measured time of a run; default 3
-  --warm-up N          seconds before it; default 2
+  --warm-up N          warm-up seconds; default 2
   --members N          members of each cluster; default 1
   --generator NAME     h2load or own, for rows that both can drive; default h2load where it is installed
-  --generators N       processes of the own generator; default one for every four cores
+  --generators N       processes of the built-in generator; default one for every four cores
   --json               results as JSON on standard output
 
 Profile:
-  --profile ROW        run one row against our member (--shapes takes one shape, default 100x1) and print where its CPU
-                       time went; with --accounts, while its accounts are on
+  --profile ROW        run one row against Quorate (--shapes takes one shape, default 100x1) and print a CPU profile;
+                       with --accounts, auth is enabled
 
-  --data DIR           folder for the servers' data; default a folder below ${tmpdir()}
-  --quiet SECONDS      before each run, wait up to so long until nobody else is at work on the machine; default 0
+  --data DIR           directory for the servers' data; default: under ${tmpdir()}
+  --quiet SECONDS      maximum wait for an idle machine before each run; default 0
   --help
 `;
 
@@ -85,9 +86,9 @@ export function parseOptions(args: readonly string[]): BenchOptions {
     throw new UsageError(`--only ${only}: quorate or etcd`);
   if (only === "etcd" && values.etcd === undefined) throw new UsageError("--only etcd needs --etcd DIR");
   if (values.etcd !== undefined && values.baseline !== undefined)
-    throw new UsageError("--etcd and --baseline: one of them");
+    throw new UsageError("--etcd and --baseline are mutually exclusive");
   if (values.accounts === true && (values.etcd ?? values.baseline ?? only) !== undefined)
-    throw new UsageError("--accounts compares our member with itself: no --etcd, --baseline or --only beside it");
+    throw new UsageError("--accounts cannot be combined with --etcd, --baseline or --only");
   const generator = values.generator ?? "h2load";
   if (generator !== "h2load" && generator !== "own") throw new UsageError(`--generator ${generator}: h2load or own`);
   const shapes = values.shapes === undefined ? defaultShapes : listOf(values.shapes).map(shapeNamed);

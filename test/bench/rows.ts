@@ -128,7 +128,7 @@ export const rows: readonly Row[] = [
   }),
   {
     name: "txn",
-    description: "put if the key's mod revision is the one seen last; a key for each stream",
+    description: "compare-and-put on the mod revision, one key per stream",
     work: { kind: "txn" },
     constant: undefined,
     method: "Txn",
@@ -137,7 +137,7 @@ export const rows: readonly Row[] = [
   },
   {
     name: "keep-alive",
-    description: "lease keepalives, a lease and a stream each",
+    description: "lease keepalives, one lease per stream",
     work: { kind: "keep-alive" },
     constant: undefined,
     method: undefined,

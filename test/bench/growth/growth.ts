@@ -49,9 +49,9 @@ export async function runGrowth(args: readonly string[]): Promise<number> {
   }
   const columns = [
     { title: `${options.keys.toLocaleString("en")} keys of ${options.bytes} bytes`, align: "left" as const },
-    { title: "written in" },
+    { title: "write time" },
     { title: "memory" },
-    { title: "first read after a start" },
+    { title: "restart to first read" },
     { title: "memory" },
   ];
   process.stdout.write(`${formatTable(columns, rows)}\n`);
@@ -70,7 +70,7 @@ async function grow(target: Target, keys: number, bytes: number): Promise<Growth
   const writeMemoryBytes = peakMemoryBytes(server.pid!);
   await client.close();
   await server.stop();
-  progress.update(1, "starting it again");
+  progress.update(1, "restarting");
   startMs = performance.now();
   await server.start();
   const firstReadSeconds = (await firstRead(server, keys)) - startMs / 1000;

@@ -67,7 +67,7 @@ async function configFor(dataDir: string): Promise<MemberConfig> {
     Object.entries(flags).map(([name, value]) => `--${name}=${value}`),
     {},
   );
-  if (resolved.kind !== "config") throw new Error(`the member's settings are no good: ${JSON.stringify(resolved)}`);
+  if (resolved.kind !== "config") throw new Error(`invalid member configuration: ${JSON.stringify(resolved)}`);
   return resolved.config.member;
 }
 

@@ -89,9 +89,9 @@ export function formatPuts(rows: readonly PutsRow[]): string {
         formatShort(p50Ms.median),
         formatShort(p99Ms.median),
         formatShort(cpuMicrosPerPut.median),
-        refused === 0 ? "" : `${formatCount(refused)} puts were refused: ${refusal}`,
+        refused === 0 ? "" : `${formatCount(refused)} puts were rejected: ${refusal}`,
       ],
     ),
   );
-  return `Puts through log and state, no network: 256-byte values, ${formatCount(keys)} keys by chance\n\n${table}`;
+  return `Puts through the WAL and state machine, without networking: 256-byte values, ${formatCount(keys)} random keys\n\n${table}`;
 }

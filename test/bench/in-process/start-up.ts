@@ -37,7 +37,7 @@ export async function benchStartUp(options: {
 export function formatStartUp({ cpuSeconds, wallMs, memoryMib }: StartUpFigures): string {
   const { median, min, max } = cpuSeconds;
   return (
-    `Starting the program, new data folder, until it is ready: ${formatShort(median)} s of CPU ` +
+    `Startup with an empty data directory, until ready: ${formatShort(median)} s of CPU ` +
     `(${formatShort(min)}..${formatShort(max)}; aim: below ${cpuSecondsMax}), ${formatShort(wallMs.median)} ms, ` +
     `${formatShort(memoryMib.median)} MiB resident`
   );

@@ -27,7 +27,7 @@ export async function runLeases(args: readonly string[]): Promise<number> {
     return 0;
   }
   const target = targets().find(({ name }) => name === options.server);
-  if (target === undefined) throw new UsageError(`--server ${options.server}: there is no such server here`);
+  if (target === undefined) throw new UsageError(`invalid --server: ${options.server} is not available`);
   await using server = await target.start();
   await using client = await connect({ endpoints: server.endpoint, requestTimeout: "60s" });
   for (let count = 0; count < options.leases; count += grantsAtOnce) {

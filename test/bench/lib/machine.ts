@@ -67,6 +67,6 @@ export function formatMachineFacts(facts: MachineFacts): string {
   return [
     `${facts.cpu}, ${facts.cores} cores, ${facts.memoryGib} GiB, ${facts.system}; load before the start ${facts.loadBefore.toFixed(2)}`,
     `Node ${facts.node} (V8 ${facts.v8}), quorate ${facts.quorate}`,
-    `data below ${facts.dataFolder}: ${Math.round(facts.syncsPerSecond).toLocaleString("en-US")} appends with fdatasync a second`,
+    `data in ${facts.dataFolder}: ${Math.round(facts.syncsPerSecond).toLocaleString("en-US")} fdatasync appends/s`,
   ].join("\n");
 }

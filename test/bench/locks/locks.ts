@@ -61,7 +61,7 @@ export async function runLocks(args: readonly string[]): Promise<number> {
     { title: `${options.contenders} contenders`, align: "left" as const },
     { title: "hand-over, p50" },
     { title: "p99" },
-    { title: "calls a release" },
+    { title: "RPCs/release" },
   ];
   process.stdout.write(`${formatTable(columns, rows)}\n`);
   return 0;

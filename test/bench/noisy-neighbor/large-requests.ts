@@ -61,7 +61,7 @@ const answerBytesPerKey = valueBytes + keyText(0).length + 8;
 const listLimit = Math.floor(maxListBytes / answerBytesPerKey);
 
 function expect(isRight: boolean, what: string): void {
-  if (!isRight) throw new Error(`a wrong answer: ${what}`);
+  if (!isRight) throw new Error(`unexpected response: ${what}`);
 }
 
 async function deletePrefix({ client, keys }: Stage): Promise<void> {
@@ -204,7 +204,7 @@ export const neighbourRows: readonly NeighbourRow[] = [
     leases,
   },
   { name: "delete", description: "delete by prefix", request: deletePrefix, leases },
-  { name: "compact", description: "compaction behind it", prepare: deleteInParts, request: compact, leases },
+  { name: "compact", description: "compaction after the deletion", prepare: deleteInParts, request: compact, leases },
   { name: "list", description: "list all", request: list, leases },
   { name: "sort", description: "read-only txn, 3 ranges sorted by value", request: sortInTxn(3, listLimit), leases },
   {
@@ -223,6 +223,6 @@ export const neighbourRows: readonly NeighbourRow[] = [
   { name: "lists", description: `${listsAtOnce} lists at once on one connection`, request: listAtOnce, leases },
   { name: "txn-puts", description: `txn of ${formatCount(txnPuts)} puts`, request: putInTxn, leases },
   { name: "txn-compares", description: "txn of 5 comparisons with all keys", request: compareInTxn, leases },
-  { name: "snapshot", description: "a snapshot taken", request: snapshot, leases },
+  { name: "snapshot", description: "snapshot download", request: snapshot, leases },
   { name: "join", description: "a new member joins", request: join, leases },
 ];

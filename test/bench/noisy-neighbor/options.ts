@@ -22,7 +22,7 @@ export interface NeighbourOptions extends MeasureRowOptions {
 
 export const neighboursUsage = `Usage: npm run bench -- neighbours [options]
 
-Times of other clients' calls, 100 puts and 200 reads a second, while one client sends a single large request.
+Latency of a background load (100 puts and 200 reads per second) while one client sends a single large request.
   --etcd DIR           compare with the etcd in DIR; default the one in $QUORATE_ETCD_DIR or on PATH
   --baseline MAIN_JS   compare with another build's dist/server/cli/main.js instead
   --only NAME          measure quorate or etcd alone
@@ -32,9 +32,9 @@ Times of other clients' calls, 100 puts and 200 reads a second, while one client
   --members N          members of each cluster; default 1
   --warm-up N          seconds of steady load before the request; default 2
   --seconds N          measured time of rows without a request; default 3
-  --profile ROW        run one row against our member and print where its main thread's time went
-  --data DIR           folder for the servers' data; default a folder below ${tmpdir()}
-  --quiet SECONDS      before each run, wait up to so long until nobody else is at work on the machine; default 0
+  --profile ROW        run one row against Quorate and print a CPU profile of its main thread
+  --data DIR           directory for the servers' data; default: under ${tmpdir()}
+  --quiet SECONDS      maximum wait for an idle machine before each run; default 0
   --json               results as JSON on standard output
   --help
 
@@ -48,7 +48,7 @@ export function parseNeighbourOptions(args: readonly string[]): NeighbourOptions
   const { only, etcd, baseline } = values;
   if (only !== undefined && only !== "quorate" && only !== "etcd")
     throw new UsageError(`--only ${only}: quorate or etcd`);
-  if (etcd !== undefined && baseline !== undefined) throw new UsageError("--etcd and --baseline: one of them");
+  if (etcd !== undefined && baseline !== undefined) throw new UsageError("--etcd and --baseline are mutually exclusive");
   return {
     etcd,
     baseline,

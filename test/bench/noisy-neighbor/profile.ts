@@ -26,8 +26,8 @@ export async function profileNeighbours(row: NeighbourRow, options: MeasureRowOp
       .filter((turn) => !isProfilers(turn))
       .slice(0, turnsShown)
       .map(formatTurn),
-    `Main thread, time in itself by function\n\n${formatTimes(busy, functionsShown)}`,
-    `The whole profile, for a viewer: ${file}`,
+    `Main thread, self time by function\n\n${formatTimes(busy, functionsShown)}`,
+    `Full profile: ${file}`,
   ].join("\n\n");
 }
 
@@ -36,7 +36,7 @@ const isProfilers = ({ inclusive }: Turn): boolean =>
   inclusive.some(({ place }) => place.includes("bench/profile/preload"));
 
 const formatTurn = ({ start, micros, inclusive }: Turn): string =>
-  `A turn of ${formatShort(micros / 1000)} ms from ${start}, time with all that was called\n\n` +
+  `Event loop turn of ${formatShort(micros / 1000)} ms from ${start}, inclusive time\n\n` +
   formatTimes(inclusive, functionsOfTurnShown);
 
 function formatTimes(times: readonly SelfTime[], shown: number): string {

@@ -92,7 +92,7 @@ function formatRow({ row, entries }: MeasuredRow, isPair: boolean): string[] {
     entries.map((entry) => (entry.runs.length === 0 ? "-" : String(worstOf(entry, figure)))).join(" / ");
   return [
     row.description,
-    ...entries.map((entry) => (entry.isNotOffered ? "not offered" : formatShort(medianOf(entry, "p99Ms")))),
+    ...entries.map((entry) => (entry.isNotOffered ? "unsupported" : formatShort(medianOf(entry, "p99Ms")))),
     ...ratio("p99Ms"),
     all("p50Ms"),
     all("maxMs", worstOf),
@@ -113,7 +113,7 @@ function notesOf(entries: readonly NeighbourEntry[], isCompared: boolean): strin
   const ratio = (figure: Figure): number =>
     isCompared ? medianOf(first!, figure) / medianOf(second!, figure) : Number.NaN;
   if (medianOf(first!, "p99Ms") > p99MsMax) notes.push(`p99 above ${p99MsMax} ms`);
-  if (ratio("p99Ms") > p99RatioMax) notes.push("above a quarter");
+  if (ratio("p99Ms") > p99RatioMax) notes.push("p99 ratio above 0.25");
   if (ratio("requestMs") > 1) notes.push("request slower");
   if (worstOf(first!, "loopDelayMaxMs") > loopDelayMsMax) notes.push(`loop above ${loopDelayMsMax} ms`);
   for (const entry of entries) {
@@ -144,8 +144,8 @@ export function neighboursToJson(measured: readonly MeasuredRow[]): unknown {
 
 /** The legend printed below the table. */
 export const neighboursNotes = `
-Times of 100 puts and 200 linearizable reads a second on ten connections, from when each was due (an open loop), from the
-large request's sending until a second after its answer; medians of the runs. max, failed, elections, leases lost and loop
-are the worst run's. request: what the large request itself took. cpu: all threads of the server meanwhile, which stays
-comparable on a busy machine. failed: neighbours' calls and large requests refused. loop: longest delay of the first
-server's event loop. Each row has new processes and new data, one server at a time.`.trim();
+Latency of an open-loop background load (100 puts and 200 linearizable reads per second on ten connections), from the
+large request until one second after its response; medians of the runs. max, failed, elections, leases lost and loop are
+from the worst run. request: latency of the large request. cpu: server CPU time, which stays comparable on a busy machine.
+failed: failed background calls and large requests. loop: maximum event loop delay of the first server.
+Each row uses new processes and data, with one server running at a time.`.trim();

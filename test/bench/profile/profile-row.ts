@@ -29,9 +29,9 @@ export async function profileRow(row: Row, shape: Shape, options: ProfileOptions
       `p50 ${formatShort(measured.p50Ms)} ms, p99 ${formatShort(measured.p99Ms)} ms, ` +
       `${formatShort(measured.cpuMicrosPerOperation)} us of CPU for each, loop delay ${formatShort(measured.loopDelayMaxMs)} ms`,
     `Threads of the member\n\n${formatThreads(threadsBefore, threadsAfter, measured.seconds)}`,
-    `Main thread, time in itself by part\n\n${formatTimes(selfTimesByPart(times), measured.operations, 25)}`,
-    `Main thread, time in itself by function\n\n${formatTimes(times, measured.operations, functionsShown)}`,
-    `The whole profile, for a viewer: ${file}`,
+    `Main thread, self time by module\n\n${formatTimes(selfTimesByPart(times), measured.operations, 25)}`,
+    `Main thread, self time by function\n\n${formatTimes(times, measured.operations, functionsShown)}`,
+    `Full profile: ${file}`,
   ].join("\n\n");
 }
 

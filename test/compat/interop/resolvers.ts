@@ -1,5 +1,5 @@
 // Tests DNS clients: dig, Node's resolver, and the C libraries. The C libraries only query port 53 of the servers in
-// /etc/resolv.conf. So they run with a file of their own in that place, which takes root.
+// /etc/resolv.conf. They run with a private file mounted there, which requires root.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { Resolver } from "node:dns/promises";

@@ -12,7 +12,7 @@ export async function enter(
 ): Promise<void> {
   const [endpoints, name, ttl] = process.argv.slice(2);
   if (endpoints === undefined || name === undefined || ttl === undefined) {
-    throw new Error("expected endpoints, with commas, a name, and the TTL of leases");
+    throw new Error("expected three arguments: comma-separated endpoints, a name and a lease TTL");
   }
   process.on("disconnect", () => process.exit(1));
   const client = await connect({ endpoints: endpoints.split(",") });

@@ -86,7 +86,7 @@ class Greetings implements Disposable {
 
 /** Service discovery: instances register, a client finds them, and one is killed. */
 export async function discovery({ stage, client, cast }: Scene): Promise<void> {
-  stage.act("Two instances of a service, and a client that knows only its name");
+  stage.act("Service discovery: two instances, and a client that knows only the service name");
   const registry = new Registry(client);
   registerGrpcResolver(grpc, registry, { serviceConfig });
   const greeters = [cast.start("greeter", "greeter-1"), cast.start("greeter", "greeter-2")] as const;
@@ -103,10 +103,10 @@ export async function discovery({ stage, client, cast }: Scene): Promise<void> {
   using greetings = new Greetings();
   const answers = new Set<string>();
   const heardBoth = await comesTrue(async () => answers.add(await greetings.call("client")).size === 2);
-  for (const answer of answers) stage.line("client", `calls over gRPC, hears "${answer}"`);
+  for (const answer of answers) stage.line("client", `calls over gRPC and receives "${answer}"`);
   stage.claim(`calls to quorate:///${serviceName} reach both`, heardBoth);
   await oneDies({ stage, client, cast }, greeters, greeterList, greetings, ttlMs);
-  stage.claim("the other leaves as it should", await greeters[1].leaves());
+  stage.claim("the other instance deregisters gracefully", await greeters[1].leaves());
 }
 
 async function oneDies(
@@ -116,7 +116,7 @@ async function oneDies(
   greetings: Greetings,
   ttlMs: number,
 ): Promise<void> {
-  stage.act("One instance is killed without warning");
+  stage.act("Failure detection: one instance is killed");
   // The server adds 10% to a TTL for clock drift, counted from the last keepalive, so kill the victim some time after
   // one. Suspend it until then: keepalives are jittered, and one in flight is reported only when its response arrives.
   const headStartMs = ttlMs * 0.28;
@@ -125,7 +125,7 @@ async function oneDies(
   await sleep(headStartMs);
   await victim.kill();
   const killedMs = performance.now();
-  stage.line(victim.name, `is gone (SIGKILL), ${seconds(headStartMs)} after its last sign of life`);
+  stage.line(victim.name, `is killed (SIGKILL) ${seconds(headStartMs)} after its last keepalive`);
   const answers: string[] = [];
   const isGone = await comesTrue(async () => {
     answers.push(await greetings.call("client"));
@@ -133,18 +133,18 @@ async function oneDies(
     return list.endpoints.every((endpoint) => nameOf(endpoint) !== victim.name);
   });
   const vanishedMs = performance.now() - killedMs;
-  stage.aside(`its lease has a TTL of ${seconds(ttlMs)}; the server adds a tenth of that for clocks that differ`);
+  stage.aside(`its lease has a TTL of ${seconds(ttlMs)}; the server adds 10% for clock drift`);
   stage.claim(
-    `its endpoint vanished ${seconds(vanishedMs)} after its death, within its TTL of ${seconds(ttlMs)}`,
+    `its endpoint was removed after ${seconds(vanishedMs)}, within the TTL of ${seconds(ttlMs)}`,
     isGone && vanishedMs <= ttlMs,
   );
   const isUnhurt = answers.every((answer) => answer.includes(survivor.name));
-  stage.claim(`meanwhile ${answers.length} calls of the client were answered, all by ${survivor.name}`, isUnhurt);
+  stage.claim(`meanwhile ${answers.length} calls succeeded, all served by ${survivor.name}`, isUnhurt);
 }
 
 /** Locks: fencing rejects a write from a holder that was paused past its TTL. */
 export async function lock({ stage, client, cast }: Scene): Promise<void> {
-  stage.act("Two workers, one lock, and a pause at the worst moment");
+  stage.act("Distributed lock: two workers, and a holder that is paused");
   const mutex = new Mutex(client, lockName);
   const first = cast.start("worker", "worker-1");
   const { token } = await first.hears("acquired");
@@ -152,9 +152,9 @@ export async function lock({ stage, client, cast }: Scene): Promise<void> {
   const second = cast.start("worker", "worker-2");
   const isQueued = await comesTrue(async () => (await mutex.inspect()).waiters.length === 1);
   const { holder, waiters } = await mutex.inspect();
-  stage.line(second.name, "wants it too, and waits");
+  stage.line(second.name, "waits for the lock");
   stage.claim(
-    `anybody can look: held by ${holder?.info?.label} (process ${holder?.info?.pid}), then ${waiters[0]?.info?.label}`,
+    `the lock is held by ${holder?.info?.label} (process ${holder?.info?.pid}); next is ${waiters[0]?.info?.label}`,
     isQueued && holder?.info?.label === first.name && waiters[0]?.info?.label === second.name,
   );
   first.tell({ kind: "write", text: "worker-1: balance is 100" });
@@ -162,33 +162,33 @@ export async function lock({ stage, client, cast }: Scene): Promise<void> {
   stage.line(first.name, "writes under the lock");
 
   await first.freeze();
-  stage.line(first.name, "stands still (SIGSTOP), as in a long pause of its machine, holding the lock");
+  stage.line(first.name, "is paused (SIGSTOP) while holding the lock");
   const { token: next } = await second.hears("acquired");
-  stage.line(second.name, `gets the lock when the lease has run out, with token ${next}`);
-  stage.claim(`the token has grown: ${token} < ${next}`, BigInt(next) > BigInt(token));
+  stage.line(second.name, `acquires the lock after the lease expires, with token ${next}`);
+  stage.claim(`the fencing token increased: ${token} < ${next}`, BigInt(next) > BigInt(token));
   second.tell({ kind: "write", text: "worker-2: balance is 250" });
   await second.hears("wrote");
   stage.line(second.name, "writes under the lock");
 
   first.thaw();
-  stage.line(first.name, "wakes up, and still means to write");
+  stage.line(first.name, "resumes and tries to write");
   first.tell({ kind: "write", text: "worker-1: balance is 90" });
   const { by } = await first.hears("refused");
-  stage.claim("it notices by itself that the lock is lost, before it sends anything", by === "itself");
+  stage.claim("it detects that the lock is lost before sending the write", by === "itself");
   first.tell({ kind: "send-prepared" });
   const refused = await first.hears("refused", 1);
-  stage.claim(`and what it had prepared with token ${token} is refused by the server`, refused.by === "server");
+  stage.claim(`the server rejects a write prepared with the stale token ${token}`, refused.by === "server");
   const ledger = await client.kv.get("demo/ledger-text");
-  stage.claim(`the ledger says "${ledger?.value}"`, ledger?.value === "worker-2: balance is 250");
+  stage.claim(`the ledger contains "${ledger?.value}"`, ledger?.value === "worker-2: balance is 250");
   await first.kill();
-  stage.claim("the lock is free when its holder leaves", (await second.leaves()) && (await isFree(mutex)));
+  stage.claim("the lock is released when its holder shuts down", (await second.leaves()) && (await isFree(mutex)));
 }
 
 const isFree = async (mutex: Mutex): Promise<boolean> => (await mutex.inspect()).holder === undefined;
 
 /** Leader election: the leader is killed, and an observer sees its successor. */
 export async function election({ stage, client, cast }: Scene): Promise<void> {
-  stage.act("A leader is elected, dies, and is replaced");
+  stage.act("Leader election: the leader is killed and replaced");
   const seen: string[] = [];
   const epochs: bigint[] = [];
   await using watch = new Election(client, electionName).observe();
@@ -196,7 +196,7 @@ export async function election({ stage, client, cast }: Scene): Promise<void> {
     for await (const { leader } of watch) {
       seen.push(leader?.value ?? "nobody");
       if (leader !== undefined) epochs.push(leader.epoch);
-      stage.line("observer", leader === undefined ? "nobody leads" : `${leader.value} leads, epoch ${leader.epoch}`);
+      stage.line("observer", leader === undefined ? "no leader" : `${leader.value} leads, epoch ${leader.epoch}`);
     }
   })();
   await comesTrue(() => seen.length === 1);
@@ -210,17 +210,17 @@ export async function election({ stage, client, cast }: Scene): Promise<void> {
   stage.claim("node-1 leads and node-2 stands by", isStanding && isSeen);
   await first.kill();
   const killedMs = performance.now();
-  stage.line("node-1", "is gone (SIGKILL)");
+  stage.line("node-1", "is killed (SIGKILL)");
   await second.hears("leads");
   stage.line("node-2", `leads, ${seconds(performance.now() - killedMs)} later`);
   const isFollowed = await comesTrue(() => seen.at(-1) === "node-2");
   stage.claim(
-    `who watched saw ${seen.join(", then ")}, with growing epochs`,
+    `an observer saw ${seen.join(", then ")}, with increasing epochs`,
     isFollowed && seen.join() === "nobody,node-1,node-2" && epochs[1]! > epochs[0]!,
   );
   const hasLeft = await second.leaves();
   stage.claim(
-    "a leader that resigns leaves the place at once",
+    "resigning releases leadership immediately",
     hasLeft && (await comesTrue(() => seen.at(-1) === "nobody")),
   );
   await watch.close();
@@ -234,7 +234,7 @@ const settingsSchema = z.object({
 
 /** Configuration: typed values are reloaded while in use. */
 export async function config({ stage, client }: Scene): Promise<void> {
-  stage.act("A typed configuration that reloads while the program runs");
+  stage.act("Configuration: typed values with hot reload");
   const prefix = "demo/config/";
   await using settings = await loadConfig({
     schema: settingsSchema,
@@ -255,15 +255,15 @@ export async function config({ stage, client }: Scene): Promise<void> {
   stage.line("operator", "sets http.timeoutMs to 250 and mode to fast, in one transaction");
   const isChanged = await comesTrue(() => settings.current.http.timeoutMs === 250);
   stage.line("program", `now has ${show()}`);
-  stage.claim("both arrived, as one change", isChanged && settings.current.mode === "fast" && changes === 1);
+  stage.claim("both values were applied as one change", isChanged && settings.current.mode === "fast" && changes === 1);
 
   const before = settings.current;
   await client.kv.put(`${prefix}http/timeoutMs`, "soon");
   stage.line("operator", "sets http.timeoutMs to soon");
   const isRejected = await comesTrue(() => rejection !== undefined);
   stage.line("program", `refuses: ${rejection?.error.message}`);
-  stage.claim("the invalid update is told, and the old state stays", isRejected && settings.current === before);
+  stage.claim("the invalid update is reported, and the previous values stay in effect", isRejected && settings.current === before);
   await client.kv.put(`${prefix}http/timeoutMs`, "500");
   const isTaken = await comesTrue(() => settings.current.http.timeoutMs === 500);
-  stage.claim("the next good one is taken", isTaken && settings.rejected === undefined);
+  stage.claim("the next valid update is applied", isTaken && settings.rejected === undefined);
 }

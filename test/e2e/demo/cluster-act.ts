@@ -51,7 +51,7 @@ class Journal {
 }
 
 export async function cluster({ stage }: Scene): Promise<void> {
-  stage.act("Three members, and the one that leads is killed");
+  stage.act("Failover: the leader of a three-member cluster is killed");
   const members = await Member.startCluster(["north", "east", "west"]);
   try {
     const endpoints = members.map(({ endpoint }) => endpoint);
@@ -66,37 +66,37 @@ export async function cluster({ stage }: Scene): Promise<void> {
 async function play(stage: Stage, members: readonly Member[], client: Client, cast: Cast): Promise<void> {
   for (const { name, endpoint, pid } of members) stage.line(name, `serves at ${endpoint} (process ${pid})`);
   const leader = await leaderOf(members, client);
-  stage.line(leader.name, "was elected by the others, and leads");
+  stage.line(leader.name, "is elected leader");
   const worker = cast.start("worker", "worker-3", longTtl);
   const { token } = await worker.hears("acquired");
   stage.line(worker.name, `takes a lock in the cluster, with token ${token}`);
   const journal = new Journal(client);
   await journal.grows(50);
-  stage.line("client", "writes a journal, one entry after the other, through every member in turn");
+  stage.line("client", "writes journal entries sequentially, round-robin across the members");
 
   await leader.kill();
   const killedMs = performance.now();
   const before = journal.acknowledged.length;
-  stage.line(leader.name, `is gone (SIGKILL), after ${before} entries`);
+  stage.line(leader.name, `is killed (SIGKILL) after ${before} entries`);
   const next = await leaderOf(members, client, leader);
   await journal.grows(1);
   const withoutMs = journal.lastMs - killedMs;
-  stage.line(next.name, "leads now");
+  stage.line(next.name, "is the new leader");
   stage.claim(
-    `${seconds(withoutMs)} after the death another leads and entries are acknowledged, with nobody's help`,
+    `writes resumed under a new leader after ${seconds(withoutMs)}`,
     next !== leader && journal.acknowledged.length > before,
   );
   await journal.grows(50);
   worker.tell({ kind: "write", text: "worker-3: still here" });
   await worker.hears("wrote");
-  stage.claim("the lock outlived the leader: its holder writes under the same token", true);
+  stage.claim("the lock survived the failover: its holder writes with the same token", true);
 
   await leader.restart();
-  stage.line(leader.name, `is started again (process ${leader.pid}), and catches up`);
+  stage.line(leader.name, `is restarted (process ${leader.pid}) and catches up`);
   await journal.grows(20);
   await journal.end();
   for (const member of members) await claimWhole(stage, member, journal);
-  stage.claim("the worker leaves as it should", await worker.leaves());
+  stage.claim("the worker shuts down gracefully", await worker.leaves());
 }
 
 /** Waits for a leader other than `before`. */

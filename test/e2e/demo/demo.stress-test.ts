@@ -18,7 +18,7 @@ const pidsOf = ({ output }: TestProcess): number[] =>
 test("the demo passes, and prints no colors when piped", async () => {
   await using run = startDemo();
   assert.deepEqual(await run.closed, [0, null], run.output);
-  assert.match(run.output, /That was all true: \d+ claims/);
+  assert.match(run.output, /All \d+ checks passed/);
   for (const unwanted of ["\u001b", "✗"]) assert(!run.output.includes(unwanted), run.output);
   assert(pidsOf(run).length >= 4, run.output);
   assert.deepEqual(pidsOf(run).filter(isAlive), []);
@@ -26,7 +26,7 @@ test("the demo passes, and prints no colors when piped", async () => {
 
 test("an interrupted demo stops its processes and exits with status 1", async () => {
   await using run = startDemo();
-  await run.waitForOutput("Act 2", 240_000);
+  await run.waitForOutput("Step 2", 240_000);
   run.signal("SIGINT");
   assert.deepEqual(await run.closed, [1, null], run.output);
   assert.match(run.output, /interrupted \(SIGINT\)/);

@@ -16,7 +16,7 @@ async function play(stage: Stage, interrupted: Promise<never>): Promise<void> {
   stage.title("Quorate: service discovery, locks, leader election, configuration and failover");
   await using member = await Member.start();
   stage.say(`A member runs at ${member.endpoint} (process ${member.pid}), with an empty data directory.`);
-  stage.aside("etcdctl, and any other client of etcd v3, can talk to it while this runs");
+  stage.aside("etcdctl or any other etcd v3 client can connect to it during the demo");
   await using client = await connect({ endpoints: member.endpoint });
   await using cast = new Cast(member.endpoint);
   const told = (async () => {
@@ -25,7 +25,7 @@ async function play(stage: Stage, interrupted: Promise<never>): Promise<void> {
   try {
     await Promise.race([told, interrupted]);
   } catch (error) {
-    stage.failure(`The story ends here: ${error instanceof Error ? error.message : String(error)}`);
+    stage.failure(`The demo failed: ${error instanceof Error ? error.message : String(error)}`);
     throw error;
   }
 }
@@ -35,16 +35,16 @@ const interrupted = new Promise<never>((_, reject) => {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     process.once(signal, () => reject(new Error(`interrupted (${signal})`)));
   }
-  setTimeout(() => reject(new Error(`the story took longer than ${seconds(limitMs)}`)), limitMs).unref();
+  setTimeout(() => reject(new Error(`timed out after ${seconds(limitMs)}`)), limitMs).unref();
 });
 interrupted.catch(() => undefined);
 
 try {
   await play(stage, interrupted);
-  stage.end(`That was all true: ${stage.claims} claims checked in ${seconds(stage.elapsedMs)}.`);
+  stage.end(`All ${stage.claims} checks passed in ${seconds(stage.elapsedMs)}.`);
   process.exit(0);
 } catch (error) {
   // Prints nothing if a failure has already been reported.
-  stage.failure(`The story could not begin: ${error instanceof Error ? error.message : String(error)}`);
+  stage.failure(`Failed to start the demo: ${error instanceof Error ? error.message : String(error)}`);
   process.exit(1);
 }

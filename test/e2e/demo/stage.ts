@@ -43,7 +43,7 @@ export class Stage {
   /** Prints the heading of the next scenario. */
   act(name: string): void {
     this.#acts += 1;
-    this.#write(`\n${this.paint("cyan", `Act ${this.#acts}. ${name}`)}\n`);
+    this.#write(`\n${this.paint("cyan", `Step ${this.#acts}. ${name}`)}\n`);
   }
 
   say(text: string): void {

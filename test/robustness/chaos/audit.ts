@@ -58,7 +58,7 @@ async function untilLevel(cluster: Cluster): Promise<void> {
     const statuses = await Promise.all(cluster.members.map((member) => cluster.statusOf(member)));
     const applied = new Set(statuses.map((status) => status?.appliedIndex));
     if (applied.size === 1 && !applied.has(undefined)) return;
-    if (performance.now() > endMs) throw new Error(`members do not come level: ${[...applied].join(", ")}`);
+    if (performance.now() > endMs) throw new Error(`applied indexes did not converge: ${[...applied].join(", ")}`);
     await sleep(100);
   }
 }
@@ -66,7 +66,7 @@ async function untilLevel(cluster: Cluster): Promise<void> {
 async function call(member: ClusterMember, method: string, request: object): Promise<object> {
   const answer = await member.wire.call(method, request, { deadlineMs });
   if ("response" in answer) return answer.response;
-  throw new Error(`${member.name} answers ${method} with ${answer.status.message}`);
+  throw new Error(`${method} failed on ${member.name}: ${answer.status.message}`);
 }
 
 /** Reads a member's data with serializable requests, so that no other member is involved. */
@@ -105,9 +105,9 @@ async function historyOf(member: ClusterMember, from: number, to: number): Promi
   stream.send({ requestUnion: { $case: "createRequest", value: WatchCreateRequest.fromPartial(range) } });
   for (let seen = 0; seen < to; ) {
     const responses = await takeSome<WatchResponse>(stream, deadlineMs);
-    if (responses.length === 0) throw new Error(`${member.name} tells its history up to ${seen} of ${to} only`);
+    if (responses.length === 0) throw new Error(`${member.name} returned events only up to revision ${seen} of ${to}`);
     for (const { canceled, cancelReason, events } of responses) {
-      if (canceled) throw new Error(`${member.name} does not tell its history from ${from}: ${cancelReason}`);
+      if (canceled) throw new Error(`failed to watch ${member.name} from revision ${from}: ${cancelReason}`);
       for (const event of events) {
         const { kind, keyValue } = toWatchedChange(event);
         history.push(`${kind} ${drawKeyValue(keyValue)}`);
@@ -123,7 +123,7 @@ async function historyOf(member: ClusterMember, from: number, to: number): Promi
 function againstTruth({ revision, keyValues }: Holding, truth: Truth): readonly string[] {
   const problems: string[] = [];
   const known = truth.completeTo;
-  if (known !== revision) problems.push(`watches tell of everything up to ${known}, and the store is at ${revision}`);
+  if (known !== revision) problems.push(`watches reached revision ${known}, but the store is at ${revision}`);
   const expected = new Map<string, KeyValue>();
   for (let at = 2; at <= known; at++) {
     for (const { kind, keyValue } of truth.changes.get(at)?.changes ?? []) {
@@ -136,7 +136,7 @@ function againstTruth({ revision, keyValues }: Holding, truth: Truth): readonly 
     expected.delete(found.key);
     if (!isSameKeyValue(found, wanted, exact))
       problems.push(
-        `the store has ${drawKeyValue(found)}, and what happened is ${wanted === undefined ? "nothing" : drawKeyValue(wanted)}`,
+        `the store has ${drawKeyValue(found)}, expected ${wanted === undefined ? "nothing" : drawKeyValue(wanted)}`,
       );
   }
   for (const missing of expected.values()) problems.push(`the store has lost ${drawKeyValue(missing)}`);

@@ -145,7 +145,7 @@ class Run {
       this.#problems.push(`the members could not be compared: ${(error as Error).message}`);
     }
     for (const { name, how, logTail } of this.#cluster.unexpectedEnds)
-      this.#problems.push(`${name} ended by itself with ${how}:\n${logTail}`);
+      this.#problems.push(`${name} exited unexpectedly with ${how}:\n${logTail}`);
     const verdict = judge({
       recorder: this.#recorder,
       truth: this.#truth,

@@ -80,6 +80,6 @@ if (values.json) process.stdout.write(`${JSON.stringify(report, undefined, 2)}\n
 else {
   process.stdout.write(`${table(report)}\n`);
   for (const problem of report.problems.slice(0, 40)) process.stdout.write(`\n${problem}\n`);
-  process.stdout.write(report.problems.length === 0 ? "\nall was right\n" : `\nfailed; --seed ${seed}\n`);
+  process.stdout.write(report.problems.length === 0 ? "\nall checks passed\n" : `\nfailed; --seed ${seed}\n`);
 }
 process.exit(report.problems.length === 0 ? 0 : 1);

@@ -86,7 +86,7 @@ if (process.argv[1]?.endsWith("failover.js")) {
   const at = process.argv.indexOf("--kills");
   const kills = at === -1 ? 20 : Number(process.argv[at + 1]);
   await using cluster = await Cluster.start({ size: 3, hasNetwork: false });
-  console.log("kill  killed  next  ms until a write was acknowledged  ms for a client that writes one by one");
+  console.log("kill  killed  next  ms until a write was acknowledged  ms for a sequential client");
   let count = 0;
   const found = await measureFailovers(cluster, kills, ({ killed, next, ms, oneByOneMs }) => {
     const times = [ms, oneByOneMs].map((time, column) => time.toFixed(0).padStart(column === 0 ? 33 : 38));

@@ -101,7 +101,7 @@ async function writeOn(client: Client, signal: AbortSignal): Promise<{ taken: nu
 export async function followerStalls(cluster: Cluster, how: "process" | "event loop"): Promise<Steadiness> {
   const leader = await cluster.untilLeader();
   const follower = cluster.members.find((member) => member !== leader)!.process;
-  return watchSteadiness(cluster, `follower's ${how} stands still for 2 s`, async () => {
+  return watchSteadiness(cluster, `follower's ${how} stalls for 2 s`, async () => {
     if (how === "event loop") {
       process.kill(follower.pid, "SIGUSR2");
       await sleep(2500);
@@ -116,7 +116,7 @@ export async function followerStalls(cluster: Cluster, how: "process" | "event l
 /** Pauses the leader. One election is expected, but no lease may expire. */
 export async function leaderStalls(cluster: Cluster): Promise<Steadiness> {
   const leader = await cluster.untilLeader();
-  return watchSteadiness(cluster, "leader's event loop stands still for 2 s", async () => {
+  return watchSteadiness(cluster, "leader's event loop stalls for 2 s", async () => {
     process.kill(leader.process.pid, "SIGUSR2");
     await sleep(3000);
   });

@@ -122,7 +122,7 @@ if (process.argv[1]?.endsWith("hand-over.js")) {
     for (let round = how === "remove" ? 1 : numberAfter("--rounds", 5); round > 0; round--) {
       const found = await handOverUnderLoad(cluster, { how, writes });
       const said = [...found.answers].map(([words, count]) => `${count} ${words === "" ? "yes" : words}`).join("; ");
-      console.log(`${how}: ${found.underWay} under way; ${said}${found.wasAsked ? "" : "; nobody was asked to lead"}`);
+      console.log(`${how}: ${found.underWay} in flight; ${said}${found.wasAsked ? "" : "; no leadership transfer took place"}`);
       if (found.lost.length + found.repeated.length > 0) {
         console.log(`  LOST ${found.lost.length}, REPEATED ${found.repeated.length}`);
         process.exitCode = 1;

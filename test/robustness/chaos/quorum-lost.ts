@@ -129,11 +129,11 @@ if (process.argv[1]?.endsWith("quorum-lost.js")) {
     );
     for (const [what, times] of found.writes) console.log(`  writes: ${times} x ${what}`);
     for (const [what, times] of found.reads) console.log(`  linearizable reads: ${times} x ${what}`);
-    console.log(`  serializable reads: ${found.serializableReads} answered, ${found.serializableFailures} not`);
+    console.log(`  serializable reads: ${found.serializableReads} succeeded, ${found.serializableFailures} failed`);
     console.log(
       `  memory: ${found.rssBeforeMebibytes.toFixed(0)} MiB before, ${found.rssMaxMebibytes.toFixed(0)} MiB at most`,
     );
-    console.log(`  back: a write ${found.backMs.toFixed(0)} ms after the others were started; kept: ${found.isKept}`);
+    console.log(`  recovery: first write ${found.backMs.toFixed(0)} ms after the restart; data preserved: ${found.isKept}`);
     if (found.serializableFailures > 0 || !found.isKept) process.exitCode = 1;
   }
 }

@@ -42,12 +42,12 @@ export function judge({ recorder, truth, followers, holders, healedAt, endedAt }
   const history = recorder.finish();
   const problems: string[] = [];
   const lost = history.filter((operation) => isLost(operation, truth.changes));
-  for (const operation of lost) problems.push(`acknowledged and lost: ${drawOperation(operation)}`);
+  for (const operation of lost) problems.push(`lost an acknowledged write: ${drawOperation(operation)}`);
 
   const verdict = checkHistory(history, { changes: truth.changes, triesMax });
   if (verdict.kind === "illegal") {
     const { operations, deadEnd } = verdict.counterexample;
-    problems.push(`the history is not linearizable; at revision ${deadEnd.revision} nothing more fits:`);
+    problems.push(`the history is not linearizable; no operation fits at revision ${deadEnd.revision}:`);
     for (const operation of operations.slice(-20)) problems.push(`  ${drawOperation(operation)}`);
   } else if (verdict.kind === "undecided") problems.push("the history could not be decided");
   else problems.push(...checkSerializableReads(recorder.serializableReads, replay(verdict.order)));

@@ -33,7 +33,7 @@ export function parseSimArguments(args: readonly string[], seedsDefault: number)
   const { mutation, only, verbose: isVerbose } = values;
   const favourite = faultKinds.find((kind) => kind === values.favourite);
   if (values.favourite !== undefined && favourite === undefined)
-    throw new Error(`--favourite must be one of ${faultKinds.join(", ")}, not ${values.favourite}`);
+    throw new Error(`invalid --favourite: expected one of ${faultKinds.join(", ")}, got ${values.favourite}`);
   return {
     favourite,
     seeds: wholeNumber("--seeds", values.seeds, 1),
@@ -48,6 +48,6 @@ export function parseSimArguments(args: readonly string[], seedsDefault: number)
 function wholeNumber(flag: string, text: string, min: number): number {
   const number = Number(text);
   if (!Number.isSafeInteger(number) || number < min)
-    throw new Error(`${flag} must be a whole number from ${min} on, not ${text}`);
+    throw new Error(`invalid ${flag}: expected an integer of at least ${min}, got ${text}`);
   return number;
 }

@@ -154,7 +154,7 @@ export class ClientDoor {
       return { kind: "failed" };
     }
     if (!(error instanceof ReplicaError)) {
-      this.#options.onViolation("a request met an error that is none of the member's", error);
+      this.#options.onViolation("a request failed with an unexpected error", error);
       return { kind: "unknown" };
     }
     if (error.code === "timed-out") this.#options.note("request timed out");
@@ -185,7 +185,7 @@ async function run(
       return fromResult((await replica.proposeInternal({ kind: "lease-revoke", id, expiry: undefined }, user)).result);
     }
     case "lease-expiry":
-      throw new Error("nobody asks for a lease to expire");
+      throw new Error("a lease expiry has no request");
     default: {
       const { command, bytes } = toCommand(request);
       replica.checkQuota(command);

@@ -50,7 +50,7 @@ export class Convergence {
       this.#mend();
       this.#lookAtLeader();
       missing = this.#missing();
-      if (scheduler.nowMs > deadlineMs) throw new Error(`the cluster does not come to rest: ${missing}`);
+      if (scheduler.nowMs > deadlineMs) throw new Error(`the cluster did not converge: ${missing}`);
     } while (missing !== undefined);
     await drill(this.#world, this.#random);
     await this.#useEach();
@@ -105,19 +105,19 @@ export class Convergence {
     const leader = leaderOf(this.#world);
     if (leader?.core === undefined) return "there is no leader";
     const { machine } = leader.core.replica;
-    if (machine.members.get(leader.id) === undefined) return `leader ${leader.name} was removed, and goes on leading`;
-    if (machine.appliedIndex < this.#world.truth.appliedIndex) return "the leader has not applied all there is";
+    if (machine.members.get(leader.id) === undefined) return `removed member ${leader.name} is still the leader`;
+    if (machine.appliedIndex < this.#world.truth.appliedIndex) return "the leader has unapplied entries";
     for (const member of this.#belonging()) {
-      if (member.isGone) return `member ${member.id} was lost, and is to be removed`;
+      if (member.isGone) return `lost member ${member.id} has not been removed`;
       if (member.life?.isServing !== true || member.core === undefined) return `member ${member.name} does not serve`;
       // A flush that started on a slow disk stays slow, and the member applies little until it finishes.
-      if (member.isFlushing) return `member ${member.name} writes to its store`;
+      if (member.isFlushing) return `member ${member.name} is still flushing`;
       const { replica } = member.core;
       const { appliedIndex, mvcc, leases } = replica.machine;
       if (appliedIndex !== machine.appliedIndex)
         return `member ${member.name} has applied ${appliedIndex} of ${machine.appliedIndex}`;
-      if (leases.size > 0) return `${leases.size} leases do not end`;
-      if (mvcc.position.sweptRevision < mvcc.compactRevision) return `member ${member.name} does not sweep`;
+      if (leases.size > 0) return `${leases.size} leases have not expired`;
+      if (mvcc.position.sweptRevision < mvcc.compactRevision) return `member ${member.name} has not finished physical compaction`;
       if (replica.raftStatus().confState.votersOutgoing.length > 0) return "the membership stays joint";
     }
     return undefined;
@@ -139,17 +139,17 @@ export class Convergence {
       if ((await this.#world.door.execute("calm", member, request, 10_000)) !== undefined) return;
       await this.#world.scheduler.sleep(1000);
     }
-    throw new Error(`in calm weather a ${request.kind} through member ${member.name} fails`);
+    throw new Error(`${request.kind} failed on member ${member.name} without faults`);
   }
 
   #compare(): void {
     const { truth } = this.#world;
     let first: { readonly name: string; readonly lines: readonly string[]; readonly rows: string } | undefined;
     for (const member of this.#belonging()) {
-      if (member.core === undefined) throw new Error(`member ${member.name} went down in calm weather`);
+      if (member.core === undefined) throw new Error(`member ${member.name} stopped without faults`);
       const { machine } = member.core.replica;
       for (const { memberId, type } of machine.alarms.list())
-        throw new Error(`an alarm, ${type}, for member ${memberId}, and nothing was wrong`);
+        throw new Error(`unexpected ${type} alarm for member ${memberId}`);
       const lines = describeState(machine);
       const rows = countRows(member.core.backend);
       first ??= { name: member.name, lines, rows };
@@ -171,6 +171,6 @@ export class Convergence {
       .live()
       .map(({ key, modRevision, version }) => `${key.slice(0, 40)} ${modRevision} ${version}`)
       .join();
-    if (held !== expected) throw new Error(`the store holds ${held}, but what happened leads to ${expected}`);
+    if (held !== expected) throw new Error(`the store contains ${held}, expected ${expected}`);
   }
 }

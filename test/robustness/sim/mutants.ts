@@ -52,7 +52,7 @@ function print({ mutant, seed, found }: Hunt): void {
 }
 
 const survivors = hunts.filter(({ found }) => found === undefined);
-console.log(`${hunts.length - survivors.length} of ${hunts.length} planted bugs found within ${seeds} seeds each`);
+console.log(`${hunts.length - survivors.length} of ${hunts.length} mutants killed within ${seeds} seeds each`);
 if (survivors.length > 0) {
   console.log(`FAILED: ${survivors.map(({ mutant }) => mutant.name).join(", ")}`);
   process.exitCode = 1;

@@ -78,7 +78,7 @@ export class Truth implements WatchTruth {
     const wasRefused = result.kind === "rejected" && /^(permission-denied|user-empty)$/.test(result.error.code);
     const isAllowed = this.#accounts.allows(command, author);
     if (isAllowed === wasRefused)
-      this.#onViolation(`entry ${index} of ${author} was ${wasRefused ? "refused" : "carried out"} against its rights`);
+      this.#onViolation(`entry ${index} of ${author} was wrongly ${wasRefused ? "denied" : "permitted"}`);
     if (wasRefused) this.#onRefusedWriter();
     if (result.kind !== "rejected") this.#accounts.follow(command);
   }

@@ -82,11 +82,11 @@ async function cutLeader(world: World, leader: SimMember): Promise<void> {
   }
   await scheduler.sleep(weather.electionTimeoutMs * 2.5);
   if (leader.core?.replica.roleState.role === "leader")
-    throw new Error(`member ${leader.name} was cut off, and takes itself for the leader still`);
+    throw new Error(`partitioned member ${leader.name} did not step down`);
   network.healAll();
   // Split votes may require several elections.
   for (let left = 20; left > 0 && leaderOf(world) === undefined; left--)
     await scheduler.sleep(weather.electionTimeoutMs);
-  if (leaderOf(world) === undefined) throw new Error("nobody leads after the leader was cut off");
+  if (leaderOf(world) === undefined) throw new Error("no leader was elected after the partition");
   await scheduler.sleep(weather.electionTimeoutMs * 2);
 }

@@ -110,7 +110,7 @@ export class Simulation {
   }
 
   async run(): Promise<RunResult> {
-    const onRejection = (error: unknown): void => this.#fail("a promise was rejected, and nobody looked", error);
+    const onRejection = (error: unknown): void => this.#fail("unhandled rejection", error);
     process.on("unhandledRejection", onRejection);
     try {
       await this.#runPhases();
@@ -219,7 +219,7 @@ export class Simulation {
     const watched = work.finally(() => (isDone = true));
     watched.catch(() => undefined);
     await this.#until(600_000, () => isDone);
-    if (!isDone) this.#fail("the simulation does not come to an end");
+    if (!isDone) this.#fail("the simulation did not finish");
     return watched;
   }
 

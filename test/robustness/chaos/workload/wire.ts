@@ -60,7 +60,7 @@ export function toWire(request: Request): WireRequest {
     case "lease-revoke":
       return { method: "Lease/LeaseRevoke", message: LeaseRevokeRequest.fromPartial({ ID: request.id }) };
     case "lease-expiry":
-      throw new Error("nobody asks for an expiry");
+      throw new Error("a lease expiry has no request");
     case "compact":
       return { method: "KV/Compact", message: CompactionRequest.fromPartial({ revision: BigInt(request.revision) }) };
     default:
@@ -124,7 +124,7 @@ export function fromWire(request: Request, response: object): Result {
     case "compact":
       return { kind: request.kind, revision: revisionOf((response as CompactionResponse).header) };
     case "lease-expiry":
-      throw new Error("nobody is told of an expiry");
+      throw new Error("a lease expiry has no response");
     default:
       return fromWireStep(request, response);
   }
