@@ -19,7 +19,7 @@ const userName = "bench";
 const password = "a password for the bench";
 
 /** Resolves with the user's token. */
-export async function turnAccountsOn(target: LoadTarget): Promise<string> {
+export async function enableAuth(target: LoadTarget): Promise<string> {
   const client = await H2Client.open(target, () => undefined);
   const call = (method: string, message: Uint8Array): Promise<Buffer> => {
     const answer = unaryCall(client, `/etcdserverpb.Auth/${method}`, Buffer.from(message));

@@ -8,11 +8,11 @@ import { type Spread, spreadOf } from "./lib/statistics.ts";
 import { type Column, formatCount, formatRatio, formatShort, formatTable } from "./lib/text-table.ts";
 import { type Generator, generatorOf, type Measurement, type MeasureOptions, measure } from "./measure.ts";
 import type { Row } from "./rows.ts";
-import type { Contender } from "./target.ts";
+import type { BenchTarget } from "./target.ts";
 
 export interface CompareOptions extends MeasureOptions {
   /** One or two servers. Ratios are first / second. */
-  readonly contenders: readonly Contender[];
+  readonly contenders: readonly BenchTarget[];
   readonly rows: readonly Row[];
   readonly shapes: readonly Shape[];
   readonly runs: number;
@@ -98,7 +98,7 @@ const figures: readonly Figure[] = [
 const spread = ({ runs }: Entry, figure: Figure): Spread => spreadOf(runs.map((run) => run[figure]));
 
 /** Formats the results. In cells with two values, the first server comes first. */
-export function formatComparison(compared: readonly ComparedRow[], contenders: readonly Contender[]): string {
+export function formatComparison(compared: readonly ComparedRow[], contenders: readonly BenchTarget[]): string {
   const isPair = contenders.length === 2;
   const onlyPair = (title: string): Column[] => (isPair ? [{ title }] : []);
   const columns: Column[] = [

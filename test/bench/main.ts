@@ -18,7 +18,7 @@ import { neighboursUsage } from "./noisy-neighbor/options.ts";
 import { type BenchOptions, type InProcessPart, parseOptions, UsageError, usage } from "./options.ts";
 import { profileRow } from "./profile/profile-row.ts";
 import type { Row } from "./rows.ts";
-import { type Contender, etcdContender, quorateContender } from "./target.ts";
+import { type BenchTarget, etcdTarget, quorateTarget } from "./target.ts";
 
 async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "neighbours") return runNeighbours(args.slice(1));
@@ -31,8 +31,8 @@ async function main(args: readonly string[]): Promise<number> {
     process.stdout.write(usage);
     return 0;
   }
-  mkdirSync(options.dataFolder, { recursive: true });
-  const machine = readMachineFacts(join(repositoryRoot, "package.json"), options.dataFolder);
+  mkdirSync(options.dataRoot, { recursive: true });
+  const machine = readMachineFacts(join(repositoryRoot, "package.json"), options.dataRoot);
   if (options.profile !== undefined) return runProfile(options, options.profile, machine);
   const isComparison =
     options.etcd !== undefined || options.baseline !== undefined || options.only !== undefined || options.accounts;
@@ -82,13 +82,13 @@ async function runPart(part: InProcessPart, options: BenchOptions): Promise<{ fi
   }
 }
 
-function contendersOf({ etcd, baseline, only, accounts }: BenchOptions): readonly Contender[] {
-  if (accounts) return [{ ...quorateContender("auth on"), hasAccounts: true }, quorateContender("off")];
-  const contenders: Contender[] = [];
-  if (only !== "etcd") contenders.push(quorateContender());
+function contendersOf({ etcd, baseline, only, accounts }: BenchOptions): readonly BenchTarget[] {
+  if (accounts) return [{ ...quorateTarget("auth on"), hasAccounts: true }, quorateTarget("off")];
+  const contenders: BenchTarget[] = [];
+  if (only !== "etcd") contenders.push(quorateTarget());
   if (only === "quorate") return contenders;
-  if (etcd !== undefined) contenders.push(etcdContender(etcd));
-  if (baseline !== undefined) contenders.push(quorateContender("baseline", baseline));
+  if (etcd !== undefined) contenders.push(etcdTarget(etcd));
+  if (baseline !== undefined) contenders.push(quorateTarget("baseline", baseline));
   return contenders;
 }
 

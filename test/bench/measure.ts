@@ -11,13 +11,13 @@ import type { Shape } from "./lib/shape.ts";
 import { LoadRun } from "./load/load-run.ts";
 import type { Work } from "./load/load-spec.ts";
 import { fillWork, type Row } from "./rows.ts";
-import { type Contender, RunningContender } from "./target.ts";
+import { type BenchTarget, RunningTarget } from "./target.ts";
 
 export type Generator = "h2load" | "own";
 
 export interface MeasureOptions {
   readonly members: number;
-  readonly dataFolder: string;
+  readonly dataRoot: string;
   /** The maximum wait for an idle machine before the servers start. */
   readonly quietSeconds: number;
   readonly warmUpSeconds: number;
@@ -31,9 +31,9 @@ export interface MeasureOptions {
 /** Hooks around the measured interval. */
 export interface MeasureHooks {
   /** Called after the warm-up. */
-  readonly onMeasure?: (running: RunningContender) => Promise<void> | void;
+  readonly onMeasure?: (running: RunningTarget) => Promise<void> | void;
   /** Called after the measurement, while the server is still running. */
-  readonly onMeasured?: (running: RunningContender) => Promise<void> | void;
+  readonly onMeasured?: (running: RunningTarget) => Promise<void> | void;
 }
 
 export interface Measurement {
@@ -65,7 +65,7 @@ export function generatorOf(row: Row, wanted: Generator): Generator {
 }
 
 export async function measure(
-  contender: Contender,
+  contender: BenchTarget,
   row: Row,
   shape: Shape,
   seed: number,
@@ -73,7 +73,7 @@ export async function measure(
   hooks: MeasureHooks = {},
 ): Promise<Measurement> {
   await untilQuiet(options.quietSeconds);
-  await using running = await RunningContender.start(contender, options);
+  await using running = await RunningTarget.start(contender, options);
   if (row.keys > 0) await fill(running, row.keys);
   const idleDelayMs = await idleLoopDelay(running);
   const observed = new Observation(running, row, idleDelayMs, hooks);
@@ -116,7 +116,7 @@ const fillTimeoutMs = 600_000;
  * The shape of the first warm-up phase. JIT compilation and heap sizing depend on work done, not on time, so a single
  * stream would take minutes to warm up a server. The second phase uses the row's shape.
  */
-const rehearsalShape: Shape = { connections: 10, streams: 50 };
+const warmUpShape: Shape = { connections: 10, streams: 50 };
 /** The maximum wait for the server to become idle after the first warm-up phase. */
 const afterRehearsalSecondsMax = 5;
 
@@ -126,7 +126,7 @@ function warmUpOf({ warmUpSeconds }: MeasureOptions): { rehearsalSeconds: number
 
 /** Puts keys 0 to count - 1 once each. `work` overrides the default request. */
 export async function fill(
-  running: RunningContender,
+  running: RunningTarget,
   count: number,
   onProgress?: (operations: number) => void,
   work: Work = fillWork(count),
@@ -144,7 +144,7 @@ export async function fill(
  * Returns the event loop delay reported when idle. Node's monitor includes its sampling interval, so this baseline is
  * subtracted.
  */
-export async function idleLoopDelay(running: RunningContender): Promise<number> {
+export async function idleLoopDelay(running: RunningTarget): Promise<number> {
   await scrape(running.endpoint);
   await sleep(200);
   return loopDelayMs(await scrape(running.endpoint), "0.5");
@@ -164,7 +164,7 @@ interface Observed {
 
 /** Measures server activity over an interval. */
 class Observation {
-  readonly #running: RunningContender;
+  readonly #running: RunningTarget;
   readonly #row: Row;
   readonly #idleDelayMs: number;
   readonly #hooks: MeasureHooks;
@@ -175,7 +175,7 @@ class Observation {
   #handled: HandledCalls = new Map();
   #end: Observed | undefined;
 
-  constructor(running: RunningContender, row: Row, idleDelayMs: number, hooks: MeasureHooks) {
+  constructor(running: RunningTarget, row: Row, idleDelayMs: number, hooks: MeasureHooks) {
     this.#running = running;
     this.#row = row;
     this.#idleDelayMs = idleDelayMs;
@@ -220,7 +220,7 @@ class Observation {
 }
 
 async function driveWithH2load(
-  running: RunningContender,
+  running: RunningTarget,
   row: Row,
   shape: Shape,
   options: MeasureOptions,
@@ -230,7 +230,7 @@ async function driveWithH2load(
   const load = { endpoint: running.endpoint, token: running.target.token, shape, work };
   const { rehearsalSeconds, settlingSeconds } = warmUpOf(options);
   if (rehearsalSeconds > 0) {
-    await runH2load({ ...load, shape: rehearsalShape, seconds: rehearsalSeconds });
+    await runH2load({ ...load, shape: warmUpShape, seconds: rehearsalSeconds });
     await untilQuiet(afterRehearsalSecondsMax);
   }
   if (settlingSeconds > 0) await runH2load({ ...load, seconds: settlingSeconds });
@@ -242,9 +242,7 @@ async function driveWithH2load(
   const failed = failures(observed.end.handled, shape.connections * shape.streams);
   const operations = result.operations - failed.failedCalls;
   if (result.bodyBytes < operations * work.responseBytesMin) {
-    throw new Error(
-      `${row.name}: ${result.bodyBytes} bytes is too small for ${operations} responses`,
-    );
+    throw new Error(`${row.name}: ${result.bodyBytes} bytes is too small for ${operations} responses`);
   }
   return {
     generator: "h2load",
@@ -258,7 +256,7 @@ async function driveWithH2load(
 }
 
 async function driveWithOwn(
-  running: RunningContender,
+  running: RunningTarget,
   row: Row,
   shape: Shape,
   seed: number,
@@ -270,7 +268,7 @@ async function driveWithOwn(
   const spec = { target, work: row.work, seed, processes: options.generatorProcesses };
   // The warm-up uses separate keys and leases, so that it does not affect the measured load.
   if (rehearsalSeconds > 0) {
-    await rehearse({ ...spec, shape: rehearsalShape, seed: seed + 1000 }, rehearsalSeconds);
+    await rehearse({ ...spec, shape: warmUpShape, seed: seed + 1000 }, rehearsalSeconds);
     await untilQuiet(afterRehearsalSecondsMax);
   }
   const load = await LoadRun.start({ ...spec, shape });
@@ -317,9 +315,9 @@ function percentiles(latency: Histogram): { p50Ms: number; p99Ms: number; maxMs:
 /** Status codes that servers record for calls cut off when the warm-up or the load stops. */
 const cutOffCodes: readonly string[] = ["Canceled", "Unknown", "Unavailable"];
 
-function failures(handled: HandledCalls, underWay: number): { failedCalls: number; failure: string | undefined } {
+function failures(handled: HandledCalls, inFlight: number): { failedCalls: number; failure: string | undefined } {
   const isFailure = ([code, count]: readonly [string, number]): boolean =>
-    code !== "OK" && !(cutOffCodes.includes(code) && count <= underWay * 2);
+    code !== "OK" && !(cutOffCodes.includes(code) && count <= inFlight * 2);
   const failed = [...handled].filter(isFailure);
   return { failedCalls: failed.reduce((sum, [, count]) => sum + count, 0), failure: failed[0]?.[0] };
 }
@@ -335,9 +333,9 @@ function checkAnswers(row: Row, shape: Shape, load: LoadFigures, { handled, revi
   }
   if (row.method === undefined) return;
   const ok = handled.get("OK") ?? 0;
-  const underWay = shape.connections * shape.streams;
+  const inFlight = shape.connections * shape.streams;
   // The built-in generator's interval differs slightly from the server's.
-  const slack = underWay * 2 + (load.generator === "own" ? load.operationsPerSecond * 0.2 : 0);
+  const slack = inFlight * 2 + (load.generator === "own" ? load.operationsPerSecond * 0.2 : 0);
   if (Math.abs(ok - load.operations) > slack) {
     throw new Error(
       `${row.name}: the generator counted ${load.operations} responses, but the server counted ${ok} OK calls`,

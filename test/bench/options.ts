@@ -20,7 +20,7 @@ export interface BenchOptions {
   readonly seconds: number;
   readonly warmUpSeconds: number;
   readonly members: number;
-  readonly dataFolder: string;
+  readonly dataRoot: string;
   readonly generator: "h2load" | "own";
   readonly generatorProcesses: number;
   readonly json: boolean;
@@ -104,7 +104,7 @@ export function parseOptions(args: readonly string[]): BenchOptions {
     seconds: numberOf("seconds", values.seconds ?? "3", 0.1),
     warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? "2", 0),
     members: numberOf("members", values.members ?? "1", 1),
-    dataFolder: values.data ?? join(tmpdir(), "quorate-bench"),
+    dataRoot: values.data ?? join(tmpdir(), "quorate-bench"),
     generator,
     generatorProcesses: numberOf("generators", values.generators ?? defaultGenerators(), 1),
     json: values.json ?? false,

@@ -7,14 +7,14 @@ import { freePorts } from "../support/free-ports.ts";
 import { quorateProgram } from "../support/paths.ts";
 import { ServerUnderTest } from "../support/server-under-test.ts";
 import { sleep } from "../support/wait.ts";
-import { turnAccountsOn } from "./accounts.ts";
+import { enableAuth } from "./accounts.ts";
 import { peakMemoryBytes, totalCpuSeconds } from "./lib/process-usage.ts";
 import { H2Client } from "./load/h2-client.ts";
 import { type LoadTarget, targetOf } from "./load/load-spec.ts";
 import { paths } from "./load/messages.ts";
 import { unaryCall } from "./load/unary-call.ts";
 
-export interface Contender {
+export interface BenchTarget {
   /** Short, for column titles. */
   readonly name: string;
   readonly kind: "quorate" | "etcd";
@@ -27,7 +27,7 @@ export interface Contender {
 }
 
 /** Quorate, from this checkout or from another build's `dist/server/cli/main.js`. */
-export function quorateContender(name = "quorate", main = quorateProgram): Contender {
+export function quorateTarget(name = "quorate", main = quorateProgram): BenchTarget {
   const path = resolve(main);
   if (!existsSync(path)) throw new Error(`there is no program ${path}`);
   const version = firstLine(process.execPath, [path, "--version"]);
@@ -35,7 +35,7 @@ export function quorateContender(name = "quorate", main = quorateProgram): Conte
 }
 
 /** @param folder The directory that contains `etcd`. */
-export function etcdContender(folder: string): Contender {
+export function etcdTarget(folder: string): BenchTarget {
   const program = resolve(folder, "etcd");
   if (!existsSync(program)) throw new Error(`there is no etcd in ${resolve(folder)}`);
   return { name: "etcd", kind: "etcd", program, programArgs: [], version: firstLine(program, ["--version"]) };
@@ -55,26 +55,26 @@ const joinWithinMs = 180_000;
 export interface ContenderOptions {
   readonly members: number;
   /** The parent of the data directories. */
-  readonly dataFolder: string;
+  readonly dataRoot: string;
 }
 
 /** A running cluster of one server implementation. */
-export class RunningContender implements AsyncDisposable {
-  readonly contender: Contender;
+export class RunningTarget implements AsyncDisposable {
+  readonly contender: BenchTarget;
   readonly #servers: ServerUnderTest[];
   readonly #folder: string;
   #leader: ServerUnderTest;
   #token: string | undefined;
 
-  private constructor(contender: Contender, servers: ServerUnderTest[], folder: string) {
+  private constructor(contender: BenchTarget, servers: ServerUnderTest[], folder: string) {
     this.contender = contender;
     this.#servers = servers;
     this.#folder = folder;
     this.#leader = servers[0]!;
   }
 
-  static async start(contender: Contender, { members, dataFolder }: ContenderOptions): Promise<RunningContender> {
-    const folder = mkdtempSync(join(dataFolder, `${contender.name}-`));
+  static async start(contender: BenchTarget, { members, dataRoot }: ContenderOptions): Promise<RunningTarget> {
+    const folder = mkdtempSync(join(dataRoot, `${contender.name}-`));
     const ports = await freePorts(members * 2);
     const urls = ports.map((port) => `http://127.0.0.1:${port}`);
     const names = Array.from({ length: members }, (_, i) => `m${i + 1}`);
@@ -84,7 +84,7 @@ export class RunningContender implements AsyncDisposable {
       const plan = { name, clientUrl: urls[i * 2]!, peerUrl: urls[i * 2 + 1]!, initialCluster };
       return new ServerUnderTest(contender.kind, contender.program, contender.programArgs, options, plan);
     });
-    const running = new RunningContender(contender, servers, folder);
+    const running = new RunningTarget(contender, servers, folder);
     try {
       await Promise.all(servers.map((server) => server.start()));
       if (members > 1) await running.#findLeader();
@@ -147,7 +147,7 @@ export class RunningContender implements AsyncDisposable {
   }
 
   async #logIn(): Promise<void> {
-    this.#token = await turnAccountsOn(this.target);
+    this.#token = await enableAuth(this.target);
   }
 
   async #findLeader(): Promise<void> {

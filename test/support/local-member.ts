@@ -21,13 +21,13 @@ export async function startLocalMember(
 }
 
 /** Serializes a directory tree, for detecting changes. Lock files and the preallocated WAL segment are omitted. */
-export function contentOf(folder: string): string {
-  const names = readdirSync(folder, { recursive: true }) as string[];
+export function contentOf(dir: string): string {
+  const names = readdirSync(dir, { recursive: true }) as string[];
   return names
     .filter((name) => !/(^|\/)(holder(\/.*)?|lock\.mdb|spare\.tmp)$/.test(name))
     .sort()
     .map((name) => {
-      const path = join(folder, name);
+      const path = join(dir, name);
       return statSync(path).isFile() ? `${name} ${readFileSync(path).toString("base64")}` : name;
     })
     .join("\n");

@@ -6,7 +6,8 @@ export function seedFromEnvironment(fallback = 1): number {
   const text = process.env["QUORATE_SEED"];
   if (text === undefined || text === "") return fallback;
   const seed = Number(text);
-  if (!Number.isSafeInteger(seed) || seed < 0) throw new Error(`invalid QUORATE_SEED: expected a non-negative integer, got ${text}`);
+  if (!Number.isSafeInteger(seed) || seed < 0)
+    throw new Error(`invalid QUORATE_SEED: expected a non-negative integer, got ${text}`);
   return seed;
 }
 

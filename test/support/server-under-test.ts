@@ -35,10 +35,10 @@ const logLinesMax = 400;
 
 /** Finds an etcd binary in `$QUORATE_ETCD_DIR` or on PATH. */
 export function findEtcd(program: "etcd" | "etcdctl" | "etcdutl" = "etcd"): string | undefined {
-  const folders = [process.env["QUORATE_ETCD_DIR"] ?? "", ...(process.env["PATH"] ?? "").split(delimiter)];
-  return folders
-    .filter((folder) => folder !== "")
-    .map((folder) => join(folder, program))
+  const dirs = [process.env["QUORATE_ETCD_DIR"] ?? "", ...(process.env["PATH"] ?? "").split(delimiter)];
+  return dirs
+    .filter((dir) => dir !== "")
+    .map((dir) => join(dir, program))
     .find(existsSync);
 }
 

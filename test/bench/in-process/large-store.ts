@@ -6,19 +6,19 @@ import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { repositoryRoot } from "../../support/paths.ts";
 import { formatCount } from "../lib/text-table.ts";
 import { fill } from "../measure.ts";
-import { quorateContender, RunningContender } from "../target.ts";
+import { quorateTarget, RunningTarget } from "../target.ts";
 
 /** Source directories that can affect the on-disk format. */
 const formatFolders = ["wal", "state", "storage", "raft"];
 
 /** Returns the cached data directory. Builds it if it is missing or `isFresh` is set. */
-export async function findLargeStore(dataFolder: string, keys: number, isFresh: boolean): Promise<string> {
-  const folder = join(dataFolder, `store-${keys}-${codeDigest()}`);
+export async function findLargeStore(dataRoot: string, keys: number, isFresh: boolean): Promise<string> {
+  const folder = join(dataRoot, `store-${keys}-${codeDigest()}`);
   if (isFresh) rmSync(folder, { recursive: true, force: true });
   if (existsSync(folder)) return folder;
-  removeOthers(dataFolder, keys);
+  removeOthers(dataRoot, keys);
   const progress = new ProgressBar(`building a store of ${formatCount(keys)} keys`);
-  await using running = await RunningContender.start(quorateContender(), { members: 1, dataFolder });
+  await using running = await RunningTarget.start(quorateTarget(), { members: 1, dataRoot });
   const startMs = Date.now();
   await fill(running, keys, (done) => {
     const seconds = (Date.now() - startMs) / 1000;
@@ -31,9 +31,9 @@ export async function findLargeStore(dataFolder: string, keys: number, isFresh: 
 }
 
 /** Removes stores built by other versions, which are large and no longer usable. */
-function removeOthers(dataFolder: string, keys: number): void {
-  for (const name of readdirSync(dataFolder)) {
-    if (name.startsWith(`store-${keys}-`)) rmSync(join(dataFolder, name), { recursive: true, force: true });
+function removeOthers(dataRoot: string, keys: number): void {
+  for (const name of readdirSync(dataRoot)) {
+    if (name.startsWith(`store-${keys}-`)) rmSync(join(dataRoot, name), { recursive: true, force: true });
   }
 }
 

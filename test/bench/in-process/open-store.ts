@@ -19,7 +19,7 @@ export interface OpenFigures {
 }
 
 export interface OpenOptions {
-  readonly dataFolder: string;
+  readonly dataRoot: string;
   readonly keys: number;
   readonly isFresh: boolean;
   readonly runs: number;
@@ -28,11 +28,11 @@ export interface OpenOptions {
 
 /** Returns the results for the empty store and the large one. Their runs are interleaved. */
 export async function benchOpen(options: OpenOptions): Promise<readonly [empty: OpenFigures, large: OpenFigures]> {
-  const large = await findLargeStore(options.dataFolder, options.keys, options.isFresh);
+  const large = await findLargeStore(options.dataRoot, options.keys, options.isFresh);
   const results: { empty: OpenResult[]; large: OpenResult[] } = { empty: [], large: [] };
   for (let run = 0; run < options.runs; run++) {
     await untilQuiet(options.quietSeconds);
-    const empty = mkdtempSync(join(options.dataFolder, "empty-"));
+    const empty = mkdtempSync(join(options.dataRoot, "empty-"));
     try {
       // Create the empty store first, so that both measurements open an existing store.
       await open({ dataDir: empty, key: undefined });

@@ -25,7 +25,7 @@ export interface PutsRow {
 }
 
 export async function benchPuts(options: {
-  readonly dataFolder: string;
+  readonly dataRoot: string;
   readonly runs: number;
   readonly seconds: number;
   readonly quietSeconds: number;
@@ -58,10 +58,10 @@ export async function benchPuts(options: {
 }
 
 async function runOnce(
-  { dataFolder, seconds, warmUpSeconds }: { dataFolder: string; seconds: number; warmUpSeconds: number },
+  { dataRoot, seconds, warmUpSeconds }: { dataRoot: string; seconds: number; warmUpSeconds: number },
   concurrency: number,
 ): Promise<PutsResult> {
-  const folder = mkdtempSync(join(dataFolder, "puts-"));
+  const folder = mkdtempSync(join(dataRoot, "puts-"));
   try {
     const spec: PutsSpec = { folder, concurrency, warmUpMs: warmUpSeconds * 1000, measureMs: seconds * 1000, keys };
     return await runProgram<PutsResult>("puts-program", spec);

@@ -3,7 +3,7 @@
 import { untilQuiet } from "../lib/quiet.ts";
 import { type Spread, spreadOf } from "../lib/statistics.ts";
 import { formatShort } from "../lib/text-table.ts";
-import { quorateContender, RunningContender } from "../target.ts";
+import { quorateTarget, RunningTarget } from "../target.ts";
 
 /** The performance target. */
 const cpuSecondsMax = 0.5;
@@ -15,18 +15,18 @@ export interface StartUpFigures {
 }
 
 export async function benchStartUp(options: {
-  readonly dataFolder: string;
+  readonly dataRoot: string;
   readonly runs: number;
   readonly quietSeconds: number;
 }): Promise<StartUpFigures> {
   const cpuSeconds: number[] = [];
   const wallMs: number[] = [];
   const memoryMib: number[] = [];
-  const contender = quorateContender();
+  const contender = quorateTarget();
   for (let run = 0; run < options.runs; run++) {
     await untilQuiet(options.quietSeconds);
     const startMs = performance.now();
-    await using running = await RunningContender.start(contender, { members: 1, dataFolder: options.dataFolder });
+    await using running = await RunningTarget.start(contender, { members: 1, dataRoot: options.dataRoot });
     cpuSeconds.push(running.cpuSeconds());
     wallMs.push(performance.now() - startMs);
     memoryMib.push(running.peakMemoryBytes() / 2 ** 20);

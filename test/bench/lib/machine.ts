@@ -13,7 +13,7 @@ export interface MachineFacts {
   readonly v8: string;
   /** The Quorate version. */
   readonly quorate: string;
-  readonly dataFolder: string;
+  readonly dataRoot: string;
   /** Single-threaded 300-byte appends per second, each followed by fdatasync. */
   readonly syncsPerSecond: number;
   /** The one-minute load average before the start. Above 0.5, other work may affect the results. */
@@ -22,9 +22,9 @@ export interface MachineFacts {
 
 /**
  * @param packageFile The path of package.json.
- * @param dataFolder The parent of the servers' data directories. Created if missing.
+ * @param dataRoot The parent of the servers' data directories. Created if missing.
  */
-export function readMachineFacts(packageFile: string, dataFolder: string): MachineFacts {
+export function readMachineFacts(packageFile: string, dataRoot: string): MachineFacts {
   const { version } = JSON.parse(readFileSync(packageFile, "utf8")) as { version: string };
   const processors = cpus();
   return {
@@ -35,8 +35,8 @@ export function readMachineFacts(packageFile: string, dataFolder: string): Machi
     node: process.version,
     v8: process.versions.v8,
     quorate: version,
-    dataFolder,
-    syncsPerSecond: measureSyncRate(dataFolder),
+    dataRoot,
+    syncsPerSecond: measureSyncRate(dataRoot),
     loadBefore: loadavg()[0] ?? Number.NaN,
   };
 }
@@ -67,6 +67,6 @@ export function formatMachineFacts(facts: MachineFacts): string {
   return [
     `${facts.cpu}, ${facts.cores} cores, ${facts.memoryGib} GiB, ${facts.system}; load before the start ${facts.loadBefore.toFixed(2)}`,
     `Node ${facts.node} (V8 ${facts.v8}), quorate ${facts.quorate}`,
-    `data in ${facts.dataFolder}: ${Math.round(facts.syncsPerSecond).toLocaleString("en-US")} fdatasync appends/s`,
+    `data in ${facts.dataRoot}: ${Math.round(facts.syncsPerSecond).toLocaleString("en-US")} fdatasync appends/s`,
   ].join("\n");
 }

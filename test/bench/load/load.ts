@@ -1,4 +1,3 @@
-
 import type { Shape } from "../lib/shape.ts";
 import type { H2Client } from "./h2-client.ts";
 import type { Recorder } from "./recorder.ts";

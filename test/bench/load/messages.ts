@@ -177,14 +177,14 @@ export function readKeepAliveTtl(bytes: Buffer, start: number, end: number): num
 }
 
 /** A parsed WatchResponse: its created and canceled flags, and the first four bytes of each event's value. */
-export interface WatchAnswer {
+export interface ParsedWatchResponse {
   isCreated: boolean;
   isCanceled: boolean;
   readonly marks: number[];
 }
 
 /** Reads into `answer`, which is emptied first. */
-export function readWatchResponse(bytes: Buffer, start: number, end: number, answer: WatchAnswer): void {
+export function readWatchResponse(bytes: Buffer, start: number, end: number, answer: ParsedWatchResponse): void {
   answer.isCreated = false;
   answer.isCanceled = false;
   answer.marks.length = 0;

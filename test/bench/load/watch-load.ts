@@ -10,11 +10,11 @@ import {
   keyPrefix,
   keyPrefixEnd,
   keyText,
+  type ParsedWatchResponse,
   paths,
   putDigits,
   putMessage,
   readWatchResponse,
-  type WatchAnswer,
   watchMessage,
 } from "./messages.ts";
 
@@ -66,7 +66,7 @@ async function openWatchers(
 ): Promise<void> {
   let unconfirmed = streams.reduce((sum, { watchers }) => sum + watchers, 0);
   await new Promise<void>((resolve, reject) => {
-    const answer: WatchAnswer = { isCreated: false, isCanceled: false, marks: [] };
+    const answer: ParsedWatchResponse = { isCreated: false, isCanceled: false, marks: [] };
     const onMessage = (bytes: Buffer, start: number, end: number): void => {
       readWatchResponse(bytes, start, end, answer);
       if (answer.isCanceled) reject(new Error("a watcher was cancelled"));

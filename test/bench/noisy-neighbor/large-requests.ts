@@ -24,12 +24,12 @@ import { formatCount } from "../lib/text-table.ts";
 import { keyPrefix, keyPrefixEnd, keyText, valueBytes } from "../load/messages.ts";
 import { fill } from "../measure.ts";
 import { fillDifferingWork } from "../rows.ts";
-import type { RunningContender } from "../target.ts";
+import type { RunningTarget } from "../target.ts";
 import { type GrpcClient, GrpcError } from "./grpc-client.ts";
 
 /** A running, populated server and the client for the large request. */
 export interface Stage {
-  readonly running: RunningContender;
+  readonly running: RunningTarget;
   readonly client: GrpcClient;
   /** The number of keys under the prefix. */
   readonly keys: number;

@@ -8,14 +8,14 @@ import { untilQuiet } from "../lib/quiet.ts";
 import { loopDelayMs, scrape } from "../lib/scrape.ts";
 import { fill, idleLoopDelay, type MeasureHooks } from "../measure.ts";
 import { fillDifferingWork } from "../rows.ts";
-import { type Contender, RunningContender } from "../target.ts";
+import { type BenchTarget, RunningTarget } from "../target.ts";
 import { GrpcClient, GrpcError, unimplemented } from "./grpc-client.ts";
 import { maxTxnOps, type NeighbourRow, type Stage } from "./large-requests.ts";
 import type { SteadyCommand, SteadyReport, SteadyResult } from "./steady-spec.ts";
 
 export interface MeasureRowOptions {
   readonly members: number;
-  readonly dataFolder: string;
+  readonly dataRoot: string;
   readonly quietSeconds: number;
   /** The number of keys under the prefix. */
   readonly keys: number;
@@ -64,14 +64,14 @@ const aftermathMs = 1000;
 const afterFillSecondsMax = 5;
 
 export async function measureRow(
-  contender: Contender,
+  contender: BenchTarget,
   row: NeighbourRow,
   options: MeasureRowOptions,
   hooks: MeasureHooks = {},
 ): Promise<NeighbourMeasurement> {
   await untilQuiet(options.quietSeconds);
   const programArgs = [...contender.programArgs, "--max-txn-ops", String(maxTxnOps)];
-  await using running = await RunningContender.start({ ...contender, programArgs }, options);
+  await using running = await RunningTarget.start({ ...contender, programArgs }, options);
   await fill(running, options.keys, undefined, fillDifferingWork(options.keys));
   const client = await GrpcClient.open(running.endpoint);
   const steady = new ForkedProgram<SteadyCommand, SteadyReport>(steadyProgram);

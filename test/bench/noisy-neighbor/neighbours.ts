@@ -7,7 +7,7 @@ import { findEtcd } from "../../support/server-under-test.ts";
 import { formatMachineFacts, readMachineFacts } from "../lib/machine.ts";
 import { inOrderOfRun } from "../lib/run-order.ts";
 import { formatCount } from "../lib/text-table.ts";
-import { type Contender, etcdContender, quorateContender } from "../target.ts";
+import { type BenchTarget, etcdTarget, quorateTarget } from "../target.ts";
 import type { NeighbourRow } from "./large-requests.ts";
 import { measureRow, type NeighbourMeasurement, NotOffered } from "./measure-row.ts";
 import { type NeighbourOptions, neighboursUsage, parseNeighbourOptions } from "./options.ts";
@@ -21,8 +21,8 @@ export async function runNeighbours(args: readonly string[]): Promise<number> {
     process.stdout.write(neighboursUsage);
     return 0;
   }
-  mkdirSync(options.dataFolder, { recursive: true });
-  const machine = readMachineFacts(join(repositoryRoot, "package.json"), options.dataFolder);
+  mkdirSync(options.dataRoot, { recursive: true });
+  const machine = readMachineFacts(join(repositoryRoot, "package.json"), options.dataRoot);
   if (options.profile !== undefined) {
     process.stdout.write(`${formatMachineFacts(machine)}\n\n${await profileNeighbours(options.profile, options)}\n`);
     return 0;
@@ -44,20 +44,20 @@ export async function runNeighbours(args: readonly string[]): Promise<number> {
   return measured.some(({ entries }) => entries.some(({ problem }) => problem !== undefined)) ? 1 : 0;
 }
 
-function contendersOf({ etcd, baseline, only }: NeighbourOptions): readonly Contender[] {
-  const contenders: Contender[] = only === "etcd" ? [] : [quorateContender()];
+function contendersOf({ etcd, baseline, only }: NeighbourOptions): readonly BenchTarget[] {
+  const contenders: BenchTarget[] = only === "etcd" ? [] : [quorateTarget()];
   if (only === "quorate") return contenders;
-  if (baseline !== undefined) return [...contenders, quorateContender("baseline", baseline)];
+  if (baseline !== undefined) return [...contenders, quorateTarget("baseline", baseline)];
   const found = findEtcd();
   const folder = etcd ?? (found === undefined ? undefined : dirname(found));
-  if (folder !== undefined) contenders.push(etcdContender(folder));
+  if (folder !== undefined) contenders.push(etcdTarget(folder));
   else process.stderr.write("etcd not found in --etcd, QUORATE_ETCD_DIR or PATH; measuring only Quorate\n");
   if (contenders.length === 0) throw new Error("there is nothing to measure");
   return contenders;
 }
 
 async function measureAll(
-  contenders: readonly Contender[],
+  contenders: readonly BenchTarget[],
   options: NeighbourOptions,
 ): Promise<readonly MeasuredRow[]> {
   const progress = new ProgressBar("measuring");
@@ -84,9 +84,9 @@ class Runs {
   readonly runs: NeighbourMeasurement[] = [];
   problem: string | undefined;
   isNotOffered = false;
-  readonly #contender: Contender;
+  readonly #contender: BenchTarget;
 
-  constructor(contender: Contender) {
+  constructor(contender: BenchTarget) {
     this.#contender = contender;
   }
 

@@ -48,7 +48,8 @@ export function parseNeighbourOptions(args: readonly string[]): NeighbourOptions
   const { only, etcd, baseline } = values;
   if (only !== undefined && only !== "quorate" && only !== "etcd")
     throw new UsageError(`--only ${only}: quorate or etcd`);
-  if (etcd !== undefined && baseline !== undefined) throw new UsageError("--etcd and --baseline are mutually exclusive");
+  if (etcd !== undefined && baseline !== undefined)
+    throw new UsageError("--etcd and --baseline are mutually exclusive");
   return {
     etcd,
     baseline,
@@ -60,7 +61,7 @@ export function parseNeighbourOptions(args: readonly string[]): NeighbourOptions
     members: numberOf("members", values.members ?? "1", 1),
     warmUpSeconds: numberOf("warm-up", values["warm-up"] ?? "2", 0),
     seconds: numberOf("seconds", values.seconds ?? "3", 1),
-    dataFolder: values.data ?? join(tmpdir(), "quorate-bench"),
+    dataRoot: values.data ?? join(tmpdir(), "quorate-bench"),
     quietSeconds: numberOf("quiet", values.quiet ?? "0", 0),
     json: values.json ?? false,
     help: values.help ?? false,

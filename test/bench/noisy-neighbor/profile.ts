@@ -15,7 +15,7 @@ const functionsOfTurnShown = 16;
 export async function profileNeighbours(row: NeighbourRow, options: MeasureRowOptions): Promise<string> {
   const { measured, profile, file } = await recordProfile(
     `neighbours-${row.name}`,
-    options.dataFolder,
+    options.dataRoot,
     (contender, hooks) => measureRow(contender, row, options, hooks),
   );
   const busy = selfTimes(profile, repositoryRoot).filter(({ name }) => name !== "(idle)");

@@ -19,7 +19,7 @@ export interface ProfileOptions extends MeasureOptions {
 /** Runs the row and returns the report. The profile is kept in the data directory for other tools. */
 export async function profileRow(row: Row, shape: Shape, options: ProfileOptions): Promise<string> {
   const name = `${row.name}-${formatShape(shape)}`;
-  const recording = await recordProfile(name, options.dataFolder, (contender, hooks) =>
+  const recording = await recordProfile(name, options.dataRoot, (contender, hooks) =>
     measure({ ...contender, hasAccounts: options.accounts }, row, shape, 1, options, hooks),
   );
   const { measured, profile, threadsBefore, threadsAfter, file } = recording;

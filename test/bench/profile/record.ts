@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { sleep } from "../../support/wait.ts";
 import { type ThreadUsage, threadUsageOf } from "../lib/process-usage.ts";
 import type { MeasureHooks } from "../measure.ts";
-import { type Contender, quorateContender } from "../target.ts";
+import { type BenchTarget, quorateTarget } from "../target.ts";
 import type { CpuProfile } from "./cpu-profile.ts";
 
 const preload = fileURLToPath(new URL("preload.js", import.meta.url));
@@ -21,15 +21,15 @@ export interface Recording<Measured> {
   readonly file: string;
 }
 
-/** @param name The name of the profile file in `dataFolder`. */
+/** @param name The name of the profile file in `dataRoot`. */
 export async function recordProfile<Measured>(
   name: string,
-  dataFolder: string,
-  measure: (contender: Contender, hooks: MeasureHooks) => Promise<Measured>,
+  dataRoot: string,
+  measure: (contender: BenchTarget, hooks: MeasureHooks) => Promise<Measured>,
 ): Promise<Recording<Measured>> {
-  const folder = mkdtempSync(join(dataFolder, "profile-"));
+  const folder = mkdtempSync(join(dataRoot, "profile-"));
   const file = join(folder, "profile");
-  const plain = quorateContender();
+  const plain = quorateTarget();
   const contender = {
     ...plain,
     programArgs: ["--import", preload, ...plain.programArgs],
@@ -49,7 +49,7 @@ export async function recordProfile<Measured>(
         await untilExists(file);
       },
     });
-    const kept = join(dataFolder, `${name}.cpuprofile`);
+    const kept = join(dataRoot, `${name}.cpuprofile`);
     renameSync(file, kept);
     const profile = JSON.parse(readFileSync(kept, "utf8")) as CpuProfile;
     return { measured, profile, threadsBefore, threadsAfter, file: kept };

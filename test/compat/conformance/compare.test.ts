@@ -6,7 +6,7 @@ import { differenceOf } from "./allowed-differences.ts";
 import { problemsOf } from "./compare.ts";
 import type { Json } from "./normalise.ts";
 import { oracle, recordedCase, referenceOf } from "./recorded.ts";
-import type { CaseAnswers } from "./runner.ts";
+import type { CaseResults } from "./runner.ts";
 import { caseName, groups } from "./table.ts";
 
 /** A small seeded random number generator. */
@@ -48,7 +48,7 @@ test("any change to a response is detected", (t) => {
     const line = referenceOf(name);
     const recorded = recordedCase(line, name);
     assert(recorded !== undefined, name);
-    const { answers, end }: CaseAnswers = recorded;
+    const { answers, end }: CaseResults = recorded;
     assert.deepEqual(problemsOf(name, item, { answers, end }, line), [], name);
     for (const [index, answer] of answers.entries()) {
       const other = answers.with(index, changed(answer, pick));
@@ -64,11 +64,11 @@ test("any change to a response is detected", (t) => {
 });
 
 test("an allowed difference permits only the declared change", () => {
-  const answersOf = (name: string, line: "3.5" | "3.6" | "3.7"): CaseAnswers => {
+  const answersOf = (name: string, line: "3.5" | "3.6" | "3.7"): CaseResults => {
     const { answers, end } = recordedCase(line, name) ?? { answers: [], end: null };
     return { answers, end };
   };
-  const judge = (name: string, got: CaseAnswers): readonly string[] => {
+  const judge = (name: string, got: CaseResults): readonly string[] => {
     const found = cases.find((one) => one.name === name);
     assert(found !== undefined, name);
     return problemsOf(name, found.item, got, "member");

@@ -4,7 +4,7 @@ import { differenceOf } from "./allowed-differences.ts";
 import type { Case, Step } from "./case.ts";
 import { type Json, toJson } from "./normalise.ts";
 import { digestOf, type Line, recordedCase, referenceOf } from "./recorded.ts";
-import type { CaseAnswers } from "./runner.ts";
+import type { CaseResults } from "./runner.ts";
 
 /** The server under test. Allowed differences apply only to Quorate ("member"). */
 export type Party = "member" | Line;
@@ -34,7 +34,7 @@ const mismatch = (want: Json, have: Json): string =>
   `    expected ${JSON.stringify(want)}\n    got      ${JSON.stringify(have)}`;
 
 /** Describes the mismatches of a case. Empty if it passes. */
-export function problemsOf(name: string, item: Case, got: CaseAnswers, party: Party): string[] {
+export function problemsOf(name: string, item: Case, got: CaseResults, party: Party): string[] {
   const expected = recordedCase(party === "member" ? referenceOf(name) : party, name);
   if (expected === undefined || expected.digest !== digestOf(item))
     return [`${name}: not recorded in this form; run record.js`];

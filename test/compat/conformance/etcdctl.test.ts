@@ -13,7 +13,7 @@ interface Printed {
 }
 
 /** How long to wait for a command's expected lines. */
-const patienceMs = 10_000;
+const waitTimeoutMs = 10_000;
 const atOnceMax = 6;
 
 class Session {
@@ -36,7 +36,7 @@ class Session {
 
     // Missing lines are reported by the comparison of the output.
     const linesPrinted = (count: number): Promise<void> =>
-      child.waitForOutput(() => child.stdout.split("\n").length > count, patienceMs).catch(() => undefined);
+      child.waitForOutput(() => child.stdout.split("\n").length > count, waitTimeoutMs).catch(() => undefined);
     const others: Printed[] = [];
     await linesPrinted(command.linesBefore ?? 0);
     for (const other of command.meanwhile ?? []) others.push(...(await this.run(other)));
@@ -119,7 +119,7 @@ function errorsOf(text: string): string {
 }
 
 /** Whether the command is read-only. */
-function onlyLooks({ args, meanwhile }: Command): boolean {
+function isReadOnly({ args, meanwhile }: Command): boolean {
   const looks = ["get", "watch", "endpoint", "member", "timetolive", "list"];
   return meanwhile === undefined && args.some((word) => looks.includes(word));
 }
@@ -129,7 +129,7 @@ function inTurns(commands: readonly Command[]): Command[][] {
   const turns: Command[][] = [];
   for (const command of commands) {
     const last = turns.at(-1);
-    if (last !== undefined && last.length < atOnceMax && [last[0]!, command].every(onlyLooks)) last.push(command);
+    if (last !== undefined && last.length < atOnceMax && [last[0]!, command].every(isReadOnly)) last.push(command);
     else turns.push([command]);
   }
   return turns;

@@ -11,7 +11,7 @@ export interface HttpCase {
   readonly lines?: number | undefined;
 }
 
-export interface HttpAnswer {
+export interface HttpResult {
   readonly status: number;
   readonly headers: { readonly [name: string]: string | readonly string[] | undefined };
   readonly body: string;
@@ -23,13 +23,13 @@ const agent = new Agent({ keepAlive: true });
  * @param endpoint host:port, without TLS.
  * @param timeoutMs After this time, the partial response is returned, or status 0 if there is none.
  */
-export function askHttp(endpoint: string, question: HttpCase, timeoutMs: number): Promise<HttpAnswer> {
+export function sendHttp(endpoint: string, question: HttpCase, timeoutMs: number): Promise<HttpResult> {
   const { method, path, body, headers, lines = Number.POSITIVE_INFINITY } = question;
   const [host, port] = endpoint.split(":");
   return new Promise((resolve, reject) => {
     let status = 0;
     let text = "";
-    let headersGot: HttpAnswer["headers"] = {};
+    let headersGot: HttpResult["headers"] = {};
     const exchange = request({
       host,
       port,
@@ -54,7 +54,7 @@ export function askHttp(endpoint: string, question: HttpCase, timeoutMs: number)
       // Ignore the error caused by our own disconnect.
       if (isOver) return;
       // The server closed the keep-alive connection before it read the request, so retry.
-      if (exchange.reusedSocket && status === 0) resolve(askHttp(endpoint, question, timeoutMs));
+      if (exchange.reusedSocket && status === 0) resolve(sendHttp(endpoint, question, timeoutMs));
       else reject(error);
     });
     exchange.on("response", (response) => {

@@ -1,6 +1,6 @@
 // Normalizes JSON gateway responses, as normalise.ts does for gRPC. Server-specific values are removed or made
 // relative; the rest keeps its original form.
-import type { HttpAnswer } from "./http-client.ts";
+import type { HttpResult } from "./http-client.ts";
 import { type Context, headerText, idText, type Json, portless, relative, statusText } from "./normalise.ts";
 import { normaliseV2, relativeIndex, shapeOf } from "./v2-store.ts";
 
@@ -63,7 +63,7 @@ function bodyOf(line: string, context: Context): Json {
  * @param path Some endpoints need their values masked or their lines sorted.
  * @param shown The headers to compare.
  */
-export function normaliseHttp(path: string, answer: HttpAnswer, context: Context, shown: readonly string[] = []): Json {
+export function normaliseHttp(path: string, answer: HttpResult, context: Context, shown: readonly string[] = []): Json {
   const { status, body } = answer;
   if (status === 0) return "silence";
   const headers = Object.fromEntries(

@@ -5,7 +5,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { differenceOf } from "./allowed-differences.ts";
 import type { Case } from "./case.ts";
 import { sha256, toJson } from "./normalise.ts";
-import type { CaseAnswers } from "./runner.ts";
+import type { CaseResults } from "./runner.ts";
 
 export const lines = ["3.5", "3.6", "3.7"] as const;
 export type Line = (typeof lines)[number];
@@ -36,7 +36,7 @@ export const isRecordedFrom = (line: Line, name: string): boolean =>
 export const recordedFile = (line: Line): string =>
   join(repositoryRoot, "test", "compat", "conformance", `etcd-${line}.recorded.json`);
 
-export interface RecordedCase extends CaseAnswers {
+export interface RecordedCase extends CaseResults {
   /** A hash of the case, which detects a stale recording. */
   readonly digest: string;
 }

@@ -12,7 +12,7 @@ import type {
 } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { sleep } from "../../support/wait.ts";
 import type { Case, Step } from "./case.ts";
-import { askHttp } from "./http-client.ts";
+import { sendHttp } from "./http-client.ts";
 import {
   type Context,
   type Json,
@@ -28,7 +28,7 @@ import { emptyV2, fromHere, v2State } from "./v2-store.ts";
 import { type CallResult, WireClient, type WireStream } from "./wire-client.ts";
 
 /** The result of each step that has one, and the final state. */
-export interface CaseAnswers {
+export interface CaseResults {
   readonly answers: readonly Json[];
   /** The keys, leases and revision after the last step, and any unread stream responses. */
   readonly end: Json;
@@ -268,7 +268,7 @@ class CaseRun {
         ? fromHere(body, this.#context)
         : JSON.stringify(resolveRequest(body, this.#context), inProtoJson);
     const question = { method, path, body: text, headers, lines };
-    const answer = await askHttp(this.#connection.endpoint, question, silentMs ?? receiveTimeoutMs);
+    const answer = await sendHttp(this.#connection.endpoint, question, silentMs ?? receiveTimeoutMs);
     if (as !== undefined) this.#context.chosen.set(as, BigInt((JSON.parse(answer.body) as { readonly ID: string }).ID));
     return normaliseHttp(path, answer, this.#context, shown);
   }
@@ -294,7 +294,7 @@ class CaseRun {
     return { ...metadata, token };
   }
 
-  async switchAccountsOff(): Promise<void> {
+  async disableAuth(): Promise<void> {
     const token = this.#context.tokens.get("root");
     if (token === undefined) return;
     const result = await this.#client.call("Auth/AuthDisable", {}, { metadata: { token } });
@@ -369,7 +369,7 @@ function chosenId(response: object): bigint {
 }
 
 /** Runs one case. Throws if the setup or the connection fails. */
-export async function runCase(connection: Connection, item: Case): Promise<CaseAnswers> {
+export async function runCase(connection: Connection, item: Case): Promise<CaseResults> {
   const run = new CaseRun(connection, await reset(connection, await connection.facts(), item));
   try {
     for (const step of item.setup ?? []) {
@@ -383,7 +383,7 @@ export async function runCase(connection: Connection, item: Case): Promise<CaseA
       if (answer !== undefined) answers.push(answer);
     }
     const rest = await run.drain();
-    await run.switchAccountsOff();
+    await run.disableAuth();
     const { endpoint } = connection;
     const end = item.v2 === true ? await v2State(endpoint, run.context) : await run.endState(rest);
     return { answers, end };

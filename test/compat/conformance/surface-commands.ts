@@ -151,7 +151,9 @@ export const commandRows: readonly Row[] = [
   row(
     "UT3",
     "defrag without a member",
-    inFile("robustness/crash/defragment")("a member killed during defragmentation loses nothing, and can defragment at startup"),
+    inFile("robustness/crash/defragment")(
+      "a member killed during defragmentation loses nothing, and can defragment at startup",
+    ),
     otherwise("a member does it before it serves; nothing else opens its store"),
   ),
   row("UT4", "hashkv of a file", operators),

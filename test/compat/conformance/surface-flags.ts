@@ -22,7 +22,10 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     flags("the first cluster follows the name"),
   ],
   ["version", serve("wrong flags end with status 2")],
-  ["wal-dir", inFile("robustness/crash/wal-dir")("a separate WAL directory survives a crash, and a foreign one is rejected")],
+  [
+    "wal-dir",
+    inFile("robustness/crash/wal-dir")("a separate WAL directory survives a crash, and a foreign one is rejected"),
+  ],
   [
     "snapshot-catchup-entries",
     flags("defaults are etcd's"),
@@ -40,9 +43,16 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ["host-whitelist", cases("hosts: a host that is not on the list")],
   [
     "bootstrap-defrag-threshold-megabytes",
-    inFile("robustness/crash/defragment")("a member killed during defragmentation loses nothing, and can defragment at startup"),
+    inFile("robustness/crash/defragment")(
+      "a member killed during defragmentation loses nothing, and can defragment at startup",
+    ),
   ],
-  ["force-new-cluster", inFile("robustness/chaos/new-cluster")("--force-new-cluster recovers from one of three members and rejects the old members")],
+  [
+    "force-new-cluster",
+    inFile("robustness/chaos/new-cluster")(
+      "--force-new-cluster recovers from one of three members and rejects the old members",
+    ),
+  ],
   [
     "max-concurrent-streams",
     flags("defaults are etcd's"),

@@ -1,11 +1,11 @@
 // Runs groups of cases, concurrently on several servers or sequentially against one endpoint.
 import type { Group } from "./case.ts";
 import { isRecordedFrom, lineOf } from "./recorded.ts";
-import { type CaseAnswers, Connection, factsOf, runCase } from "./runner.ts";
+import { type CaseResults, Connection, factsOf, runCase } from "./runner.ts";
 import { type Program, type RunningServer, startServer } from "./server-process.ts";
 import { caseName } from "./table.ts";
 
-export type Outcome = { readonly answers: CaseAnswers } | { readonly problem: string };
+export type Outcome = { readonly answers: CaseResults } | { readonly problem: string };
 
 export interface Sweep {
   /** The version that the server reports. */

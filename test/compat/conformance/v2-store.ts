@@ -1,6 +1,6 @@
 // Resets and normalizes the v2 store, which etcd keeps separate from v3. Indexes are made relative to the start of the
 // case.
-import { askHttp } from "./http-client.ts";
+import { sendHttp } from "./http-client.ts";
 import type { Context, Json } from "./normalise.ts";
 
 type JsonObject = { readonly [key: string]: Json };
@@ -12,7 +12,7 @@ const hidden = ["/_hidden", "/_dir"];
 /** Removes all nodes and returns the store index. */
 export async function emptyV2(endpoint: string): Promise<number> {
   const ask = (method: string, key: string) =>
-    askHttp(endpoint, { method, path: `/v2/keys${encodeURI(key)}?recursive=true`, body: "" }, timeoutMs);
+    sendHttp(endpoint, { method, path: `/v2/keys${encodeURI(key)}?recursive=true`, body: "" }, timeoutMs);
   const { body } = await ask("GET", "/");
   const { node } = JSON.parse(body) as { readonly node: { readonly nodes?: readonly { readonly key: string }[] } };
   for (const key of [...(node.nodes ?? []).map((found) => found.key), ...hidden]) await ask("DELETE", key);
@@ -23,7 +23,7 @@ export async function emptyV2(endpoint: string): Promise<number> {
 /** All nodes that are not hidden. */
 export async function v2State(endpoint: string, context: Context): Promise<Json> {
   const path = "/v2/keys/?recursive=true&sorted=true";
-  const { body } = await askHttp(endpoint, { method: "GET", path, body: "" }, timeoutMs);
+  const { body } = await sendHttp(endpoint, { method: "GET", path, body: "" }, timeoutMs);
   return normaliseV2(JSON.parse(body) as Json, "", true, context);
 }
 

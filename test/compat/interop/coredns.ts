@@ -9,10 +9,10 @@ import { freePorts } from "../../support/free-ports.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
 import { startBackground } from "./background-program.ts";
-import { whileEachIsAway } from "./dying-members.ts";
+import { whileEachIsDown } from "./dying-members.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
-const patienceMs = 60_000;
+const waitTimeoutMs = 60_000;
 
 export async function tryCoreDns(program: string, members: readonly ServerUnderTest[]): Promise<readonly Outcome[]> {
   const endpoints = members.map(({ endpoint }) => endpoint);
@@ -35,7 +35,7 @@ export async function tryCoreDns(program: string, members: readonly ServerUnderT
         if (!server.isRunning) throw new Error(`CoreDNS ended: ${server.output}`);
         return (await answerOf(() => resolver.resolve4("ready.skydns.local"))).length > 0;
       },
-      patienceMs,
+      waitTimeoutMs,
     );
     return [
       await outcomeOf("addresses", () => addresses(client, resolver)),
@@ -79,7 +79,7 @@ async function services(client: Client, resolver: Resolver): Promise<void> {
 
 async function membersDie(client: Client, resolver: Resolver, members: readonly ServerUnderTest[]): Promise<void> {
   let written = 0;
-  await whileEachIsAway(members, async () => {
+  await whileEachIsDown(members, async () => {
     const host = `10.0.1.${++written}`;
     await waitFor(
       "a record written while a member is down resolves",
@@ -88,7 +88,7 @@ async function membersDie(client: Client, resolver: Resolver, members: readonly 
         if (!(await isWritten(client.kv.put("/skydns/local/skydns/after/1", JSON.stringify({ host }))))) return false;
         return (await answerOf(() => resolver.resolve4("after.skydns.local")))[0] === host;
       },
-      patienceMs,
+      waitTimeoutMs,
     );
   });
 }

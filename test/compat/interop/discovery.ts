@@ -15,7 +15,7 @@ import { startBackground } from "./background-program.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 import { cacheFolder, firstMissing, run, sources } from "./prepare.ts";
 
-const patienceMs = 60_000;
+const waitTimeoutMs = 60_000;
 const consulTemplate = "github.com/hashicorp/consul-template@v0.41.1";
 
 /** A running third-party client. */
@@ -184,7 +184,7 @@ async function tryReader(reader: Reader, path: string, client: Client): Promise<
           if (!program.isRunning) throw new Error(`it ended: ${program.output}`);
           return (await found()).join() === expected.join();
         },
-        patienceMs,
+        waitTimeoutMs,
       );
     await finds("it finds the service", first.address);
     // Only the port changes, and the old one still responds, so a client that missed the update keeps using it.

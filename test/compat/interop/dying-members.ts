@@ -2,7 +2,7 @@ import { connect } from "../../../sdk/index.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 
 /** Kills each member in turn, starting with the leader, and restarts it after `work` completes. */
-export async function whileEachIsAway(members: readonly ServerUnderTest[], work: () => Promise<void>): Promise<void> {
+export async function whileEachIsDown(members: readonly ServerUnderTest[], work: () => Promise<void>): Promise<void> {
   const leader = await leaderAmong(members);
   for (const dying of [leader, ...members.filter((member) => member !== leader)]) {
     await dying.kill();

@@ -32,7 +32,10 @@ export async function tryOutage(members: readonly ServerUnderTest[]): Promise<re
 
   const count = counterAt(dnsPort, httpPort);
   const untilAllFind = (service: string, instances: number): Promise<void> =>
-    waitFor(`every interface reports ${instances} instances of ${service}`, async () => (await count(service)) === `${instances}`);
+    waitFor(
+      `every interface reports ${instances} instances of ${service}`,
+      async () => (await count(service)) === `${instances}`,
+    );
   const expectNoChange = async (when: string, forMs: number): Promise<void> => {
     for (const endMs = performance.now() + forMs; performance.now() < endMs; await sleep(20)) {
       assert.deepEqual([when, await count("web"), await count("db")], [when, "2", "1"]);

@@ -155,7 +155,8 @@ async function meet(client: Client, peer: Peer): Promise<void> {
   const barrier = new DoubleBarrier(client, "pairs/go/round", { count: 2 });
   for (const comesFirst of ["we", "they"]) {
     const prefix = `${barrier.name}/waiters/`;
-    const there = () => waitFor("one participant has entered", async () => (await client.kv.keys({ prefix })).length === 1);
+    const there = () =>
+      waitFor("one participant has entered", async () => (await client.kv.keys({ prefix })).length === 1);
     let entering: ReturnType<DoubleBarrier["enter"]>;
     let theirEntering: Promise<string>;
     if (comesFirst === "we") {

@@ -10,10 +10,10 @@ import { mustRun, type TestProcess } from "../../support/process.ts";
 import type { ServerUnderTest } from "../../support/server-under-test.ts";
 import { sleep, waitFor } from "../../support/wait.ts";
 import { startBackground } from "./background-program.ts";
-import { whileEachIsAway } from "./dying-members.ts";
+import { whileEachIsDown } from "./dying-members.ts";
 import { type Outcome, outcomeOf } from "./outcomes.ts";
 
-const patienceMs = 180_000;
+const waitTimeoutMs = 180_000;
 /** Patroni's minimum leader TTL. */
 const leaderTtlSeconds = 20;
 /** Debian installs PostgreSQL's server binaries outside PATH, in one directory per version. */
@@ -161,7 +161,7 @@ async function untilSo(what: string, nodes: readonly Node[], condition: () => Pr
     return condition();
   };
   try {
-    await waitFor(what, check, patienceMs);
+    await waitFor(what, check, waitTimeoutMs);
   } catch (error) {
     throw new Error([(error as Error).message, ...nodes.map(({ patroni }) => patroni.output.slice(-1_000))].join("\n"));
   }
@@ -174,7 +174,7 @@ async function untilSo(what: string, nodes: readonly Node[], condition: () => Pr
 async function membersDie(nodes: readonly Node[], members: readonly ServerUnderTest[], query: Query): Promise<void> {
   const before = await statusOf(nodes[0]!);
   let writes = 0;
-  await whileEachIsAway(members, async () => {
+  await whileEachIsDown(members, async () => {
     const endMs = performance.now() + leaderTtlSeconds * 1_250;
     while (performance.now() < endMs) {
       assert.deepEqual(

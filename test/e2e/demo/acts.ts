@@ -92,7 +92,7 @@ export async function discovery({ stage, client, cast }: Scene): Promise<void> {
   const greeters = [cast.start("greeter", "greeter-1"), cast.start("greeter", "greeter-2")] as const;
   let ttlMs = 0;
   for (const greeter of greeters) {
-    const registered = await greeter.hears("registered");
+    const registered = await greeter.waitForReport("registered");
     ttlMs = registered.ttlMs;
     stage.line(greeter.name, `listens on ${registered.address} and registers (process ${greeter.pid})`);
   }
@@ -120,7 +120,7 @@ async function oneDies(
   // The server adds 10% to a TTL for clock drift, counted from the last keepalive, so kill the victim some time after
   // one. Suspend it until then: keepalives are jittered, and one in flight is reported only when its response arrives.
   const headStartMs = ttlMs * 0.28;
-  await victim.hears("renewed", victim.count("renewed"));
+  await victim.waitForReport("renewed", victim.count("renewed"));
   await victim.freeze();
   await sleep(headStartMs);
   await victim.kill();
@@ -147,7 +147,7 @@ export async function lock({ stage, client, cast }: Scene): Promise<void> {
   stage.act("Distributed lock: two workers, and a holder that is paused");
   const mutex = new Mutex(client, lockName);
   const first = cast.start("worker", "worker-1");
-  const { token } = await first.hears("acquired");
+  const { token } = await first.waitForReport("acquired");
   stage.line(first.name, `holds the lock ${lockName}, with fencing token ${token}`);
   const second = cast.start("worker", "worker-2");
   const isQueued = await comesTrue(async () => (await mutex.inspect()).waiters.length === 1);
@@ -158,25 +158,25 @@ export async function lock({ stage, client, cast }: Scene): Promise<void> {
     isQueued && holder?.info?.label === first.name && waiters[0]?.info?.label === second.name,
   );
   first.tell({ kind: "write", text: "worker-1: balance is 100" });
-  await first.hears("wrote");
+  await first.waitForReport("wrote");
   stage.line(first.name, "writes under the lock");
 
   await first.freeze();
   stage.line(first.name, "is paused (SIGSTOP) while holding the lock");
-  const { token: next } = await second.hears("acquired");
+  const { token: next } = await second.waitForReport("acquired");
   stage.line(second.name, `acquires the lock after the lease expires, with token ${next}`);
   stage.claim(`the fencing token increased: ${token} < ${next}`, BigInt(next) > BigInt(token));
   second.tell({ kind: "write", text: "worker-2: balance is 250" });
-  await second.hears("wrote");
+  await second.waitForReport("wrote");
   stage.line(second.name, "writes under the lock");
 
   first.thaw();
   stage.line(first.name, "resumes and tries to write");
   first.tell({ kind: "write", text: "worker-1: balance is 90" });
-  const { by } = await first.hears("refused");
+  const { by } = await first.waitForReport("refused");
   stage.claim("it detects that the lock is lost before sending the write", by === "itself");
   first.tell({ kind: "send-prepared" });
-  const refused = await first.hears("refused", 1);
+  const refused = await first.waitForReport("refused", 1);
   stage.claim(`the server rejects a write prepared with the stale token ${token}`, refused.by === "server");
   const ledger = await client.kv.get("demo/ledger-text");
   stage.claim(`the ledger contains "${ledger?.value}"`, ledger?.value === "worker-2: balance is 250");
@@ -201,7 +201,7 @@ export async function election({ stage, client, cast }: Scene): Promise<void> {
   })();
   await comesTrue(() => seen.length === 1);
   const first = cast.start("candidate", "node-1");
-  await first.hears("leads");
+  await first.waitForReport("leads");
   const second = cast.start("candidate", "node-2");
   const isStanding = await comesTrue(
     async () => (await new Election(client, electionName).inspect()).candidates.length === 1,
@@ -211,7 +211,7 @@ export async function election({ stage, client, cast }: Scene): Promise<void> {
   await first.kill();
   const killedMs = performance.now();
   stage.line("node-1", "is killed (SIGKILL)");
-  await second.hears("leads");
+  await second.waitForReport("leads");
   stage.line("node-2", `leads, ${seconds(performance.now() - killedMs)} later`);
   const isFollowed = await comesTrue(() => seen.at(-1) === "node-2");
   stage.claim(
@@ -262,7 +262,10 @@ export async function config({ stage, client }: Scene): Promise<void> {
   stage.line("operator", "sets http.timeoutMs to soon");
   const isRejected = await comesTrue(() => rejection !== undefined);
   stage.line("program", `refuses: ${rejection?.error.message}`);
-  stage.claim("the invalid update is reported, and the previous values stay in effect", isRejected && settings.current === before);
+  stage.claim(
+    "the invalid update is reported, and the previous values stay in effect",
+    isRejected && settings.current === before,
+  );
   await client.kv.put(`${prefix}http/timeoutMs`, "500");
   const isTaken = await comesTrue(() => settings.current.http.timeoutMs === 500);
   stage.claim("the next valid update is applied", isTaken && settings.rejected === undefined);

@@ -7,7 +7,7 @@ import { type Order, type Report, type ReportOf, shortTtl } from "./messages.ts"
 export type Role = "greeter" | "worker" | "candidate";
 
 /** How long to wait for a report. */
-const patienceMs = 60_000;
+const reportTimeoutMs = 60_000;
 
 export class Actor {
   readonly name: string;
@@ -31,11 +31,11 @@ export class Actor {
   }
 
   /** Waits for the report of a kind with the given index. */
-  async hears<K extends Report["kind"]>(kind: K, index = 0): Promise<ReportOf<K>> {
+  async waitForReport<K extends Report["kind"]>(kind: K, index = 0): Promise<ReportOf<K>> {
     const find = (): Report | undefined => this.#reports.filter((message) => message.kind === kind)[index];
     // The IPC channel closes only after every message has been delivered.
     const isOver = (): boolean => find() !== undefined || !this.#process.child.connected;
-    await waitFor(`${this.name} reports "${kind}"`, isOver, patienceMs, 1);
+    await waitFor(`${this.name} reports "${kind}"`, isOver, reportTimeoutMs, 1);
     if (find() === undefined) throw new Error(`${this.name} exited before reporting "${kind}"`);
     return find() as ReportOf<K>;
   }
@@ -60,7 +60,7 @@ export class Actor {
   /** Requests a graceful shutdown. Returns true if the process exits with status 0. */
   async leaves(): Promise<boolean> {
     this.tell({ kind: "leave" });
-    await this.hears("left");
+    await this.waitForReport("left");
     const [status] = await this.#process.exited;
     return status === 0;
   }

@@ -68,7 +68,7 @@ async function play(stage: Stage, members: readonly Member[], client: Client, ca
   const leader = await leaderOf(members, client);
   stage.line(leader.name, "is elected leader");
   const worker = cast.start("worker", "worker-3", longTtl);
-  const { token } = await worker.hears("acquired");
+  const { token } = await worker.waitForReport("acquired");
   stage.line(worker.name, `takes a lock in the cluster, with token ${token}`);
   const journal = new Journal(client);
   await journal.grows(50);
@@ -88,7 +88,7 @@ async function play(stage: Stage, members: readonly Member[], client: Client, ca
   );
   await journal.grows(50);
   worker.tell({ kind: "write", text: "worker-3: still here" });
-  await worker.hears("wrote");
+  await worker.waitForReport("wrote");
   stage.claim("the lock survived the failover: its holder writes with the same token", true);
 
   await leader.restart();

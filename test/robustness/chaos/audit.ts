@@ -3,12 +3,12 @@
 import type { MemberListResponse, RangeResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { WatchCreateRequest, type WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { sleep } from "../../support/wait.ts";
-import { drawKeyValue } from "../linearizability/draw.ts";
+import { formatKeyValue } from "../linearizability/format.ts";
 import type { KeyValue } from "../linearizability/operation.ts";
 import { isSameKeyValue } from "../linearizability/same-result.ts";
 import type { Cluster, ClusterMember } from "./cluster/cluster.ts";
+import type { Oracle } from "./workload/oracle.ts";
 import { takeSome } from "./workload/take-some.ts";
-import type { Truth } from "./workload/truth.ts";
 import { toKeyValue, toWatchedChange } from "./workload/wire.ts";
 
 const deadlineMs = 10_000;
@@ -25,9 +25,9 @@ interface Holding {
 }
 
 /** Returns the inconsistencies found. There must be no concurrent writes. */
-export async function audit(cluster: Cluster, truth: Truth, compactRevision: number): Promise<readonly string[]> {
+export async function audit(cluster: Cluster, truth: Oracle, compactRevision: number): Promise<readonly string[]> {
   const problems: string[] = [];
-  await untilLevel(cluster);
+  await untilConverged(cluster);
   const holdings = new Map<string, Holding>();
   for (const member of cluster.members) holdings.set(member.name, await holdingOf(member, compactRevision));
   const [first, ...others] = [...holdings];
@@ -52,7 +52,7 @@ function firstDifference(a: string, b: string): string {
 }
 
 /** Waits until all members have the same applied index. */
-async function untilLevel(cluster: Cluster): Promise<void> {
+async function untilConverged(cluster: Cluster): Promise<void> {
   const endMs = performance.now() + 30_000;
   for (;;) {
     const statuses = await Promise.all(cluster.members.map((member) => cluster.statusOf(member)));
@@ -110,7 +110,7 @@ async function historyOf(member: ClusterMember, from: number, to: number): Promi
       if (canceled) throw new Error(`failed to watch ${member.name} from revision ${from}: ${cancelReason}`);
       for (const event of events) {
         const { kind, keyValue } = toWatchedChange(event);
-        history.push(`${kind} ${drawKeyValue(keyValue)}`);
+        history.push(`${kind} ${formatKeyValue(keyValue)}`);
         seen = keyValue.modRevision;
       }
     }
@@ -120,7 +120,7 @@ async function historyOf(member: ClusterMember, from: number, to: number): Promi
 }
 
 /** Compares a member's keys with the expected ones. */
-function againstTruth({ revision, keyValues }: Holding, truth: Truth): readonly string[] {
+function againstTruth({ revision, keyValues }: Holding, truth: Oracle): readonly string[] {
   const problems: string[] = [];
   const known = truth.completeTo;
   if (known !== revision) problems.push(`watches reached revision ${known}, but the store is at ${revision}`);
@@ -136,9 +136,9 @@ function againstTruth({ revision, keyValues }: Holding, truth: Truth): readonly 
     expected.delete(found.key);
     if (!isSameKeyValue(found, wanted, exact))
       problems.push(
-        `the store has ${drawKeyValue(found)}, expected ${wanted === undefined ? "nothing" : drawKeyValue(wanted)}`,
+        `the store has ${formatKeyValue(found)}, expected ${wanted === undefined ? "nothing" : formatKeyValue(wanted)}`,
       );
   }
-  for (const missing of expected.values()) problems.push(`the store has lost ${drawKeyValue(missing)}`);
+  for (const missing of expected.values()) problems.push(`the store has lost ${formatKeyValue(missing)}`);
   return problems;
 }

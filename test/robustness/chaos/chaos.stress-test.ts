@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedFromEnvironment } from "../../support/seed.ts";
-import { allFaults, runCampaign } from "./campaign.ts";
+import { allFaults, runCampaign } from "./run.ts";
 import type { ClientOptions } from "./workload/clients.ts";
 
 const seed = seedFromEnvironment();

@@ -4,7 +4,7 @@
 // members, to verify that the checks detect the bug.
 import { parseArgs } from "node:util";
 import { mutate } from "../mutation/mutate.ts";
-import type { Progress, Report } from "./campaign.ts";
+import type { Progress, Report } from "./run.ts";
 
 const { values } = parseArgs({
   options: {
@@ -18,7 +18,7 @@ const { values } = parseArgs({
 });
 
 const build = mutate(values.mutants.split(",").filter((name) => name !== ""));
-const campaign: typeof import("./campaign.ts") = await import(new URL("test/robustness/chaos/campaign.js", build).href);
+const campaign: typeof import("./run.ts") = await import(new URL("test/robustness/chaos/run.js", build).href);
 
 const seed = values.seed === undefined ? Math.floor(Math.random() * 2 ** 31) : Number(values.seed);
 const durationMs = Number(values.minutes) * 60_000;

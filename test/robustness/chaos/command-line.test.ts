@@ -33,7 +33,7 @@ const tools: readonly (readonly [string, Tool])[] = [
 ];
 
 /** Retries until success. For example, a new learner cannot be promoted until it has caught up. */
-async function patiently<T>(what: () => Promise<T>): Promise<T> {
+async function retryUntilSuccess<T>(what: () => Promise<T>): Promise<T> {
   for (let tries = 0; ; tries++) {
     try {
       return await what();
@@ -93,12 +93,12 @@ async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
 
   const rowsOf = (text: string): readonly string[] => text.split("\n").filter((line) => /^[|│] +http/.test(line));
   // On a busy machine the leader may change between two lines of output, so retry.
-  await patiently(async () => {
+  await retryUntilSuccess(async () => {
     const rows = rowsOf(await run(m1.endpoint, "endpoint", "status", "--cluster", "-w", "table"));
     assert.equal(rows.length, 3);
     assert.equal(rows.filter((row) => /[|│] +true [|│] +false [|│]/.test(row)).length, 1, rows.join("\n"));
   });
-  const health = await patiently(() => run(m1.endpoint, "endpoint", "health", "--cluster"));
+  const health = await retryUntilSuccess(() => run(m1.endpoint, "endpoint", "health", "--cluster"));
   assert.equal(health.match(/is healthy: successfully committed proposal/g)?.length, 3, health);
 
   assert.match(await run(m1.endpoint, "put", "through", "m1"), /OK/);
@@ -112,7 +112,7 @@ async function operate(t: TestContext, tool: string, run: Tool): Promise<void> {
   const id = /Member +([0-9a-f]+) added/.exec(added)?.[1] as string;
   fourth.process.start();
   assert(await fourth.process.untilReady(20_000), fourth.process.logTail);
-  await patiently(() => run(all, "member", "promote", id));
+  await retryUntilSuccess(() => run(all, "member", "promote", id));
   const listed = await run(all, "member", "list");
   assert(listed.includes(`${id}, started, fourth, ${fourth.peerUrl}, ${fourth.endpoint}, false`), listed);
   assert.match(await run(fourth.endpoint, "get", "through"), /through\nm1/);

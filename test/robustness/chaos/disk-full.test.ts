@@ -23,7 +23,7 @@ async function countOf(member: ClusterMember): Promise<number> {
 }
 
 /** Writes until a put is rejected. Returns the number of acknowledged writes and the error. */
-async function writeUntilRefused(member: ClusterMember, from: number): Promise<{ acknowledged: number; why: string }> {
+async function writeUntilRejected(member: ClusterMember, from: number): Promise<{ acknowledged: number; why: string }> {
   for (let number = from; number < writesMax; number++) {
     const why = await put(member, number);
     if (why !== undefined) return { acknowledged: number, why };
@@ -37,7 +37,7 @@ if (DataVolume.canMount()) {
     const [member] = cluster.members as [ClusterMember];
     assert.equal(await put(member, 0), undefined);
     member.volume.fill(16 * 1024);
-    const { acknowledged, why } = await writeUntilRefused(member, 1);
+    const { acknowledged, why } = await writeUntilRejected(member, 1);
     assert.match(why, /database space exceeded/);
     // The member must also survive a flush that fails for lack of space.
     await sleep(1000);

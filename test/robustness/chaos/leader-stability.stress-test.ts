@@ -6,17 +6,17 @@ import {
   drawSteadiness,
   followerStalls,
   leaderDiskIsSlow,
-  type Steadiness,
+  type Stability,
   snapshotOf,
-  startTroubled,
+  startWithFailpoints,
 } from "./leader-stability.ts";
 
 /** Retry, because an overloaded machine can occasionally exceed the election timeout on its own. */
 const attempts = 3;
 
-async function staysSteady(cluster: Cluster, what: () => Promise<Steadiness>): Promise<Steadiness> {
+async function staysSteady(cluster: Cluster, what: () => Promise<Stability>): Promise<Stability> {
   for (let attempt = 1; ; attempt++) {
-    let found: Steadiness;
+    let found: Stability;
     try {
       found = await what();
     } catch (error) {
@@ -33,7 +33,7 @@ async function staysSteady(cluster: Cluster, what: () => Promise<Steadiness>): P
 }
 
 test("a follower's stall, the leader's slow disk and a snapshot cost no election and no lease", async (t) => {
-  await using cluster = await startTroubled();
+  await using cluster = await startWithFailpoints();
   const rows = [
     await staysSteady(cluster, () => followerStalls(cluster, "event loop")),
     await staysSteady(cluster, () => leaderDiskIsSlow(cluster, 4000)),

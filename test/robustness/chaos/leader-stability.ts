@@ -2,10 +2,10 @@
 // transfer. Usage: `node dist/test/robustness/chaos/leader-stability.js [--mebibytes 200]`.
 import { type Client, connect, type LeaseHandle } from "../../../sdk/index.ts";
 import { sleep } from "../../support/wait.ts";
-import { Cluster, troubledMember } from "./cluster/cluster.ts";
+import { Cluster, failpointMember } from "./cluster/cluster.ts";
 import { quantile } from "./failover.ts";
 
-export interface Steadiness {
+export interface Stability {
   readonly what: string;
   readonly seconds: number;
   /** The increase in the Raft term. */
@@ -25,16 +25,16 @@ const leaseTtlMs = 4000;
 const everyMs = 10;
 
 /** Starts a cluster of members with failpoints. */
-export function startTroubled(args: readonly string[] = []): Promise<Cluster> {
-  return Cluster.start({ size: 3, hasNetwork: false, args, program: () => [troubledMember] });
+export function startWithFailpoints(args: readonly string[] = []): Promise<Cluster> {
+  return Cluster.start({ size: 3, hasNetwork: false, args, program: () => [failpointMember] });
 }
 
 /** Runs a disturbance under load and measures its effects. */
-export async function watchSteadiness(
+export async function measureStability(
   cluster: Cluster,
   what: string,
   trouble: () => Promise<void>,
-): Promise<Steadiness> {
+): Promise<Stability> {
   const endpoints = cluster.members.map(({ endpoint }) => endpoint);
   await using client = await connect({ endpoints, loadBalancingPolicy: "roundRobin" });
   const leader = await cluster.untilLeader();
@@ -98,10 +98,10 @@ async function writeOn(client: Client, signal: AbortSignal): Promise<{ taken: nu
 }
 
 /** Pauses a follower's process, or only its event loop, for two seconds. */
-export async function followerStalls(cluster: Cluster, how: "process" | "event loop"): Promise<Steadiness> {
+export async function followerStalls(cluster: Cluster, how: "process" | "event loop"): Promise<Stability> {
   const leader = await cluster.untilLeader();
   const follower = cluster.members.find((member) => member !== leader)!.process;
-  return watchSteadiness(cluster, `follower's ${how} stalls for 2 s`, async () => {
+  return measureStability(cluster, `follower's ${how} stalls for 2 s`, async () => {
     if (how === "event loop") {
       process.kill(follower.pid, "SIGUSR2");
       await sleep(2500);
@@ -114,18 +114,18 @@ export async function followerStalls(cluster: Cluster, how: "process" | "event l
 }
 
 /** Pauses the leader. One election is expected, but no lease may expire. */
-export async function leaderStalls(cluster: Cluster): Promise<Steadiness> {
+export async function leaderStalls(cluster: Cluster): Promise<Stability> {
   const leader = await cluster.untilLeader();
-  return watchSteadiness(cluster, "leader's event loop stalls for 2 s", async () => {
+  return measureStability(cluster, "leader's event loop stalls for 2 s", async () => {
     process.kill(leader.process.pid, "SIGUSR2");
     await sleep(3000);
   });
 }
 
 /** Adds 500 ms to each WAL fsync of the leader. */
-export async function leaderDiskIsSlow(cluster: Cluster, lastsMs: number): Promise<Steadiness> {
+export async function leaderDiskIsSlow(cluster: Cluster, lastsMs: number): Promise<Stability> {
   const leader = await cluster.untilLeader();
-  return watchSteadiness(cluster, "leader's disk takes 500 ms", async () => {
+  return measureStability(cluster, "leader's disk takes 500 ms", async () => {
     process.kill(leader.process.pid, "SIGWINCH");
     await sleep(lastsMs);
     process.kill(leader.process.pid, "SIGWINCH");
@@ -134,11 +134,11 @@ export async function leaderDiskIsSlow(cluster: Cluster, lastsMs: number): Promi
 }
 
 /** Fills the store, then adds a member, which gets all of it as a snapshot. */
-export async function snapshotOf(cluster: Cluster, mebibytes: number): Promise<Steadiness> {
+export async function snapshotOf(cluster: Cluster, mebibytes: number): Promise<Stability> {
   await fill(cluster, mebibytes);
   const through = await cluster.untilLeader();
   let joined = false;
-  const found = await watchSteadiness(cluster, `a snapshot of ${mebibytes} MiB to a new member`, async () => {
+  const found = await measureStability(cluster, `a snapshot of ${mebibytes} MiB to a new member`, async () => {
     const added = await cluster.add(through, false);
     joined = (await added?.process.untilReady(120_000)) ?? false;
     if (!joined) throw new Error(`the new member does not serve\n${added?.process.logTail}`);
@@ -158,7 +158,7 @@ async function fill(cluster: Cluster, mebibytes: number): Promise<void> {
   }
 }
 
-export function drawSteadiness(rows: readonly Steadiness[]): string {
+export function drawSteadiness(rows: readonly Stability[]): string {
   const head = "elections  leases lost   writes   failed   median ms   p99 ms   max ms   seconds";
   const lines = rows.map((row) => {
     const cells = [
@@ -179,9 +179,9 @@ export function drawSteadiness(rows: readonly Steadiness[]): string {
 if (process.argv[1]?.endsWith("steadiness.js")) {
   const at = process.argv.indexOf("--mebibytes");
   const mebibytes = at === -1 ? 200 : Number(process.argv[at + 1]);
-  const rows: Steadiness[] = [];
+  const rows: Stability[] = [];
   {
-    await using cluster = await startTroubled();
+    await using cluster = await startWithFailpoints();
     rows.push(await followerStalls(cluster, "process"));
     rows.push(await followerStalls(cluster, "event loop"));
     rows.push(await leaderStalls(cluster));
@@ -189,7 +189,7 @@ if (process.argv[1]?.endsWith("steadiness.js")) {
     rows.push(await snapshotOf(cluster, mebibytes));
   }
   console.log(drawSteadiness(rows));
-  const isSteady = ({ what, elections, leasesLost }: Steadiness): boolean =>
+  const isSteady = ({ what, elections, leasesLost }: Stability): boolean =>
     leasesLost === 0 && elections <= (what.startsWith("leader's event loop") ? 1 : 0);
   process.exitCode = rows.every(isSteady) ? 0 : 1;
 }

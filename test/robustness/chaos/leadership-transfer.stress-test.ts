@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cluster } from "./cluster/cluster.ts";
-import { handOverUnderLoad } from "./leadership-transfer.ts";
+import { transferUnderLoad } from "./leadership-transfer.ts";
 
 const writes = 1000;
 const failuresMax = writes / 100;
@@ -15,7 +15,7 @@ for (const story of stories)
     // Use a long election timeout, so that a stalled machine does not cause an unrelated election.
     await using cluster = await Cluster.start({ size: 3, hasNetwork: false, args: ["--election-timeout", "4000"] });
     for (const how of story) {
-      const found = await handOverUnderLoad(cluster, { how, writes });
+      const found = await transferUnderLoad(cluster, { how, writes });
       const failed = [...found.answers].filter(([said]) => said !== "");
       const failures = failed.reduce((sum, [, count]) => sum + count, 0);
       t.diagnostic(`${how}: ${found.underWay} under way, ${found.answers.get("")} acknowledged, ${failures} not`);

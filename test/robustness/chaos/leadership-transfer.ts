@@ -29,7 +29,7 @@ const deadlineMs = 15_000;
 let rounds = 0;
 
 /** Transfers leadership while `writes` puts to distinct keys are in flight. */
-export async function handOverUnderLoad(cluster: Cluster, { how, writes }: HandOverOptions): Promise<HandOver> {
+export async function transferUnderLoad(cluster: Cluster, { how, writes }: HandOverOptions): Promise<HandOver> {
   const prefix = `hand-over/${++rounds}/`;
   // MemberRemove fails with "unhealthy cluster" until the remaining members have been connected this long.
   if (how === "remove") await sleep(connectedForMs);
@@ -120,9 +120,11 @@ if (process.argv[1]?.endsWith("hand-over.js")) {
   await using cluster = await Cluster.start({ size: 3, hasNetwork: false });
   for (const how of ["move", "stop", "remove"] as const) {
     for (let round = how === "remove" ? 1 : numberAfter("--rounds", 5); round > 0; round--) {
-      const found = await handOverUnderLoad(cluster, { how, writes });
+      const found = await transferUnderLoad(cluster, { how, writes });
       const said = [...found.answers].map(([words, count]) => `${count} ${words === "" ? "yes" : words}`).join("; ");
-      console.log(`${how}: ${found.underWay} in flight; ${said}${found.wasAsked ? "" : "; no leadership transfer took place"}`);
+      console.log(
+        `${how}: ${found.underWay} in flight; ${said}${found.wasAsked ? "" : "; no leadership transfer took place"}`,
+      );
       if (found.lost.length + found.repeated.length > 0) {
         console.log(`  LOST ${found.lost.length}, REPEATED ${found.repeated.length}`);
         process.exitCode = 1;

@@ -133,7 +133,9 @@ if (process.argv[1]?.endsWith("quorum-lost.js")) {
     console.log(
       `  memory: ${found.rssBeforeMebibytes.toFixed(0)} MiB before, ${found.rssMaxMebibytes.toFixed(0)} MiB at most`,
     );
-    console.log(`  recovery: first write ${found.backMs.toFixed(0)} ms after the restart; data preserved: ${found.isKept}`);
+    console.log(
+      `  recovery: first write ${found.backMs.toFixed(0)} ms after the restart; data preserved: ${found.isKept}`,
+    );
     if (found.serializableFailures > 0 || !found.isKept) process.exitCode = 1;
   }
 }

@@ -1,18 +1,18 @@
 // Runs all checks on a recorded run.
 import { checkHistory } from "../linearizability/check-history.ts";
-import { drawOperation } from "../linearizability/draw.ts";
+import { formatOperation } from "../linearizability/format.ts";
 import { checkLease } from "../linearizability/lease-check.ts";
 import type { Operation, RevisionChanges } from "../linearizability/operation.ts";
 import { checkSerializableReads, replay } from "../linearizability/serializable-check.ts";
 import { checkWatchAcross } from "../linearizability/watch-check.ts";
-import type { Follower } from "./workload/follower.ts";
 import type { LeaseHolders } from "./workload/lease-holders.ts";
+import type { Oracle } from "./workload/oracle.ts";
 import type { Recorder } from "./workload/recorder.ts";
-import type { Truth } from "./workload/truth.ts";
+import type { Follower } from "./workload/watcher.ts";
 
 export interface Evidence {
   readonly recorder: Recorder;
-  readonly truth: Truth;
+  readonly truth: Oracle;
   readonly followers: readonly Follower[];
   readonly holders: LeaseHolders;
   /** When the last fault ended. */
@@ -42,13 +42,13 @@ export function judge({ recorder, truth, followers, holders, healedAt, endedAt }
   const history = recorder.finish();
   const problems: string[] = [];
   const lost = history.filter((operation) => isLost(operation, truth.changes));
-  for (const operation of lost) problems.push(`lost an acknowledged write: ${drawOperation(operation)}`);
+  for (const operation of lost) problems.push(`lost an acknowledged write: ${formatOperation(operation)}`);
 
   const verdict = checkHistory(history, { changes: truth.changes, triesMax });
   if (verdict.kind === "illegal") {
     const { operations, deadEnd } = verdict.counterexample;
     problems.push(`the history is not linearizable; no operation fits at revision ${deadEnd.revision}:`);
-    for (const operation of operations.slice(-20)) problems.push(`  ${drawOperation(operation)}`);
+    for (const operation of operations.slice(-20)) problems.push(`  ${formatOperation(operation)}`);
   } else if (verdict.kind === "undecided") problems.push("the history could not be decided");
   else problems.push(...checkSerializableReads(recorder.serializableReads, replay(verdict.order)));
 

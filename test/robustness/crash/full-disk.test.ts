@@ -46,7 +46,7 @@ function writeUntilFull(path: string): void {
 }
 
 /** Writes keys until a put fails for lack of space. Returns the acknowledged keys. */
-async function putUntilRefused(wire: Wire, prefix: string): Promise<string[]> {
+async function putUntilRejected(wire: Wire, prefix: string): Promise<string[]> {
   const acknowledged: string[] = [];
   for (let i = 0; ; i++) {
     const key = `${prefix}${i}`;
@@ -91,7 +91,7 @@ test("a full disk rejects puts but allows reads and deletes, and the member reco
   let wire = openWire(member.url);
   for (let i = 0; i < 3; i++) await wire.kv.put({ key: bytes(`before ${i}`), value: contentFor(`before ${i}`) });
   writeUntilFull(ballast);
-  const keys = new Set(["before 0", "before 1", "before 2", ...(await putUntilRefused(wire, "filled "))]);
+  const keys = new Set(["before 0", "before 1", "before 2", ...(await putUntilRejected(wire, "filled "))]);
   t.diagnostic(`${keys.size} writes of ${valueBytes} bytes were taken`);
   await assertHolds(wire, keys);
 
@@ -112,7 +112,7 @@ test("a full disk rejects puts but allows reads and deletes, and the member reco
   assert(member.child.isRunning, member.log());
   wire = openWire(member.url);
   await assertHolds(wire, keys);
-  for (const key of await putUntilRefused(wire, "again ")) keys.add(key);
+  for (const key of await putUntilRejected(wire, "again ")) keys.add(key);
   await assertHolds(wire, keys);
 
   rmSync(ballast);

@@ -2,7 +2,7 @@
 // proves one in the original. The steps drop reads and rejections, mark writes as unknown while keeping their results,
 // and truncate the history. Lease operations and compactions are left unchanged: with an unknown outcome they could be
 // placed anywhere, which makes the search slow.
-import { drawOperation, drawResult } from "./draw.ts";
+import { formatOperation, formatResult } from "./format.ts";
 import type { Operation, Request } from "./operation.ts";
 import type { DeadEnd, SearchVerdict } from "./search.ts";
 import { haveInCommon, touchedBy } from "./touched.ts";
@@ -109,7 +109,7 @@ function weakerThan(operation: Operation): readonly Operation[] {
   return [{ ...operation, outcome: { kind: "unknown", told: outcome.result } }];
 }
 
-export function drawCounterexample({ operations, deadEnd, isProven }: Counterexample): string {
+export function formatCounterexample({ operations, deadEnd, isProven }: Counterexample): string {
   const waiting = deadEnd.blocked.map(({ entry }) => touchedBy(entry.request));
   const isAbout = ({ request }: Operation): boolean => {
     const touched = touchedBy(request);
@@ -120,15 +120,15 @@ export function drawCounterexample({ operations, deadEnd, isProven }: Counterexa
   const helpers = deadEnd.taken.map(({ operation }) => operation).filter((taken) => unknown.includes(taken));
   const lines = ["No order of these operations explains what their clients were told:"];
   for (const operation of told.filter((item) => !isSilent(item.request) || isAbout(item)))
-    lines.push(`  ${drawOperation(operation)}`);
+    lines.push(`  ${formatOperation(operation)}`);
   if (unknown.length > 0) lines.push(`nor with any of ${unknown.length} that may have been carried out, among them:`);
-  for (const operation of helpers.filter(isAbout).slice(-drawnMax)) lines.push(`  ${drawOperation(operation)}`);
+  for (const operation of helpers.filter(isAbout).slice(-drawnMax)) lines.push(`  ${formatOperation(operation)}`);
   const order = deadEnd.taken.slice(-drawnMax).map(({ operation }) => `#${operation.id}`);
   const rest = deadEnd.taken.length - order.length;
   if (rest > 0) order.unshift(`${rest} others`);
   lines.push(`Furthest order: ${order.join(", ") || "none"}; the store is then at revision ${deadEnd.revision}.`);
   for (const { entry, wouldAnswer } of deadEnd.blocked)
-    lines.push(`  #${entry.operation.id} would now answer: ${drawResult(wouldAnswer.result)}`);
+    lines.push(`  #${entry.operation.id} would now answer: ${formatResult(wouldAnswer.result)}`);
   if (deadEnd.blocked.length === 0) lines.push("  No operation explains the next revision that watchers saw.");
   if (!isProven) lines.push("Not every order was tried: too many outcomes are unknown.");
   return lines.join("\n");

@@ -1,5 +1,5 @@
 // Precomputes the properties of each operation that the search needs.
-import { drawRequest, drawResult } from "./draw.ts";
+import { drawRequest, formatResult } from "./format.ts";
 import type { Operation, Request, Result, TxnStepResult } from "./operation.ts";
 import { touchedBy } from "./touched.ts";
 
@@ -58,7 +58,7 @@ function entryOf(operation: Operation, at: number, usesRevisions: boolean): Entr
     revision: usesRevisions && told !== undefined && told.kind !== "refused" ? told.revision : undefined,
     effect: told === undefined ? "unclear" : effectOf(told),
     leases: touchedBy(request).leases,
-    text: isCertain ? "" : `${drawRequest(request)} ${told === undefined ? "" : drawResult(told)}`,
+    text: isCertain ? "" : `${drawRequest(request)} ${told === undefined ? "" : formatResult(told)}`,
     breadth: breadthOf(request),
   };
 }

@@ -7,8 +7,8 @@ import { iterations } from "../../support/iterations.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { isLegalByForce } from "./brute-force.ts";
 import { checkHistory, type HistoryOptions } from "./check-history.ts";
-import { drawCounterexample } from "./counterexample.ts";
-import { drawOperation } from "./draw.ts";
+import { formatCounterexample } from "./counterexample.ts";
+import { formatOperation } from "./format.ts";
 import type { Operation } from "./operation.ts";
 import { damage } from "./perturb.ts";
 import { drawHistory, type HistoryMix } from "./random-history.ts";
@@ -29,12 +29,12 @@ const smallMix: HistoryMix = {
 };
 
 function describe(history: readonly Operation[], random: string): string {
-  return `${random} (QUORATE_SEED=${seed})\n${history.map(drawOperation).join("\n")}`;
+  return `${random} (QUORATE_SEED=${seed})\n${history.map(formatOperation).join("\n")}`;
 }
 
 function expectLegal(history: readonly Operation[], options: HistoryOptions, name: string): void {
   const verdict = checkHistory(history, options);
-  if (verdict.kind === "illegal") assert.fail(`${name}: ${drawCounterexample(verdict.counterexample)}`);
+  if (verdict.kind === "illegal") assert.fail(`${name}: ${formatCounterexample(verdict.counterexample)}`);
   assert.equal(verdict.kind, "legal", name);
 }
 
@@ -94,7 +94,7 @@ test(`a shrunk counterexample is small and still a violation (seed ${seed})`, ()
     found++;
     const told = verdict.counterexample.operations.filter(({ outcome }) => outcome.kind === "returned");
     sizes += told.length;
-    assert.notEqual(drawCounterexample(verdict.counterexample), "");
+    assert.notEqual(formatCounterexample(verdict.counterexample), "");
   }
   assert(sizes / found < 8, `violations are shown with ${sizes / found} answered operations on average`);
 });

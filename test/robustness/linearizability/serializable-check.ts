@@ -1,6 +1,6 @@
 // Checks serializable reads. Each must return a state that existed and is no older than what the member had applied
 // when the read was sent. Reads are monotonic until the member restarts.
-import { drawOperation, drawResult } from "./draw.ts";
+import { formatOperation, formatResult } from "./format.ts";
 import type { Operation } from "./operation.ts";
 import { readRange } from "./range-model.ts";
 import { isSameResult } from "./same-result.ts";
@@ -38,7 +38,7 @@ export function checkSerializableReads(reads: readonly SerializableRead[], store
     // Of the reads that returned before this one was sent, only the newest needs to be kept.
     const later = (seen.get(life) ?? []).filter((earlier) => earlier.time >= operation.invokedAt);
     seen.set(life, [...later, { time: operation.invokedAt, revision: newest }, { time, revision }]);
-    const read = drawOperation(operation);
+    const read = formatOperation(operation);
     if (revision > store.revision) violations.push(`read from the future, there are ${store.revision}: ${read}`);
     else if (appliedRevision !== undefined && revision < appliedRevision)
       violations.push(`older than the ${appliedRevision} that member ${life} had applied: ${read}`);
@@ -47,7 +47,7 @@ export function checkSerializableReads(reads: readonly SerializableRead[], store
       const found = revision <= 1 ? [] : store.at(operation.request.keys, revision);
       const expected = { kind: "range", revision, ...readRange(operation.request, found) } as const;
       if (!isSameResult(result, expected, { ignoresRevisions: false }))
-        violations.push(`never was the state: ${read}; at that revision it was ${drawResult(expected)}`);
+        violations.push(`never was the state: ${read}; at that revision it was ${formatResult(expected)}`);
     }
   }
   return violations;

@@ -1,9 +1,6 @@
 // Hand-written violations that the checker must detect. Most are paired with a similar legal history that must pass.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkHistory, type HistoryOptions } from "./check-history.ts";
-import { drawCounterexample } from "./counterexample.ts";
-import type { Operation } from "./operation.ts";
 import {
   all,
   changesOf,
@@ -21,7 +18,10 @@ import {
   remove,
   revoke,
   txn,
-} from "./scene.ts";
+} from "./builders.ts";
+import { checkHistory, type HistoryOptions } from "./check-history.ts";
+import { formatCounterexample } from "./counterexample.ts";
+import type { Operation } from "./operation.ts";
 
 interface Violation {
   readonly title: string;
@@ -379,10 +379,10 @@ for (const { title, bad, good, options } of violations) {
   test(`found: ${title}`, (t) => {
     const verdict = checkHistory(bad, options);
     assert.equal(verdict.kind, "illegal", `not found: ${title}`);
-    if (verdict.kind === "illegal") t.diagnostic(drawCounterexample(verdict.counterexample));
+    if (verdict.kind === "illegal") t.diagnostic(formatCounterexample(verdict.counterexample));
     if (good === undefined) return;
     const other = checkHistory(good, options);
-    if (other.kind === "illegal") assert.fail(drawCounterexample(other.counterexample));
+    if (other.kind === "illegal") assert.fail(formatCounterexample(other.counterexample));
     assert.equal(other.kind, "legal");
   });
 }
@@ -392,7 +392,7 @@ test("a counterexample contains only the relevant operations", () => {
   const history = [put([0, 1], "a", "1", 2), put([2, 3], "a", "2", 3), ...noise, get([100, 101], key("a"), [a1], 33)];
   const verdict = checkHistory(history);
   assert(verdict.kind === "illegal");
-  const drawn = drawCounterexample(verdict.counterexample);
+  const drawn = formatCounterexample(verdict.counterexample);
   assert.match(drawn, /put a = 2 -> ok @3, unless/);
   assert.match(drawn, /\[100, 101\] range a -> 1: \[a=1/);
   assert.match(drawn, /would now answer: 1: \[a=2/);

@@ -1,9 +1,9 @@
 // Hand-written legal and illegal histories for each rule of watches, leases and serializable reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { canceled, changesOf, created, get, key, kv, progress, put, seen, seenWith, watch } from "./builders.ts";
 import { checkLease, type LeaseBounds, type LeaseRecord } from "./lease-check.ts";
 import type { KeyValue } from "./operation.ts";
-import { canceled, changesOf, created, get, key, kv, progress, put, seen, seenWith, watch } from "./scene.ts";
 import { checkSerializableReads, replay } from "./serializable-check.ts";
 import { checkWatchAcross, type WatchRecord, type WatchResponse, type WatchTruth } from "./watch-check.ts";
 

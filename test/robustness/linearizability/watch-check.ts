@@ -1,6 +1,6 @@
 // Checks a watch against the true history. Events must be complete, unique, ordered and atomic per revision. Progress
 // notifications must not overtake events, previous values must be correct, and a cancellation needs a reason.
-import { drawChange, drawKeys, drawKeyValue } from "./draw.ts";
+import { drawKeys, formatChange, formatKeyValue } from "./format.ts";
 import { type Change, includesKey, type Keys, type KeyValue, type RevisionChanges } from "./operation.ts";
 import { isSameKeyValue } from "./same-result.ts";
 
@@ -185,7 +185,7 @@ class WatchCheck {
       expected.length === changes.length &&
       expected.every((change, at) => isSameChange(change, changes[at] as WatchedChange));
     if (!isSame) {
-      const [wanted, got] = [expected.map(drawChange).join(", "), changes.map(drawChange).join(", ")];
+      const [wanted, got] = [expected.map(formatChange).join(", "), changes.map(formatChange).join(", ")];
       this.#fail(`delivers of revision ${revision}: ${got}; what happened is: ${wanted === "" ? "nothing" : wanted}`);
     }
     for (const change of changes) this.#checkPrevious(time, revision, change);
@@ -201,7 +201,7 @@ class WatchCheck {
     const mayBeGone = this.#truth.compactions.some((known) => known.revision >= revision && known.time <= time);
     if (previous === undefined && mayBeGone) return;
     if (isSameKeyValue(previous, expected, { ignoresRevisions: false })) return;
-    const [wanted, got] = [expected, previous].map((item) => (item === undefined ? "none" : drawKeyValue(item)));
+    const [wanted, got] = [expected, previous].map((item) => (item === undefined ? "none" : formatKeyValue(item)));
     this.#fail(`gives ${got} as what was before revision ${revision}; it was ${wanted}`);
   }
 }
@@ -224,7 +224,7 @@ function missedIn(request: WatchRequest, { changes }: WatchTruth, from: number, 
     const there = changes.get(revision);
     // Revisions have no gaps, so the first unknown one marks the end of the history.
     if (there === undefined && revision > 1) break;
-    for (const change of concerning(request, there)) missed.push(drawChange(change));
+    for (const change of concerning(request, there)) missed.push(formatChange(change));
   }
   return missed;
 }

@@ -23,7 +23,7 @@ export const allMutants: readonly Mutant[] = [
 
 /** @throws Error if the name is unknown. */
 export function findMutant(name: string): Mutant {
-  const bug = allMutants.find((candidate) => candidate.name === name);
-  if (bug === undefined) throw new Error(`no planted bug ${name}; known: ${allMutants.map((each) => each.name)}`);
-  return bug;
+  const mutant = allMutants.find((candidate) => candidate.name === name);
+  if (mutant === undefined) throw new Error(`unknown mutant ${name}; known: ${allMutants.map((each) => each.name)}`);
+  return mutant;
 }

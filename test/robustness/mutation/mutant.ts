@@ -17,4 +17,4 @@ export interface Mutant extends Edit {
   readonly and?: readonly Edit[];
 }
 
-export const editsOf = (bug: Mutant): readonly Edit[] => [bug, ...(bug.and ?? [])];
+export const editsOf = (mutant: Mutant): readonly Edit[] => [mutant, ...(mutant.and ?? [])];

@@ -10,11 +10,11 @@ import { mutate } from "./mutate.ts";
 
 test("the text that a mutant replaces occurs exactly once", () => {
   const wrong: string[] = [];
-  for (const bug of allMutants) {
-    for (const { file, line, broken } of editsOf(bug)) {
+  for (const mutant of allMutants) {
+    for (const { file, line, broken } of editsOf(mutant)) {
       const count = readFileSync(join(repositoryRoot, file), "utf8").split(line).length - 1;
-      if (count !== 1) wrong.push(`${bug.name}: ${count} times in ${file}: ${line}`);
-      if (broken === line) wrong.push(`${bug.name} changes nothing in ${file}`);
+      if (count !== 1) wrong.push(`${mutant.name}: ${count} times in ${file}: ${line}`);
+      if (broken === line) wrong.push(`${mutant.name} changes nothing in ${file}`);
     }
   }
   assert.deepEqual(wrong, []);
@@ -42,5 +42,5 @@ test("a mutant affects only its own build", async () => {
   };
   assert.equal(await isFull(mutate(["raft/inflight-limit-ignored"])), false);
   assert.equal(await isFull(mutate([])), true);
-  assert.throws(() => mutate(["raft/no-such-bug"]), /no planted bug raft\/no-such-bug/);
+  assert.throws(() => mutate(["raft/no-such-bug"]), /unknown mutant raft\/no-such-bug/);
 });

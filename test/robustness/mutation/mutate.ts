@@ -20,7 +20,7 @@ import { findMutant } from "./all.ts";
 import { type Edit, editsOf } from "./mutant.ts";
 
 const ownBuild = new URL("../../../", import.meta.url);
-const ownFolder = fileURLToPath(ownBuild);
+const buildDir = fileURLToPath(ownBuild);
 
 /**
  * Applies all named mutants to one build and returns its root: `new URL("server/cli/main.js", mutate(names))`. With no
@@ -42,30 +42,30 @@ export function buildWithEdits(plans: readonly (readonly Edit[])[]): URL[] {
   if (plans.length === 0) return [];
   const scratch = mkdtempSync(join(ownScratch(), "plans-"));
   // A copy looks like a checkout, with package.json above dist/.
-  const folders = plans.map((_, at) => join(scratch, String(at), "dist"));
+  const dirs = plans.map((_, at) => join(scratch, String(at), "dist"));
   for (const [at, edits] of plans.entries()) {
     for (const [file, text] of brokenSources(edits)) {
-      const path = join(folders[at] as string, file);
+      const path = join(dirs[at] as string, file);
       mkdirSync(dirname(path), { recursive: true });
       writeFileSync(path, text);
     }
   }
   compile(scratch);
   const files = compiledFiles();
-  for (const folder of folders) {
-    shareFile(join(repositoryRoot, "package.json"), join(folder, "..", "package.json"));
-    for (const file of files) shareFile(join(ownFolder, file), join(folder, file));
+  for (const dir of dirs) {
+    shareFile(join(repositoryRoot, "package.json"), join(dir, "..", "package.json"));
+    for (const file of files) shareFile(join(buildDir, file), join(dir, file));
   }
-  return folders.map((folder) => pathToFileURL(`${folder}/`));
+  return dirs.map((dir) => pathToFileURL(`${dir}/`));
 }
 
 let scratchOfProcess: string | undefined;
 
 function ownScratch(): string {
   if (scratchOfProcess !== undefined) return scratchOfProcess;
-  const planted = join(ownFolder, "planted");
-  mkdirSync(planted, { recursive: true });
-  const scratch = mkdtempSync(join(planted, "process-"));
+  const mutated = join(buildDir, "planted");
+  mkdirSync(mutated, { recursive: true });
+  const scratch = mkdtempSync(join(mutated, "process-"));
   process.once("exit", () => rmSync(scratch, { recursive: true, force: true }));
   scratchOfProcess = scratch;
   return scratch;
@@ -83,7 +83,7 @@ function brokenSources(edits: readonly Edit[]): ReadonlyMap<string, string> {
 }
 
 /** Compiles each source file under a directory in place, without resolving imports. */
-function compile(folder: string): void {
+function compile(dir: string): void {
   const config = {
     extends: join(repositoryRoot, "tsconfig.json"),
     compilerOptions: {
@@ -93,18 +93,18 @@ function compile(folder: string): void {
     include: ["."],
     exclude: [],
   };
-  writeFileSync(join(folder, "tsconfig.json"), JSON.stringify(config));
+  writeFileSync(join(dir, "tsconfig.json"), JSON.stringify(config));
   const compiler = join(repositoryRoot, "node_modules", "typescript", "bin", "tsc");
-  const { status, stdout, stderr } = spawnSync(process.execPath, [compiler, "-p", folder], { encoding: "utf8" });
-  if (status !== 0) throw new Error(`a planted bug does not compile:\n${stdout}${stderr}`);
+  const { status, stdout, stderr } = spawnSync(process.execPath, [compiler, "-p", dir], { encoding: "utf8" });
+  if (status !== 0) throw new Error(`failed to compile a mutant:\n${stdout}${stderr}`);
 }
 
 /** Lists the runtime files of the build, relative to its root. */
 function compiledFiles(): string[] {
   return ["server", "sdk", "recipes", "proto", "test"].flatMap((top) =>
-    readdirSync(join(ownFolder, top), { withFileTypes: true, recursive: true })
+    readdirSync(join(buildDir, top), { withFileTypes: true, recursive: true })
       .filter(({ name }) => name.endsWith(".js") && !/\.([a-z]+-)?test\.js$/.test(name))
-      .map((entry) => relative(ownFolder, join(entry.parentPath ?? entry.path, entry.name))),
+      .map((entry) => relative(buildDir, join(entry.parentPath ?? entry.path, entry.name))),
   );
 }
 

@@ -14,22 +14,22 @@ const seed = seedFromEnvironment(Math.floor(Math.random() * 2 ** 31));
 const random = createRandom(seed);
 const draws = recipeMutants
   .filter(({ isSlow = false }) => isLongRun || !isSlow)
-  .map((bug) => ({ bug, draw: random.below(2 ** 30) }))
+  .map((mutant) => ({ mutant, draw: random.below(2 ** 30) }))
   .sort((a, b) => a.draw - b.draw);
-const hunted = draws.slice(0, iterations(3, recipeMutants.length)).map(({ bug }) => bug);
-const builds = mutateEach(hunted.map(({ name }) => name));
+const sampled = draws.slice(0, iterations(3, recipeMutants.length)).map(({ mutant }) => mutant);
+const builds = mutateEach(sampled.map(({ name }) => name));
 // The child is an independent test run. With etcd removed from its environment, it tests only Quorate.
 const { NODE_TEST_CONTEXT: _, QUORATE_ETCD_DIR: __, QUORATE_ETCD_ONLY: ___, ...environment } = process.env;
 const env = { ...environment, PATH: dirname(process.execPath) };
 
 describe(`recipe mutants, seed ${seed}`, { concurrency: 2 }, () => {
-  for (const { name: bug, killedBy } of hunted) {
-    test(`${bug} is killed`, async () => {
+  for (const { name: mutant, killedBy } of sampled) {
+    test(`${mutant} is killed`, async () => {
       const [file, name] = killedBy;
       const path = `test/recipes/${file}.test.js`;
-      const planted = new URL(path, builds.get(bug));
-      copyFileSync(new URL(`../../../${path}`, import.meta.url), planted);
-      const args = ["--test-reporter=tap", `--test-name-pattern=${name}`, planted.pathname];
+      const mutated = new URL(path, builds.get(mutant));
+      copyFileSync(new URL(`../../../${path}`, import.meta.url), mutated);
+      const args = ["--test-reporter=tap", `--test-name-pattern=${name}`, mutated.pathname];
       // Use a process group, so that the child's servers are killed with it.
       const child = launchNode(args, { env, detached: true, stderr: "inherit" });
       try {

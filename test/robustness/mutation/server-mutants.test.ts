@@ -5,29 +5,33 @@ import { copyFileSync } from "node:fs";
 import { test } from "node:test";
 import { mutateEach } from "./mutate.ts";
 
-const hunts: readonly (readonly [bug: string, file: string, test: string])[] = [
+const killers: readonly (readonly [mutant: string, file: string, test: string])[] = [
   ["state/hash-counts-superseded", "server/state/key-hash", "a known history has the hashes that etcd reported for it"],
   ["state/scrub-stale-version-unseen", "server/state/scrub", "stale and missing rows are detected"],
   ["state/scrub-end-unseen", "server/state/scrub", "stale and missing rows are detected"],
   ["replica/majority-of-answers", "server/replica/corruption-checks", "members that differ from the majority"],
   ["replica/first-hash-is-right", "server/replica/corruption-checks", "members that differ from the majority"],
-  ["storage/oldest-files-count", "robustness/crash/defragment", "recovery from an interrupted defragmentation keeps one complete store"],
+  [
+    "storage/oldest-files-count",
+    "robustness/crash/defragment",
+    "recovery from an interrupted defragmentation keeps one complete store",
+  ],
   ["storage/commit-failure-ignored", "server/storage/generations", "a store rejects writes after a failure"],
   ["storage/copy-truncates-values", "server/storage/generations", "defragmentation copies every row"],
 ];
 
-const builds = mutateEach(hunts.map(([bug]) => bug));
+const builds = mutateEach(killers.map(([mutant]) => mutant));
 // The child is an independent test run.
 const { NODE_TEST_CONTEXT: _, ...environment } = process.env;
 
-for (const [bug, file, name] of hunts) {
-  test(`${bug} is killed`, () => {
+for (const [mutant, file, name] of killers) {
+  test(`${mutant} is killed`, () => {
     const path = `test/${file}.test.js`;
-    const planted = new URL(path, builds.get(bug));
-    copyFileSync(new URL(`../../../${path}`, import.meta.url), planted);
+    const mutated = new URL(path, builds.get(mutant));
+    copyFileSync(new URL(`../../../${path}`, import.meta.url), mutated);
     const { status, stdout } = spawnSync(
       process.execPath,
-      ["--test-reporter=tap", `--test-name-pattern=${name}`, planted.pathname],
+      ["--test-reporter=tap", `--test-name-pattern=${name}`, mutated.pathname],
       { encoding: "utf8", env: environment },
     );
     assert.equal(status, 1, stdout);

@@ -16,7 +16,7 @@ export interface Common {
 }
 
 export function createCommon(world: World): Common {
-  const { keyCount, hasLongKeys } = world.weather;
+  const { keyCount, hasLongKeys } = world.profile;
   let values = 0;
   let leases = 0;
   return {
@@ -62,7 +62,7 @@ export async function runKvClient(
   random: Random,
   common: Common,
 ): Promise<void> {
-  const { scheduler, weather, door } = world;
+  const { scheduler, profile, door } = world;
   const contact = new Contact(world, random);
   const drawer = new RequestDrawer(random, {
     keys: common.keys,
@@ -73,16 +73,16 @@ export async function runKvClient(
       txn: random.below(6),
       grant: 0,
       revoke: 0.1,
-      compact: weather.compactWeight / 4,
+      compact: profile.compactWeight / 4,
     },
     serializableShare: pick(random, [0, 0.1, 0.4]),
-    valueBytes: weather.valueBytes,
+    valueBytes: profile.valueBytes,
     minTtlSeconds: 1,
     ttlSecondsMax: 5,
   });
   const timeoutMs = pick(random, [600, 2500, 8000]);
   let revision = 1;
-  while (world.isStormy()) {
+  while (world.isFaultPhase()) {
     const member = contact.next();
     if (member === undefined) {
       await scheduler.sleep(50);
@@ -97,7 +97,7 @@ export async function runKvClient(
     const result = await door.execute(name, member, request, timeoutMs, user);
     if (result === undefined) contact.leave();
     else if (result.kind !== "refused") revision = Math.max(revision, result.revision ?? 0);
-    const patience = door.asked > weather.requestsMax ? 1000 : weather.thinkMs;
+    const patience = door.asked > profile.requestsMax ? 1000 : profile.thinkMs;
     await scheduler.sleep(random.next() * patience);
   }
 }
@@ -121,8 +121,8 @@ export class LeaseHolder {
   }
 
   async run(): Promise<void> {
-    const { scheduler, isStormy } = this.#world;
-    while (isStormy()) {
+    const { scheduler, isFaultPhase } = this.#world;
+    while (isFaultPhase()) {
       const member = this.#contact.next();
       if (member !== undefined) await this.#holdOne(member);
       await scheduler.sleep(100 + this.#random.next() * 500);
@@ -130,7 +130,7 @@ export class LeaseHolder {
   }
 
   async #holdOne(member: SimMember): Promise<void> {
-    const { scheduler, door, isStormy } = this.#world;
+    const { scheduler, door, isFaultPhase } = this.#world;
     const random = this.#random;
     const id = this.#common.nextLease();
     const ttlSeconds = 1 + random.below(4);
@@ -150,7 +150,7 @@ export class LeaseHolder {
       await door.execute(this.#name, member, { kind: "put", key, value, lease: id }, 3000);
     }
     const restlessness = 1 + random.below(4);
-    for (let left = random.below(12); left > 0 && isStormy(); left--) {
+    for (let left = random.below(12); left > 0 && isFaultPhase(); left--) {
       await scheduler.sleep((ttlSeconds * 1000 * (0.3 + random.next())) / restlessness);
       if (!(await this.#renew(id, renewals))) return;
     }

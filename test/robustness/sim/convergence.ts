@@ -6,14 +6,14 @@ import type { Random } from "../../../server/lib/random.ts";
 import { rootName } from "../../../server/state/auth/auth-store.ts";
 import type { LeaseBounds } from "../linearizability/lease-check.ts";
 import type { Request } from "../linearizability/operation.ts";
-import { drill } from "./scenarios.ts";
+import { runScenario } from "./scenarios.ts";
 import type { SimMember } from "./sim-member.ts";
 import { allVersions, countRows, describeState, hashLines } from "./state-hash.ts";
 import { leaderOf, running, type World } from "./world.ts";
 
 /** The time limit for convergence. Generous, because some steps wait for timeouts. */
-const calmMsMax = 120_000;
-const lookMs = 250;
+const recoveryMsMax = 120_000;
+const pollMs = 250;
 /** The time allowed for watches to catch up. */
 const deliverMs = 4000;
 
@@ -41,22 +41,22 @@ export class Convergence {
       member.storeDelayMs = 0;
       member.isDiskFull = false;
       member.breaksNext = undefined;
-      member.doom = undefined;
+      member.failpoint = undefined;
     }
-    const deadlineMs = scheduler.nowMs + calmMsMax;
+    const deadlineMs = scheduler.nowMs + recoveryMsMax;
     let missing: string | undefined;
     do {
-      await scheduler.sleep(lookMs);
+      await scheduler.sleep(pollMs);
       this.#mend();
       this.#lookAtLeader();
       missing = this.#missing();
       if (scheduler.nowMs > deadlineMs) throw new Error(`the cluster did not converge: ${missing}`);
     } while (missing !== undefined);
-    await drill(this.#world, this.#random);
+    await runScenario(this.#world, this.#random);
     await this.#useEach();
     await scheduler.sleep(deliverMs);
     this.#compare();
-    const { electionTimeoutMs } = this.#world.weather;
+    const { electionTimeoutMs } = this.#world.profile;
     return { now: scheduler.nowMs, stableSince: this.#stableSince, electionTimeoutMs };
   }
 
@@ -117,7 +117,8 @@ export class Convergence {
       if (appliedIndex !== machine.appliedIndex)
         return `member ${member.name} has applied ${appliedIndex} of ${machine.appliedIndex}`;
       if (leases.size > 0) return `${leases.size} leases have not expired`;
-      if (mvcc.position.sweptRevision < mvcc.compactRevision) return `member ${member.name} has not finished physical compaction`;
+      if (mvcc.position.sweptRevision < mvcc.compactRevision)
+        return `member ${member.name} has not finished physical compaction`;
       if (replica.raftStatus().confState.votersOutgoing.length > 0) return "the membership stays joint";
     }
     return undefined;

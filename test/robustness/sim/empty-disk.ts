@@ -6,7 +6,7 @@ import type { SimMember } from "./sim-member.ts";
 import { leaderOf, running, type World } from "./world.ts";
 
 export function emptyDisk(world: World, random: Random, victim: SimMember): void {
-  const { scheduler, network, weather } = world;
+  const { scheduler, network, profile } = world;
   const members = running(world);
   const others = members.filter((member) => member !== victim && member !== leaderOf(world));
   const behind = others.slice(0, Math.floor((members.length - 1) / 2));
@@ -18,8 +18,8 @@ export function emptyDisk(world: World, random: Random, victim: SimMember): void
     }
   }
   scheduler.after(300 + random.next() * 1500, () => {
-    if (!world.isStormy()) return;
-    const backMs = weather.electionTimeoutMs * (3 + random.next() * 4);
+    if (!world.isFaultPhase()) return;
+    const backMs = profile.electionTimeoutMs * (3 + random.next() * 4);
     for (const member of ahead) {
       member.crash("power");
       scheduler.after(backMs, () => member.start());

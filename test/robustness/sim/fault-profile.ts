@@ -40,7 +40,7 @@ export const faultKinds = [
 ] as const;
 export type FaultKind = (typeof faultKinds)[number];
 
-export interface Weather {
+export interface FaultProfile {
   readonly voters: number;
   readonly learners: number;
   readonly heartbeatIntervalMs: number;
@@ -71,7 +71,7 @@ export interface Weather {
   readonly faultWeights: { readonly [K in FaultKind]: number };
   /** Mean time from one fault to the next. */
   readonly faultIntervalMs: number;
-  readonly stormMs: number;
+  readonly faultPhaseMs: number;
   readonly clients: number;
   readonly thinkMs: number;
   /** Clients slow down after this many requests, so that fast disks do not lengthen the run. */
@@ -124,7 +124,7 @@ const usualWeights: { readonly [K in FaultKind]: number } = {
 };
 
 /** @param favourite The kind of fault to make frequent. Default: random. */
-export function drawWeather(random: Random, favourite?: FaultKind): Weather {
+export function drawFaultProfile(random: Random, favourite?: FaultKind): FaultProfile {
   const [heartbeatIntervalMs, electionTimeoutMs] = oneOf(random, [
     [100, 1000],
     [100, 1000],
@@ -167,7 +167,7 @@ export function drawWeather(random: Random, favourite?: FaultKind): Weather {
     disk: { delayMinMs: between(random, 0.05, 1), delayMaxMs: oneOf(random, [0.5, 3, 12]) },
     faultWeights: drawWeights(random, favourite),
     faultIntervalMs: oneOf(random, [400, 900, 1500, 3000]),
-    stormMs: oneOf(random, [12_000, 16_000, 24_000]),
+    faultPhaseMs: oneOf(random, [12_000, 16_000, 24_000]),
     clients: oneOf(random, [3, 5, 8, 12]),
     thinkMs: oneOf(random, [5, 20, 60, 150]),
     requestsMax: oneOf(random, [600, 1200, 2000]),

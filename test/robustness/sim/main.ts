@@ -5,8 +5,8 @@
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { mutate } from "../mutation/mutate.ts";
 import { parseSimArguments, type SimArguments } from "./arguments.ts";
-import { CampaignCounts, runCampaign } from "./campaign.ts";
 import { ProbeCounts, probes } from "./probes.ts";
+import { runSeeds, TotalCounts } from "./worker-pool.ts";
 
 /** Runs with fewer seeds are not required to hit every probe. */
 const probedSeedsMin = 500;
@@ -32,12 +32,12 @@ async function tell({ seed, mutation, favourite }: SimArguments): Promise<boolea
 
 async function campaign(options: SimArguments): Promise<boolean> {
   const { seed: first, seeds, workers, mutation, favourite } = options;
-  const total = new CampaignCounts();
+  const total = new TotalCounts();
   const bar = new ProgressBar("simulating", { isTerminalOnly: true });
   const startedMs = Date.now();
   let next = first;
   let failures = 0;
-  await runCampaign({
+  await runSeeds({
     workers: Math.min(workers, seeds),
     mutations: mutation === undefined ? [] : [mutation],
     next: () => (next < first + seeds ? { seed: next++, mutation, favourite } : undefined),
@@ -57,7 +57,7 @@ async function campaign(options: SimArguments): Promise<boolean> {
   return failures === 0 && missing.length === 0;
 }
 
-function print(total: CampaignCounts, seconds: number, failures: number): void {
+function print(total: TotalCounts, seconds: number, failures: number): void {
   const count = (number: number): string => Math.round(number).toLocaleString("en-US");
   const hours = total.simulatedMs / 3_600_000;
   console.log(`${count(total.runs)} seeds in ${seconds.toFixed(0)} s, ${failures} failures`);

@@ -3,10 +3,10 @@
 
 import { ProgressBar } from "../../../server/cli/client/progress-bar.ts";
 import { parseSimArguments } from "./arguments.ts";
-import { runCampaign } from "./campaign.ts";
 import { type SimMutant, simMutants } from "./sim-mutants.ts";
+import { runSeeds } from "./worker-pool.ts";
 
-interface Hunt {
+interface MutantRun {
   readonly mutant: SimMutant;
   seed: number;
   found: string | undefined;
@@ -14,45 +14,47 @@ interface Hunt {
 }
 
 const { seeds, seed: first, workers, only } = parseSimArguments(process.argv.slice(2), 500);
-const hunts: Hunt[] = simMutants
+const mutantRuns: MutantRun[] = simMutants
   .filter(({ name }) => only.split(",").some((part) => name.includes(part)))
   .map((mutant) => ({ mutant, seed: first - 1, found: undefined, isRunning: false }));
 const bar = new ProgressBar("killing mutants", { isTerminalOnly: true });
-const isOpen = (hunt: Hunt): boolean => hunt.found === undefined && hunt.seed < first + seeds - 1;
+const isOpen = (mutantRun: MutantRun): boolean => mutantRun.found === undefined && mutantRun.seed < first + seeds - 1;
 
-await runCampaign({
+await runSeeds({
   workers,
-  mutations: hunts.map(({ mutant }) => mutant.name),
+  mutations: mutantRuns.map(({ mutant }) => mutant.name),
   // Run at most one task per mutant at a time, so that its seeds are tried in order.
   next: () => {
-    const hunt = hunts.find((candidate) => !candidate.isRunning && isOpen(candidate));
-    if (hunt === undefined) return undefined;
-    hunt.isRunning = true;
-    hunt.seed++;
-    const { name: mutation, favourite } = hunt.mutant;
-    return { seed: hunt.seed, mutation, favourite };
+    const mutantRun = mutantRuns.find((candidate) => !candidate.isRunning && isOpen(candidate));
+    if (mutantRun === undefined) return undefined;
+    mutantRun.isRunning = true;
+    mutantRun.seed++;
+    const { name: mutation, favourite } = mutantRun.mutant;
+    return { seed: mutantRun.seed, mutation, favourite };
   },
   onReport: ({ mutation, failure }) => {
-    const hunt = hunts.find(({ mutant }) => mutant.name === mutation) as Hunt;
-    hunt.isRunning = false;
-    hunt.found = failure;
-    if (isOpen(hunt)) return;
+    const mutantRun = mutantRuns.find(({ mutant }) => mutant.name === mutation) as MutantRun;
+    mutantRun.isRunning = false;
+    mutantRun.found = failure;
+    if (isOpen(mutantRun)) return;
     bar.clear();
-    print(hunt);
-    const finished = hunts.filter((other) => !isOpen(other)).length;
-    bar.update(finished / hunts.length, `${finished} of ${hunts.length}`);
+    print(mutantRun);
+    const finished = mutantRuns.filter((other) => !isOpen(other)).length;
+    bar.update(finished / mutantRuns.length, `${finished} of ${mutantRuns.length}`);
   },
 });
 bar.clear();
 
-function print({ mutant, seed, found }: Hunt): void {
+function print({ mutant, seed, found }: MutantRun): void {
   const needed = found === undefined ? "survives" : String(seed - first + 1);
   const what = found?.split("\n")[0]?.slice(0, 110) ?? "";
   console.log(`${mutant.name.padEnd(40)} ${mutant.row.padEnd(8)} ${needed.padStart(8)}  ${what}`);
 }
 
-const survivors = hunts.filter(({ found }) => found === undefined);
-console.log(`${hunts.length - survivors.length} of ${hunts.length} mutants killed within ${seeds} seeds each`);
+const survivors = mutantRuns.filter(({ found }) => found === undefined);
+console.log(
+  `${mutantRuns.length - survivors.length} of ${mutantRuns.length} mutants killed within ${seeds} seeds each`,
+);
 if (survivors.length > 0) {
   console.log(`FAILED: ${survivors.map(({ mutant }) => mutant.name).join(", ")}`);
   process.exitCode = 1;

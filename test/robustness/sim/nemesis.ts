@@ -6,7 +6,7 @@ import type { Message } from "../../../server/raft/message.ts";
 import { ReplicaError } from "../../../server/replica/errors.ts";
 import { rootName } from "../../../server/state/auth/auth-store.ts";
 import { StateError } from "../../../server/state/errors.ts";
-import { damageLog } from "./damage-log.ts";
+import { corruptWal } from "./corrupt-wal.ts";
 import { emptyDisk } from "./empty-disk.ts";
 import { type FaultKind, faultKinds } from "./fault-profile.ts";
 import type { SimMember } from "./sim-member.ts";
@@ -40,17 +40,17 @@ export class Nemesis {
   }
 
   async run(): Promise<void> {
-    const { scheduler, weather, isStormy } = this.#world;
+    const { scheduler, profile, isFaultPhase } = this.#world;
     for (;;) {
-      await scheduler.sleep(weather.faultIntervalMs * (0.2 + this.#random.next() * 1.6));
-      if (!isStormy()) return;
+      await scheduler.sleep(profile.faultIntervalMs * (0.2 + this.#random.next() * 1.6));
+      if (!isFaultPhase()) return;
       const kind = this.#draw();
       if (kind !== undefined && this.#faults[kind]()) this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
     }
   }
 
   #draw(): FaultKind | undefined {
-    const { faultWeights } = this.#world.weather;
+    const { faultWeights } = this.#world.profile;
     let at = this.#random.next() * faultKinds.reduce((sum, kind) => sum + faultWeights[kind], 0);
     return faultKinds.find((kind) => (at -= faultWeights[kind]) < 0);
   }
@@ -59,8 +59,8 @@ export class Nemesis {
   readonly #faults: { readonly [K in FaultKind]: () => boolean } = {
     crash: () => this.#crash(this.#victim(), "power"),
     kill: () => this.#crash(this.#victim(), "kill"),
-    "crash-in-write": () => this.#doom(this.#victim(), "log"),
-    "crash-in-flush": () => this.#doom(this.#victim(), "flush"),
+    "crash-in-write": () => this.#failpoint(this.#victim(), "log"),
+    "crash-in-flush": () => this.#failpoint(this.#victim(), "flush"),
     "stall-before-snapshot": () => {
       const members = running(this.#world).filter((member) => member !== leaderOf(this.#world));
       const member = pick(this.#random, members);
@@ -74,7 +74,7 @@ export class Nemesis {
     "stall-in-flush": () => {
       const others = running(this.#world).filter((member) => member !== leaderOf(this.#world));
       const member = this.#random.below(4) === 0 ? this.#victim() : pick(this.#random, others);
-      if (member === undefined || this.#world.weather.storeWeight === 1) return false;
+      if (member === undefined || this.#world.profile.storeWeight === 1) return false;
       member.storeDelayMs = 15_000;
       this.#later(12_000, () => (member.storeDelayMs = 0));
       this.#inBackground(this.#overtake(member));
@@ -83,7 +83,7 @@ export class Nemesis {
     "crash-in-install": () => {
       const laggard = this.#cutOff(undefined, 8000);
       if (laggard !== undefined) this.#inBackground(this.#healWhenBehind(laggard));
-      return this.#doom(laggard, this.#random.below(3) === 0 ? "flush" : "install");
+      return this.#failpoint(laggard, this.#random.below(3) === 0 ? "flush" : "install");
     },
     "crash-all": () => {
       const victims = running(this.#world);
@@ -136,7 +136,7 @@ export class Nemesis {
     "wake-apart": () => {
       const leader = leaderOf(this.#world);
       const process = leader?.life?.process;
-      const { electionTimeoutMs } = this.#world.weather;
+      const { electionTimeoutMs } = this.#world.profile;
       if (leader === undefined || process === undefined || process.isPaused) return false;
       // The leader is paused while another is elected, and resumes in a partition where it cannot learn of that.
       process.pause();
@@ -146,7 +146,7 @@ export class Nemesis {
         if (role === "leader" && leaderOf(this.#world) !== leader) this.#world.note("a replaced leader woke up apart");
         process.resume();
         this.#later(electionTimeoutMs * (0.5 + this.#random.next()), () => {
-          if (this.#world.isStormy()) this.#world.network.healAll();
+          if (this.#world.isFaultPhase()) this.#world.network.healAll();
         });
       });
       return true;
@@ -243,7 +243,7 @@ export class Nemesis {
       hooks.onVote = (voter) => {
         if (crashes-- <= 0) return;
         this.#later(this.#random.below(2) * this.#random.next() * 5, () => {
-          if (!this.#world.isStormy() || !voter.isUp) return;
+          if (!this.#world.isFaultPhase() || !voter.isUp) return;
           voter.crash("power");
           this.#later(this.#random.next() * 5, () => voter.start());
         });
@@ -263,7 +263,7 @@ export class Nemesis {
       this.#later(1500, () => {
         network.extraDelayMs = 0;
         hooks.onVote = undefined;
-        if (this.#world.isStormy()) network.healAll();
+        if (this.#world.isFaultPhase()) network.healAll();
       });
       return true;
     },
@@ -316,7 +316,7 @@ export class Nemesis {
   }
 
   #crash(member: SimMember | undefined, how: "power" | "kill"): boolean {
-    if (member?.isUp !== true || !this.#world.isStormy()) return false;
+    if (member?.isUp !== true || !this.#world.isFaultPhase()) return false;
     member.crash(how);
     this.#noteOutage();
     this.#startLater(member);
@@ -333,7 +333,7 @@ export class Nemesis {
 
   #healLater(afterMs = pick(this.#random, [300, 1500, 4000])): void {
     this.#later(afterMs * (0.5 + this.#random.next()), () => {
-      if (this.#world.isStormy()) this.#world.network.healAll();
+      if (this.#world.isFaultPhase()) this.#world.network.healAll();
     });
   }
 
@@ -390,7 +390,7 @@ export class Nemesis {
   #cutOff(chosen?: SimMember, forMs = 3000 + this.#random.next() * 3000): SimMember | undefined {
     const members = running(this.#world).filter((member) => member !== leaderOf(this.#world));
     const laggard = chosen ?? pick(this.#random, members);
-    if (laggard === undefined || !this.#world.isStormy()) return undefined;
+    if (laggard === undefined || !this.#world.isFaultPhase()) return undefined;
     for (const { id } of running(this.#world)) {
       this.#world.network.cut(id, laggard.id);
       this.#world.network.cut(laggard.id, id);
@@ -421,18 +421,18 @@ export class Nemesis {
 
   /** Waits for a condition while the member is running. Returns false if it is not reached. */
   async #until(member: SimMember, isDone: () => boolean): Promise<boolean> {
-    const { scheduler, isStormy } = this.#world;
+    const { scheduler, isFaultPhase } = this.#world;
     const { life } = member;
-    for (let left = 200; left > 0 && isStormy() && member.life === life; left--) {
+    for (let left = 200; left > 0 && isFaultPhase() && member.life === life; left--) {
       if (isDone()) return true;
       await scheduler.sleep(50);
     }
     return false;
   }
 
-  #doom(member: SimMember | undefined, at: "log" | "flush" | "install"): boolean {
+  #failpoint(member: SimMember | undefined, at: "log" | "flush" | "install"): boolean {
     if (member === undefined) return false;
-    member.doom = { at, strike: () => this.#crash(member, "power") };
+    member.failpoint = { at, strike: () => this.#crash(member, "power") };
     return true;
   }
 
@@ -466,7 +466,7 @@ export class Nemesis {
     if (member === undefined || !this.#maySpoil(member)) return false;
     this.#spoiled.add(member.id);
     member.crash("kill");
-    if (!damageLog(member, this.#random)) return false;
+    if (!corruptWal(member, this.#random)) return false;
     this.#startLater(member);
     return true;
   }
@@ -476,13 +476,13 @@ export class Nemesis {
     const { scheduler, network } = this.#world;
     for (let count = 2 + this.#random.below(4); count > 0; count--) {
       const leader = leaderOf(this.#world);
-      if (!this.#world.isStormy()) return;
+      if (!this.#world.isFaultPhase()) return;
       if (leader !== undefined && this.#random.below(3) === 0) this.#crash(leader, "power");
       else if (leader !== undefined) {
         for (const { id } of running(this.#world)) if (id !== leader.id) network.cut(leader.id, id);
       }
-      await scheduler.sleep(this.#world.weather.electionTimeoutMs * (0.6 + this.#random.next() * 2));
-      if (this.#world.isStormy()) network.healAll();
+      await scheduler.sleep(this.#world.profile.electionTimeoutMs * (0.6 + this.#random.next() * 2));
+      if (this.#world.isFaultPhase()) network.healAll();
     }
   }
 }

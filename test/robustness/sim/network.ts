@@ -1,12 +1,12 @@
 // The simulated peer network: latency, loss, duplication, reordering and partitions. It does not inspect messages.
 import type { Random } from "../../../server/lib/random.ts";
-import type { Weather } from "./fault-profile.ts";
+import type { FaultProfile } from "./fault-profile.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 export class Network {
   readonly #scheduler: Scheduler;
   readonly #random: Random;
-  readonly #weather: Weather["network"];
+  readonly #profile: FaultProfile["network"];
   /** Blocked directions, as `from>to`. */
   readonly #cut = new Set<string>();
   /** When each link was last interrupted. */
@@ -18,10 +18,10 @@ export class Network {
   doubled = 0;
   late = 0;
 
-  constructor(scheduler: Scheduler, random: Random, weather: Weather["network"]) {
+  constructor(scheduler: Scheduler, random: Random, profile: FaultProfile["network"]) {
     this.#scheduler = scheduler;
     this.#random = random;
-    this.#weather = weather;
+    this.#profile = profile;
   }
 
   /** Disables loss and extra latency. */
@@ -65,7 +65,7 @@ export class Network {
 
   /** Draws the latency of one message. */
   delayMs(): number {
-    const { delayMinMs, delayMaxMs } = this.#weather;
+    const { delayMinMs, delayMaxMs } = this.#profile;
     const base = delayMinMs + this.#random.next() ** 3 * delayMaxMs;
     return this.#isCalm ? delayMinMs : base + this.extraDelayMs;
   }
@@ -73,7 +73,7 @@ export class Network {
   /** Returns the delay of each delivered copy of a message. Empty if the message is lost. */
   fate(from: bigint, to: bigint): readonly number[] {
     if (this.isCut(from, to)) return [];
-    const { lossChance, duplicateChance, lateChance, lateMaxMs } = this.#weather;
+    const { lossChance, duplicateChance, lateChance, lateMaxMs } = this.#profile;
     const random = this.#random;
     if (this.#isCalm) return [this.delayMs()];
     if (random.next() < lossChance) {

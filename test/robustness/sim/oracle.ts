@@ -5,7 +5,7 @@ import type { Event } from "../../../server/state/mvcc/events.ts";
 import type { StateMachine } from "../../../server/state/state-machine.ts";
 import type { KeyValue, RevisionChanges } from "../linearizability/operation.ts";
 import type { WatchTruth } from "../linearizability/watch-check.ts";
-import { AccountsJudge } from "./accounts-judge.ts";
+import { AuthModel } from "./auth-model.ts";
 import { type Applied, observeApplies } from "./observe-applies.ts";
 import { toKeyValue } from "./requests.ts";
 
@@ -20,7 +20,7 @@ export interface LeaseEnd {
   readonly kind: "expired" | "revoked";
 }
 
-export class Truth implements WatchTruth {
+export class Oracle implements WatchTruth {
   readonly changes = new Map<number, RevisionChanges>();
   readonly compactions: { readonly revision: number; readonly time: number }[] = [];
   readonly leaseEnds = new Map<bigint, LeaseEnd>();
@@ -33,7 +33,7 @@ export class Truth implements WatchTruth {
   readonly #versions = new Map<string, { readonly revision: number; readonly keyValue: KeyValue | undefined }[]>();
   readonly #onViolation: (what: string) => void;
   readonly #onRefusedWriter: () => void;
-  readonly #accounts = new AccountsJudge();
+  readonly #accounts = new AuthModel();
   /** The highest index applied by any member. */
   appliedIndex = 0;
   revision = 1;

@@ -15,9 +15,9 @@ export const probes = {
   "two snapshots in one life": "A member installed a second snapshot.",
   "applying waited for the store": "Unflushed data blocked apply.",
   "crash between commit and apply": "A member crashed with durable committed entries that it had not applied.",
-  "crash during snapshot installation": "A member crashed after receiving a snapshot and before recording it in the WAL.",
-  "snapshot installation finished at start":
-    "Startup found a WAL that begins with a snapshot, and an older store.",
+  "crash during snapshot installation":
+    "A member crashed after receiving a snapshot and before recording it in the WAL.",
+  "snapshot installation finished at start": "Startup found a WAL that begins with a snapshot, and an older store.",
   "snapshot damaged on its way": "A snapshot was corrupted in transit.",
   "torn write recovered": "Startup found a torn write at the end of the WAL.",
   "crash in the middle of a write": "A member crashed during a disk write.",

@@ -3,19 +3,19 @@
 import type { SimMember } from "./sim-member.ts";
 import type { World } from "./world.ts";
 
-const lookMs = 100;
+const pollMs = 100;
 
 /** Polls until `isOver`. Rejects if a leader without a quorum does not step down. */
 export async function watchQuorums(world: World, isOver: () => boolean): Promise<void> {
-  const { scheduler, weather } = world;
+  const { scheduler, profile } = world;
   // Allow one election timeout for the followers to stop responding, one for the leader to notice, and time for delayed
   // messages.
-  const { lateChance, lateMaxMs } = weather.network;
-  const aloneMsMax = weather.electionTimeoutMs * 3 + 500 + (lateChance > 0 ? lateMaxMs : 0);
+  const { lateChance, lateMaxMs } = profile.network;
+  const aloneMsMax = profile.electionTimeoutMs * 3 + 500 + (lateChance > 0 ? lateMaxMs : 0);
   /** When each leader lost its quorum, by incarnation. */
   const aloneSince = new Map<string, number>();
   while (!isOver()) {
-    await scheduler.sleep(lookMs);
+    await scheduler.sleep(pollMs);
     const seen = new Set<string>();
     for (const member of world.members.values()) {
       if (!leadsAlone(world, member)) continue;

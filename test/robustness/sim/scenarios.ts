@@ -8,7 +8,7 @@ import { leaderOf, pick, type World } from "./world.ts";
 const drills = ["follower-cut-off", "follower-deaf", "follower-without-leader", "leader-cut-off", "transfer"] as const;
 
 /** Rejects if the cluster does not behave as expected. */
-export async function drill(world: World, random: Random): Promise<void> {
+export async function runScenario(world: World, random: Random): Promise<void> {
   const leader = leaderOf(world);
   const { voters } = leader?.core?.replica.raftStatus().confState ?? { voters: [] };
   if (leader?.core === undefined || voters.length < 3) return;
@@ -19,7 +19,7 @@ export async function drill(world: World, random: Random): Promise<void> {
   );
   if (kind === "leader-cut-off") await cutLeader(world, leader);
   else if (kind === "transfer") await transferToNobody(world, leader, follower);
-  else if (world.weather.preVote) await disturb(world, leader, follower, kind);
+  else if (world.profile.preVote) await disturb(world, leader, follower, kind);
 }
 
 async function disturb(
@@ -28,7 +28,7 @@ async function disturb(
   follower: bigint,
   kind: (typeof drills)[number],
 ): Promise<void> {
-  const { weather, scheduler, network } = world;
+  const { profile, scheduler, network } = world;
   const term = leader.core?.replica.roleState.term;
   for (const { id } of kind === "follower-without-leader" ? [leader] : world.members.values()) {
     if (id === follower) continue;
@@ -44,16 +44,16 @@ async function disturb(
         `${now?.id ?? "nobody"} of term ${state?.term ?? "none"}`,
     );
   };
-  await scheduler.sleep(weather.electionTimeoutMs * 4);
+  await scheduler.sleep(profile.electionTimeoutMs * 4);
   check("while");
   network.healAll();
-  await scheduler.sleep(weather.electionTimeoutMs * 3);
+  await scheduler.sleep(profile.electionTimeoutMs * 3);
   check("after");
 }
 
 /** Checks that a transfer to an unreachable member is aborted and the leader keeps serving. */
 async function transferToNobody(world: World, leader: SimMember, target: bigint): Promise<void> {
-  const { weather, scheduler, network, door } = world;
+  const { profile, scheduler, network, door } = world;
   for (const [from, to] of [
     [leader.id, target],
     [target, leader.id],
@@ -61,32 +61,32 @@ async function transferToNobody(world: World, leader: SimMember, target: bigint)
     network.cut(from, to);
   // The transfer is expected to fail.
   leader.core?.replica.leaderTransfer.moveTo(target).catch(() => undefined);
-  await scheduler.sleep(weather.electionTimeoutMs * 2.5);
+  await scheduler.sleep(profile.electionTimeoutMs * 2.5);
   // Without pre-vote, a partitioned member may disrupt the members that it can still reach.
   const leads = leader.core?.replica.roleState.role === "leader";
-  if (leads || weather.preVote) {
+  if (leads || profile.preVote) {
     const put = { kind: "put", key: "drill", value: "works", lease: 0n } as const;
     const result = await door.execute("drill", leader, put, 5000);
     if (result?.kind !== "put") throw new Error(`member ${leader.name} takes no writes after a transfer that failed`);
   }
   network.healAll();
-  await scheduler.sleep(weather.electionTimeoutMs);
+  await scheduler.sleep(profile.electionTimeoutMs);
 }
 
 async function cutLeader(world: World, leader: SimMember): Promise<void> {
-  const { weather, scheduler, network, members } = world;
+  const { profile, scheduler, network, members } = world;
   for (const { id } of members.values()) {
     if (id === leader.id) continue;
     network.cut(id, leader.id);
     network.cut(leader.id, id);
   }
-  await scheduler.sleep(weather.electionTimeoutMs * 2.5);
+  await scheduler.sleep(profile.electionTimeoutMs * 2.5);
   if (leader.core?.replica.roleState.role === "leader")
     throw new Error(`partitioned member ${leader.name} did not step down`);
   network.healAll();
   // Split votes may require several elections.
   for (let left = 20; left > 0 && leaderOf(world) === undefined; left--)
-    await scheduler.sleep(weather.electionTimeoutMs);
+    await scheduler.sleep(profile.electionTimeoutMs);
   if (leaderOf(world) === undefined) throw new Error("no leader was elected after the partition");
-  await scheduler.sleep(weather.electionTimeoutMs * 2);
+  await scheduler.sleep(profile.electionTimeoutMs * 2);
 }

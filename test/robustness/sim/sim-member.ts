@@ -17,7 +17,7 @@ import { StorageError } from "../../../server/storage/backend.ts";
 import { createMemoryImage, type MemoryImage } from "../../../server/storage/memory-store.ts";
 import { MemoryDisk } from "../../../server/testing/memory-disk.ts";
 import { WalError } from "../../../server/wal/wal-error.ts";
-import type { Weather } from "./fault-profile.ts";
+import type { FaultProfile } from "./fault-profile.ts";
 import { weigh } from "./heavy-bytes.ts";
 import type { Network } from "./network.ts";
 import type { Scheduler } from "./scheduler.ts";
@@ -33,7 +33,7 @@ export interface MemberObserver {
   onRoleState(member: SimMember, state: RoleState): void;
   onSend(member: SimMember, message: Message): void;
   /** Called with 1 when a snapshot transfer starts and with -1 when it ends. */
-  onSnapshotsUnderWay(change: number): void;
+  onSnapshotsInFlight(change: number): void;
   onLog(member: SimMember, level: LogLevel, message: string, fields: LogFields | undefined): void;
   note(probe: string): void;
   /** Called when a member violates an invariant. */
@@ -48,7 +48,7 @@ export interface SimMemberOptions {
   readonly peers: readonly InitialPeer[];
   readonly scheduler: Scheduler;
   readonly network: Network;
-  readonly weather: Weather;
+  readonly profile: FaultProfile;
   readonly random: Random;
   readonly observer: MemberObserver;
   readonly endpoint: (id: bigint) => Endpoint | undefined;
@@ -91,7 +91,7 @@ export class SimMember {
   /** Whether a flush to the store is in progress. */
   isFlushing = false;
   /** A failpoint: the operation during which to crash next, and the function that causes the crash. */
-  doom: { readonly at: "log" | "flush" | "install"; readonly strike: () => void } | undefined;
+  failpoint: { readonly at: "log" | "flush" | "install"; readonly strike: () => void } | undefined;
   /** Makes the next WAL or store operation fail permanently. */
   breaksNext: "log" | "store" | undefined;
   /** The member was removed or its disk is unrecoverable, so it is never restarted. */
@@ -139,7 +139,7 @@ export class SimMember {
       schedule: (operation, complete) => {
         const { process } = this.#life ?? {};
         const delayMs = this.#diskDelayOf(operation.kind);
-        if (operation.kind !== "write") this.#meetDoom("log", delayMs);
+        if (operation.kind !== "write") this.#hitFailpoint("log", delayMs);
         // If the process is gone, the operation never completes.
         process?.input(delayMs, complete);
       },
@@ -153,15 +153,15 @@ export class SimMember {
   }
 
   /** Triggers the failpoint, if armed, during an operation that takes `delayMs`. */
-  #meetDoom(at: "log" | "flush" | "install", delayMs: number): void {
-    if (this.doom?.at !== at) return;
-    const { strike } = this.doom;
-    this.doom = undefined;
+  #hitFailpoint(at: "log" | "flush" | "install", delayMs: number): void {
+    if (this.failpoint?.at !== at) return;
+    const { strike } = this.failpoint;
+    this.failpoint = undefined;
     this.#options.scheduler.after(this.#disks.next() * delayMs * 1.2, strike);
   }
 
   #diskDelayOf(kind: string): number {
-    const { delayMinMs, delayMaxMs } = this.#options.weather.disk;
+    const { delayMinMs, delayMaxMs } = this.#options.profile.disk;
     const base = delayMinMs + this.#disks.next() ** 3 * delayMaxMs;
     // Buffered writes go to the page cache. Only durable operations are affected by a slow disk.
     return kind === "write" ? base / 10 : base + (this.diskDelayMs === 0 ? 0 : this.#disks.next() * this.diskDelayMs);
@@ -196,7 +196,7 @@ export class SimMember {
   readonly #closers: (() => Promise<void> | void)[] = [];
 
   async #run(life: Life): Promise<void> {
-    const { id, scheduler, network, weather, random, observer, initialIds, peers, endpoint } = this.#options;
+    const { id, scheduler, network, profile, random, observer, initialIds, peers, endpoint } = this.#options;
     const { process } = life;
     const startedMs = scheduler.nowMs;
     this.#closers.length = 0;
@@ -208,7 +208,7 @@ export class SimMember {
       schedule: (commit) => {
         const delayMs = this.#diskDelayOf("write-durably") * 2 + this.storeDelayMs;
         const isFlush = !store.isLoading;
-        this.#meetDoom(isFlush ? "flush" : "install", delayMs);
+        this.#hitFailpoint(isFlush ? "flush" : "install", delayMs);
         this.isFlushing = isFlush;
         process.input(delayMs, () => {
           if (isFlush) this.isFlushing = false;
@@ -243,12 +243,12 @@ export class SimMember {
       random: lifeRandom,
       logger: this.#logger(),
       metrics: noMetrics,
-      heartbeatIntervalMs: weather.heartbeatIntervalMs,
-      electionTimeoutMs: weather.electionTimeoutMs,
-      preVote: weather.preVote,
+      heartbeatIntervalMs: profile.heartbeatIntervalMs,
+      electionTimeoutMs: profile.electionTimeoutMs,
+      preVote: profile.preVote,
       authTokenTtlMs: 300_000,
-      strictReconfigCheck: weather.strictReconfigCheck,
-      catchUpEntries: weather.catchUpEntries,
+      strictReconfigCheck: profile.strictReconfigCheck,
+      catchUpEntries: profile.catchUpEntries,
       maxRequestBytes: 1 << 20,
       quotaBytes: 0,
       slowApplyMs: 100,
@@ -259,11 +259,11 @@ export class SimMember {
         scrubPeriodMs: 5000,
       },
       log: {
-        segmentBytes: weather.segmentBytes,
-        frameBytes: weather.segmentBytes / 4,
-        cacheBytes: weather.cacheBytes,
+        segmentBytes: profile.segmentBytes,
+        frameBytes: profile.segmentBytes / 4,
+        cacheBytes: profile.cacheBytes,
       },
-      watchLimits: weather.watchLimits,
+      watchLimits: profile.watchLimits,
       randomId: () => this.#randomId(),
       forceNewCluster: false,
       fetchMembers: async (asked) => {
@@ -280,13 +280,13 @@ export class SimMember {
           ended: life.ended,
           network,
           random: lifeRandom.fork("transport"),
-          isEncoded: weather.network.isEncoded,
+          isEncoded: profile.network.isEncoded,
           nowMs: () => scheduler.nowMs,
           handler,
           peerVerifier,
           endpoint: this.#options.endpoint,
           onSend: (message) => observer.onSend(this, message),
-          onSnapshotsUnderWay: (change) => observer.onSnapshotsUnderWay(change),
+          onSnapshotsInFlight: (change) => observer.onSnapshotsInFlight(change),
           note: (probe) => observer.note(probe),
         });
         return transport;
@@ -301,7 +301,7 @@ export class SimMember {
       onOpened: (close) => this.#closers.push(close),
     });
     if (process.isDead) return;
-    weigh(core.backend, weather.storeWeight);
+    weigh(core.backend, profile.storeWeight);
     const { replica } = core;
     life.core = core;
     life.endpoint = {

@@ -46,7 +46,7 @@ export interface SimTransportOptions {
   /** Returns the member with this ID if it is running. */
   readonly endpoint: (id: bigint) => Endpoint | undefined;
   readonly onSend: (message: Message) => void;
-  readonly onSnapshotsUnderWay: (change: number) => void;
+  readonly onSnapshotsInFlight: (change: number) => void;
   readonly note: (probe: Probe) => void;
 }
 
@@ -197,12 +197,12 @@ export class SimTransport implements Transport {
   }
 
   async sendSnapshot(message: SnapshotMessage, file: SnapshotFile): Promise<void> {
-    const { onSnapshotsUnderWay, ended } = this.#options;
-    onSnapshotsUnderWay(1);
+    const { onSnapshotsInFlight, ended } = this.#options;
+    onSnapshotsInFlight(1);
     try {
       await Promise.race([this.#sendSnapshot(message, file), ended]);
     } finally {
-      onSnapshotsUnderWay(-1);
+      onSnapshotsInFlight(-1);
     }
   }
 

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { iterations } from "../../support/iterations.ts";
-import { CampaignCounts } from "./campaign.ts";
 import { runSeed } from "./simulation.ts";
+import { TotalCounts } from "./worker-pool.ts";
 
 const seeds = iterations(8, 100);
 /** Probes that even these few seeds must hit. A miss means that the simulator has lost coverage. */
@@ -21,7 +21,7 @@ const expected = [
 ];
 
 test("the first seeds pass", async (t) => {
-  const total = new CampaignCounts();
+  const total = new TotalCounts();
   for (let seed = 1; seed <= seeds; seed++) {
     const { failure, counts } = await runSeed(seed);
     assert.equal(

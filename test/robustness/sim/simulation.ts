@@ -4,19 +4,19 @@ import type { InitialPeer } from "../../../server/datadir/identity.ts";
 import { assert } from "../../../server/lib/assert.ts";
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import type { Operation } from "../linearizability/operation.ts";
-import { runAdministrator, userOfClient } from "./accounts.ts";
-import { ClientDoor } from "./client-door.ts";
+import { runAdministrator, userOfClient } from "./auth-workload.ts";
+import { ClientConnection } from "./client-connection.ts";
 import { createCommon, LeaseHolder, runKvClient } from "./clients.ts";
 import { Convergence } from "./convergence.ts";
-import { drawWeather, type FaultKind, type Weather } from "./fault-profile.ts";
+import { drawFaultProfile, type FaultKind, type FaultProfile } from "./fault-profile.ts";
 import { Nemesis } from "./nemesis.ts";
 import { Network } from "./network.ts";
-import { Truth } from "./oracle.ts";
+import { Oracle } from "./oracle.ts";
 import { watchQuorums } from "./quorum-watch.ts";
 import { Scheduler } from "./scheduler.ts";
 import { SimMember } from "./sim-member.ts";
-import { Notebook } from "./trace.ts";
-import { judge } from "./verdict.ts";
+import { Trace } from "./trace.ts";
+import { checkRun } from "./verdict.ts";
 import { WatchingClient } from "./watchers.ts";
 import type { World } from "./world.ts";
 
@@ -59,10 +59,10 @@ export class Simulation {
   readonly #seed: number;
   readonly #random: Random;
   readonly #scheduler = new Scheduler();
-  readonly #weather: Weather;
+  readonly #profile: FaultProfile;
   readonly #world: World;
   readonly #network: Network;
-  readonly #notebook: Notebook;
+  readonly #trace: Trace;
   readonly #history: Operation[] = [];
   readonly #holders: LeaseHolder[] = [];
   readonly #watchers: WatchingClient[] = [];
@@ -74,39 +74,39 @@ export class Simulation {
   constructor(seed: number, options: RunOptions = {}) {
     this.#seed = seed;
     this.#random = createRandom(seed);
-    this.#weather = drawWeather(this.#random.fork("weather"), options.favourite);
+    this.#profile = drawFaultProfile(this.#random.fork("weather"), options.favourite);
     const scheduler = this.#scheduler;
-    this.#network = new Network(scheduler, this.#random.fork("network"), this.#weather.network);
+    this.#network = new Network(scheduler, this.#random.fork("network"), this.#profile.network);
     const fail = (what: string, cause?: unknown): void => this.#fail(what, cause);
-    const truth = new Truth(
+    const truth = new Oracle(
       () => scheduler.nowMs,
       (what) => fail(what),
-      () => this.#notebook.note("write refused by accounts"),
+      () => this.#trace.note("write refused by accounts"),
     );
     const members = new Map<bigint, SimMember>();
-    const door = new ClientDoor({
+    const door = new ClientConnection({
       scheduler,
       random: this.#random.fork("door"),
       onOperation: (operation) => {
         this.#history.push(operation);
-        this.#notebook.onOperation(operation);
+        this.#trace.onOperation(operation);
       },
-      onSerializableRead: (operation) => this.#notebook.onSerializableRead(operation),
-      note: (probe) => this.#notebook.note(probe),
+      onSerializableRead: (operation) => this.#trace.onSerializableRead(operation),
+      note: (probe) => this.#trace.note(probe),
       onViolation: fail,
     });
     this.#world = {
       scheduler,
-      weather: this.#weather,
+      profile: this.#profile,
       network: this.#network,
       truth,
       door,
       members,
-      isStormy: () => this.#phase === "storm",
+      isFaultPhase: () => this.#phase === "storm",
       hooks: { onVote: undefined },
-      note: (probe) => this.#notebook.note(probe),
+      note: (probe) => this.#trace.note(probe),
     };
-    this.#notebook = new Notebook(this.#world, fail, options.onLine);
+    this.#trace = new Trace(this.#world, fail, options.onLine);
   }
 
   async run(): Promise<RunResult> {
@@ -126,7 +126,7 @@ export class Simulation {
   }
 
   async #runPhases(): Promise<void> {
-    const { voters, learners, stormMs } = this.#weather;
+    const { voters, learners, faultPhaseMs } = this.#profile;
     const ids = Array.from({ length: voters }, () => ++this.#lastId);
     for (const id of ids) this.#addMember(id, ids, []);
     // Bootstrap completes only after all members have registered with each other.
@@ -134,7 +134,7 @@ export class Simulation {
       [...this.#world.members.values()].every(({ life }) => life?.isServing === true),
     );
     const working = this.#beginStorm(learners);
-    await this.#until(stormMs, () => false);
+    await this.#until(faultPhaseMs, () => false);
     this.#phase = "calm";
     const convergence = new Convergence(this.#world, this.#random.fork("calm"), (id, peers) =>
       this.#addMember(id, [], peers),
@@ -142,7 +142,7 @@ export class Simulation {
     const bounds = await this.#watchOver(convergence.run());
     this.#phase = "over";
     await this.#watchOver(Promise.all(working));
-    const violations = judge({
+    const violations = checkRun({
       truth: this.#world.truth,
       history: this.#history,
       door: this.#world.door,
@@ -159,17 +159,17 @@ export class Simulation {
     const world = this.#world;
     const common = createCommon(world);
     const working: Promise<void>[] = [];
-    for (let i = 1; i <= this.#weather.clients; i++)
+    for (let i = 1; i <= this.#profile.clients; i++)
       working.push(
         runKvClient(world, { name: `client${i}`, user: userOfClient(i) }, random.fork(`client${i}`), common),
       );
-    if (this.#weather.hasAccounts) working.push(runAdministrator(world, random.fork("administrator"), common.keys));
-    for (let i = 1; i <= this.#weather.leaseHolders; i++) {
+    if (this.#profile.hasAccounts) working.push(runAdministrator(world, random.fork("administrator"), common.keys));
+    for (let i = 1; i <= this.#profile.leaseHolders; i++) {
       const holder = new LeaseHolder(world, `holder${i}`, random.fork(`holder${i}`), common);
       this.#holders.push(holder);
       working.push(holder.run());
     }
-    for (let i = 1; i <= this.#weather.watchers; i++) {
+    for (let i = 1; i <= this.#profile.watchers; i++) {
       const watcher = new WatchingClient(world, `watcher${i}`, random.fork(`watcher${i}`), common);
       this.#watchers.push(watcher);
       working.push(watcher.run(() => this.#phase === "over"));
@@ -197,9 +197,9 @@ export class Simulation {
       peers,
       scheduler: this.#scheduler,
       network: this.#network,
-      weather: this.#weather,
+      profile: this.#profile,
       random: this.#random.fork(`member ${id}`),
-      observer: this.#notebook,
+      observer: this.#trace,
       endpoint: (other) => this.#world.members.get(other)?.life?.endpoint,
     });
     this.#world.members.set(id, member);
@@ -243,14 +243,14 @@ export class Simulation {
       operations: door.asked,
       acknowledgedWrites: door.acknowledgedWrites,
       applied: truth.appliedCount,
-      messages: this.#notebook.messages,
+      messages: this.#trace.messages,
       watchEvents: this.#watchers.reduce((sum, { events }) => sum + events, 0),
       leases: this.#holders.reduce((sum, { records }) => sum + records.length, 0),
       events: this.#scheduler.eventCount,
       simulatedMs: this.#scheduler.nowMs,
       faults,
-      probes: Object.fromEntries(this.#notebook.probes.counts),
-      traceHash: this.#notebook.traceHash,
+      probes: Object.fromEntries(this.#trace.probes.counts),
+      traceHash: this.#trace.traceHash,
     };
   }
 }

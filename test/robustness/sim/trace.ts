@@ -24,7 +24,7 @@ const logProbes: readonly (readonly [beginning: string, probe: Probe])[] = [
   ["membership changed", "membership changed"],
 ];
 
-export class Notebook implements MemberObserver {
+export class Trace implements MemberObserver {
   readonly probes = new ProbeCounts();
   readonly #world: World;
   readonly #fail: (what: string, cause?: unknown) => void;
@@ -32,7 +32,7 @@ export class Notebook implements MemberObserver {
   messages = 0;
   traceHash = 0x811c9dc5;
   #lastLeader: bigint | undefined;
-  #snapshotsUnderWay = 0;
+  #snapshotsInFlight = 0;
   /** Proposals that a follower has sent to its leader. */
   readonly #forwarded = new Set<string>();
   /** The candidate of each term. */
@@ -115,8 +115,8 @@ export class Notebook implements MemberObserver {
     };
   }
 
-  onSnapshotsUnderWay(change: number): void {
-    this.#snapshotsUnderWay += change;
+  onSnapshotsInFlight(change: number): void {
+    this.#snapshotsInFlight += change;
   }
 
   #onExpiry(id: bigint): void {
@@ -139,7 +139,7 @@ export class Notebook implements MemberObserver {
     this.#checkElection(member, state.term);
     if (this.#lastLeader !== undefined && this.#lastLeader !== member.id) {
       this.note("leader changed");
-      if (this.#world.door.txnsUnderWay > 0) this.note("leader changed with a txn in flight");
+      if (this.#world.door.txnsInFlight > 0) this.note("leader changed with a txn in flight");
     }
     this.#lastLeader = member.id;
     const leaders = running(this.#world).filter((other) => other.core?.replica.roleState.role === "leader");
@@ -183,7 +183,7 @@ export class Notebook implements MemberObserver {
   onLog(member: SimMember, level: LogLevel, message: string, fields: LogFields | undefined): void {
     const probe = logProbes.find(([beginning]) => message.startsWith(beginning))?.[1];
     if (probe !== undefined) this.note(probe);
-    if (probe === "membership changed" && this.#snapshotsUnderWay > 0)
+    if (probe === "membership changed" && this.#snapshotsInFlight > 0)
       this.note("membership changed while a snapshot travelled");
     if (probe === "installed snapshot" && (member.core?.hub.counts.watchers ?? 0) > 0)
       this.note("watcher resumed over a snapshot");

@@ -1,27 +1,27 @@
 // The checks after a run: the history is linearizable, watches and leases met their guarantees, and the final state
 // matches the history.
 import { checkHistory } from "../linearizability/check-history.ts";
-import { drawCounterexample } from "../linearizability/counterexample.ts";
+import { formatCounterexample } from "../linearizability/counterexample.ts";
 import { checkLease, type LeaseBounds } from "../linearizability/lease-check.ts";
 import type { Operation } from "../linearizability/operation.ts";
 import { checkSerializableReads, replay } from "../linearizability/serializable-check.ts";
 import { checkWatchAcross } from "../linearizability/watch-check.ts";
-import type { ClientDoor } from "./client-door.ts";
+import type { ClientConnection } from "./client-connection.ts";
 import type { LeaseHolder } from "./clients.ts";
-import type { Truth } from "./oracle.ts";
+import type { Oracle } from "./oracle.ts";
 import type { WatchingClient } from "./watchers.ts";
 
 export interface Evidence {
-  readonly truth: Truth;
+  readonly truth: Oracle;
   readonly history: readonly Operation[];
-  readonly door: ClientDoor;
+  readonly door: ClientConnection;
   readonly holders: readonly LeaseHolder[];
   readonly watchers: readonly WatchingClient[];
   readonly bounds: LeaseBounds;
 }
 
 /** Returns the violations, most informative first. */
-export function judge(evidence: Evidence): readonly string[] {
+export function checkRun(evidence: Evidence): readonly string[] {
   const { truth, door } = evidence;
   const violations: string[] = [];
   for (const holder of evidence.holders)
@@ -33,7 +33,7 @@ export function judge(evidence: Evidence): readonly string[] {
   if (violations.length > 0) return violations.slice(0, 10);
   const operations = [...evidence.history, ...expiriesOf(evidence)];
   const verdict = checkHistory(operations, { changes: truth.changes });
-  if (verdict.kind === "illegal") return [drawCounterexample(verdict.counterexample)];
+  if (verdict.kind === "illegal") return [formatCounterexample(verdict.counterexample)];
   if (verdict.kind === "undecided") return ["the checker could not decide about the history"];
   return checkSerializableReads(door.serializableReads, replay(verdict.order)).slice(0, 10);
 }

@@ -82,10 +82,10 @@ export class WatchingClient {
       // A response that was sent is delivered even if the member then crashes.
       await scheduler.sleep(1 + this.#readDelayMs * random.next());
       // During recovery, even slow clients catch up.
-      if (!this.#world.isStormy()) this.#readDelayMs = 0;
+      if (!this.#world.isFaultPhase()) this.#readDelayMs = 0;
       if (life.process.isPaused) continue;
       // A client that requires a leader leaves a member without one, which may have been removed without knowing it.
-      if (hasNoLeader() && (wantsLeader || !this.#world.isStormy()) && random.below(50) === 0) break;
+      if (hasNoLeader() && (wantsLeader || !this.#world.isFaultPhase()) && random.below(50) === 0) break;
       for (let room = this.#readDelayMs === 0 ? 1000 : 1 + random.below(3); room > 0; room--) {
         const message = life.process.isDead ? undefined : stream.take();
         if (message === undefined) break;

@@ -1,22 +1,22 @@
 // The shared state of a simulation: scheduler, members, network, oracle and trace.
 import type { Random } from "../../../server/lib/random.ts";
-import type { ClientDoor } from "./client-door.ts";
-import type { Weather } from "./fault-profile.ts";
+import type { ClientConnection } from "./client-connection.ts";
+import type { FaultProfile } from "./fault-profile.ts";
 import type { Network } from "./network.ts";
-import type { Truth } from "./oracle.ts";
+import type { Oracle } from "./oracle.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { SimMember } from "./sim-member.ts";
 
 export interface World {
   readonly scheduler: Scheduler;
-  readonly weather: Weather;
+  readonly profile: FaultProfile;
   readonly network: Network;
-  readonly truth: Truth;
-  readonly door: ClientDoor;
+  readonly truth: Oracle;
+  readonly door: ClientConnection;
   /** All members by ID, including removed ones. */
   readonly members: Map<bigint, SimMember>;
   /** True during the fault phase, while clients run and faults are injected. */
-  readonly isStormy: () => boolean;
+  readonly isFaultPhase: () => boolean;
   /** `onVote` is called synchronously when a member sends a vote. */
   readonly hooks: { onVote: ((voter: SimMember) => void) | undefined };
   /** Records a probe hit. */

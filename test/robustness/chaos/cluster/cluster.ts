@@ -39,7 +39,7 @@ export interface ClusterMember {
   readonly wire: WireClient;
   closeWire(): void;
   /** Whether the member runs with the failpoints of failpoint-member.ts. */
-  readonly canTrouble: boolean;
+  readonly hasFailpoints: boolean;
 }
 
 export interface Status {
@@ -54,7 +54,7 @@ export interface Status {
 const token = "etcd-cluster";
 const startTimeoutMs = 30_000;
 /** The entry point of a member with failpoints. */
-export const troubledMember = fileURLToPath(new URL("./failpoint-member.js", import.meta.url));
+export const failpointMember = fileURLToPath(new URL("./failpoint-member.js", import.meta.url));
 
 export class Cluster implements AsyncDisposable {
   readonly folder = mkdtempSync(join(tmpdir(), "quorate-integration-"));
@@ -164,7 +164,7 @@ export class Cluster implements AsyncDisposable {
         return wires.current;
       },
       closeWire: () => wires.close(),
-      canTrouble: own?.includes(troubledMember) ?? false,
+      hasFailpoints: own?.includes(failpointMember) ?? false,
     };
     this.#members.set(name, member);
     return member;

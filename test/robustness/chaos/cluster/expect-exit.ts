@@ -1,4 +1,3 @@
-
 import { waitFor } from "../../../support/wait.ts";
 import type { ClusterMember } from "./cluster.ts";
 

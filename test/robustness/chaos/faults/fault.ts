@@ -2,14 +2,14 @@
 // healthy, and the cluster has its original size.
 import type { Random } from "../../../../server/lib/random.ts";
 import type { Cluster, ClusterMember } from "../cluster/cluster.ts";
+import type { Oracle } from "../workload/oracle.ts";
 import type { Recorder } from "../workload/recorder.ts";
-import type { Truth } from "../workload/truth.ts";
 
 export interface FaultScene {
   readonly cluster: Cluster;
   readonly random: Random;
   readonly recorder: Recorder;
-  readonly truth: Truth;
+  readonly truth: Oracle;
   /** The highest revision that the checker has recorded, and that can therefore be compacted. */
   readonly knownTo: () => number;
 }

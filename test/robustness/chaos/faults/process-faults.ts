@@ -135,7 +135,7 @@ function trouble(kind: string, signal: NodeJS.Signals, lastsMs: readonly [number
     async run(scene) {
       const leader = await chooseRole(scene, "leader");
       const chosen = scene.random.below(2) === 0 ? leader : anyMember(scene);
-      const member = chosen?.canTrouble ? chosen : scene.cluster.members.find(({ canTrouble }) => canTrouble);
+      const member = chosen?.hasFailpoints ? chosen : scene.cluster.members.find(({ hasFailpoints }) => hasFailpoints);
       if (member === undefined || !member.process.isReady) return undefined;
       const life = member.process.lives;
       process.kill(member.process.pid, signal);

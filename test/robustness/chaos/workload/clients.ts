@@ -5,9 +5,9 @@ import type { Random } from "../../../../server/lib/random.ts";
 import { sleep } from "../../../support/wait.ts";
 import type { Result, TxnStep } from "../../linearizability/operation.ts";
 import type { Cluster, ClusterMember } from "../cluster/cluster.ts";
-import { askSdk, askWire } from "./ask.ts";
 import type { Answer, Recorder } from "./recorder.ts";
 import { RequestSource } from "./requests.ts";
+import { askSdk, askWire } from "./send.ts";
 
 export interface ClientOptions {
   readonly cluster: Cluster;

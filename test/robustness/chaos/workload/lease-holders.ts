@@ -4,9 +4,9 @@ import type { Random } from "../../../../server/lib/random.ts";
 import { sleep } from "../../../support/wait.ts";
 import type { LeaseRecord } from "../../linearizability/lease-check.ts";
 import type { Cluster } from "../cluster/cluster.ts";
-import { askWire } from "./ask.ts";
 import { chooseMember } from "./clients.ts";
 import type { Recorder } from "./recorder.ts";
+import { askWire } from "./send.ts";
 
 interface Renewal {
   readonly asked: number;

@@ -4,7 +4,7 @@ import { mutate, mutateEach } from "../mutation/mutate.ts";
 import type { Report, Task } from "./sim-worker.ts";
 import type { RunCounts } from "./simulation.ts";
 
-export interface CampaignOptions {
+export interface PoolOptions {
   readonly workers: number;
   /** The mutants that tasks may use. */
   readonly mutations?: readonly string[];
@@ -30,12 +30,12 @@ const noCounts: RunCounts = {
   traceHash: 0,
 };
 
-export async function runCampaign(options: CampaignOptions): Promise<void> {
+export async function runSeeds(options: PoolOptions): Promise<void> {
   const builds = mutateEach(options.mutations ?? []);
   await Promise.all(Array.from({ length: options.workers }, () => runThread(options, builds)));
 }
 
-async function runThread(options: CampaignOptions, builds: ReadonlyMap<string, URL>): Promise<void> {
+async function runThread(options: PoolOptions, builds: ReadonlyMap<string, URL>): Promise<void> {
   let worker: Worker | undefined;
   let mutation: string | undefined;
   try {
@@ -78,7 +78,7 @@ function runTask(worker: Worker, task: Task): Promise<{ readonly report: Report;
 }
 
 /** Counters summed over all runs. */
-export class CampaignCounts {
+export class TotalCounts {
   runs = 0;
   operations = 0;
   acknowledgedWrites = 0;

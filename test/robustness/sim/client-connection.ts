@@ -46,7 +46,7 @@ const openErrors: ReadonlySet<ReplicaErrorCode> = new Set([
 /** Rows that a range reads before it yields. Kept small to maximize interleaving. */
 const stepRows = 2;
 
-export class ClientDoor {
+export class ClientConnection {
   readonly #options: ClientDoorOptions;
   #lastId = 0;
   /** Recorded for the serializability check. */
@@ -55,7 +55,7 @@ export class ClientDoor {
   asked = 0;
   acknowledgedWrites = 0;
   /** The number of transactions in flight. */
-  txnsUnderWay = 0;
+  txnsInFlight = 0;
 
   constructor(options: ClientDoorOptions) {
     this.#options = options;
@@ -116,11 +116,11 @@ export class ClientDoor {
     const applied = member.core?.replica.machine.mvcc.currentRevision;
     this.asked++;
     const isTxn = request.kind === "txn";
-    if (isTxn) this.txnsUnderWay++;
+    if (isTxn) this.txnsInFlight++;
     const answer = await this.ask(member, timeoutMs, (core, { process }) =>
       run(core, request, user, () => new Promise((resolve) => process.clock.nextTurn(resolve))),
     );
-    if (isTxn) this.txnsUnderWay--;
+    if (isTxn) this.txnsInFlight--;
     const outcome = this.#outcomeOf(answer, isWrite(request));
     const operation: Operation = { id, client: `${client}@${life}`, request, invokedAt, outcome };
     if (request.kind === "range" && request.isSerializable === true) {

@@ -15,7 +15,7 @@ export const userOfClient = (index: number): ByteString => users[index % users.l
 
 /** Creates users and roles, enables auth, and then keeps changing permissions. */
 export async function runAdministrator(world: World, random: Random, keys: readonly string[]): Promise<void> {
-  const { scheduler, door, isStormy, note } = world;
+  const { scheduler, door, isFaultPhase, note } = world;
   /** Returns true if the command is known to have been applied. */
   const tell = async (command: AuthCommand): Promise<boolean> => {
     const member = pick(random, serving(world));
@@ -24,7 +24,7 @@ export async function runAdministrator(world: World, random: Random, keys: reado
     return answer.kind === "value";
   };
   const insist = async (command: AuthCommand): Promise<void> => {
-    while (isStormy() && !(await tell(command))) await scheduler.sleep(100);
+    while (isFaultPhase() && !(await tell(command))) await scheduler.sleep(100);
   };
   const drawRange = (): KeyRange => (random.below(3) === 0 ? everything : { kind: "key", key: pick(random, keys) });
 
@@ -37,7 +37,7 @@ export async function runAdministrator(world: World, random: Random, keys: reado
     await insist({ kind: "user-grant-role", name, role: name === rootName ? rootName : pick(random, roles) });
   }
   await insist({ kind: "auth-enable" });
-  while (isStormy()) {
+  while (isFaultPhase()) {
     await scheduler.sleep(50 + random.next() * 600);
     const [name, role, range] = [pick(random, users), pick(random, roles), drawRange()];
     const type = pick(random, ["read", "write", "read-write", "read-write"] as const);

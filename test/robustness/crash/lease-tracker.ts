@@ -22,7 +22,7 @@ export function leaseKeyOf(id: bigint): string {
   return `${keyPrefix}${id}`;
 }
 
-export class LeaseBook {
+export class LeaseTracker {
   readonly #books = new Map<string, Book>();
   #lastId = 1000n;
 

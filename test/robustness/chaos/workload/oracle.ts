@@ -3,7 +3,7 @@
 import type { KeyValue, RevisionChanges } from "../../linearizability/operation.ts";
 import type { WatchTruth } from "../../linearizability/watch-check.ts";
 
-export class Truth {
+export class Oracle {
   readonly changes = new Map<number, RevisionChanges>();
   readonly compactions: { readonly revision: number; readonly time: number }[] = [];
 

@@ -12,16 +12,16 @@ import type {
   TxnStepResult,
 } from "./operation.ts";
 
-export function drawOperation({ id, client, request, invokedAt, outcome }: Operation): string {
+export function formatOperation({ id, client, request, invokedAt, outcome }: Operation): string {
   const from = round(invokedAt);
   const head = `#${id} ${client} [${from}, ${outcome.kind === "returned" ? round(outcome.time) : "?"}]`;
   return `${head} ${drawRequest(request)} -> ${drawOutcome(outcome)}`;
 }
 
 function drawOutcome(outcome: Outcome): string {
-  if (outcome.kind === "returned") return drawResult(outcome.result);
+  if (outcome.kind === "returned") return formatResult(outcome.result);
   if (outcome.kind === "failed" || outcome.told === undefined) return outcome.kind;
-  return `${drawResult(outcome.told)}, unless it was never carried out`;
+  return `${formatResult(outcome.told)}, unless it was never carried out`;
 }
 
 export function drawRequest(request: Request): string {
@@ -56,18 +56,18 @@ export function drawRequest(request: Request): string {
   }
 }
 
-export function drawResult(result: Result): string {
+export function formatResult(result: Result): string {
   if (result.kind === "refused") return `refused: ${result.reason}`;
   const revision = result.revision === undefined ? "" : ` @${result.revision}`;
   switch (result.kind) {
     case "put":
-      return `ok${result.previous === undefined ? "" : `, before ${drawKeyValue(result.previous)}`}${revision}`;
+      return `ok${result.previous === undefined ? "" : `, before ${formatKeyValue(result.previous)}`}${revision}`;
     case "delete":
-      return `${result.deleted} deleted${result.previous?.map((item) => ` ${drawKeyValue(item)}`).join("") ?? ""}${revision}`;
+      return `${result.deleted} deleted${result.previous?.map((item) => ` ${formatKeyValue(item)}`).join("") ?? ""}${revision}`;
     case "range":
-      return `${result.count}: [${result.keyValues.map(drawKeyValue).join(", ")}]${result.hasMore ? " and more" : ""}${revision}`;
+      return `${result.count}: [${result.keyValues.map(formatKeyValue).join(", ")}]${result.hasMore ? " and more" : ""}${revision}`;
     case "txn": {
-      const results = result.results.map((item: TxnStepResult) => drawResult(item)).join("; ");
+      const results = result.results.map((item: TxnStepResult) => formatResult(item)).join("; ");
       return `${result.succeeded ? "then" : "else"} [${results}]${revision}`;
     }
     default:
@@ -75,15 +75,15 @@ export function drawResult(result: Result): string {
   }
 }
 
-export function drawKeyValue(keyValue: KeyValue): string {
+export function formatKeyValue(keyValue: KeyValue): string {
   const { key, value, createRevision, modRevision, version, lease } = keyValue;
   const held = lease === 0n ? "" : ` lease ${lease}`;
   return `${text(key)}=${text(value)} (mod ${modRevision} create ${createRevision} version ${version}${held})`;
 }
 
-export function drawChange({ kind, keyValue }: Change): string {
+export function formatChange({ kind, keyValue }: Change): string {
   return kind === "put"
-    ? `put ${drawKeyValue(keyValue)}`
+    ? `put ${formatKeyValue(keyValue)}`
     : `delete ${text(keyValue.key)} (mod ${keyValue.modRevision})`;
 }
 

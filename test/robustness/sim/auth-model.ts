@@ -10,7 +10,7 @@ import type { KeyRange } from "../../../server/state/key-range.ts";
 const isIn = (key: ByteString, range: KeyRange): boolean =>
   range.kind === "key" ? key === range.key : key >= range.from && (range.to === undefined || key < range.to);
 
-export class AccountsJudge {
+export class AuthModel {
   readonly #roles = new Map<ByteString, Map<string, Permission>>();
   readonly #users = new Map<ByteString, Set<ByteString>>();
   #isEnabled = false;

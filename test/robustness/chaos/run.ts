@@ -2,7 +2,7 @@
 import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { sleep } from "../../support/wait.ts";
 import { audit } from "./audit.ts";
-import { Cluster, troubledMember } from "./cluster/cluster.ts";
+import { Cluster, failpointMember } from "./cluster/cluster.ts";
 import type { Fault, FaultScene, Lane } from "./faults/fault.ts";
 import { membershipFaults } from "./faults/membership-faults.ts";
 import { networkFaults } from "./faults/network-faults.ts";
@@ -10,10 +10,10 @@ import { processFaults } from "./faults/process-faults.ts";
 import { compareStores } from "./store-digest.ts";
 import { judge, type Verdict } from "./verdict.ts";
 import { type ClientOptions, runReader, runSdkClient, runWireClient } from "./workload/clients.ts";
-import { Follower } from "./workload/follower.ts";
 import { LeaseHolders, leaseKeyPrefix } from "./workload/lease-holders.ts";
+import { Oracle } from "./workload/oracle.ts";
 import { Recorder } from "./workload/recorder.ts";
-import { Truth } from "./workload/truth.ts";
+import { Follower } from "./workload/watcher.ts";
 
 export const allFaults: readonly Fault[] = [...processFaults, ...networkFaults, ...membershipFaults];
 
@@ -73,7 +73,7 @@ export async function runCampaign(options: CampaignOptions): Promise<Report> {
     args: ["--snapshot-catchup-entries", "400"],
     smallDisk: { name: smallDiskName, sizeBytes: smallDiskBytes },
     // One member runs the production program, without failpoints.
-    program: options.program ?? ((name) => (name === smallDiskName ? undefined : [troubledMember])),
+    program: options.program ?? ((name) => (name === smallDiskName ? undefined : [failpointMember])),
   });
   const run = new Run(cluster, random, options, startedMs);
   return await run.play();
@@ -85,7 +85,7 @@ class Run {
   readonly #options: CampaignOptions;
   readonly #startedMs: number;
   readonly #recorder = new Recorder();
-  readonly #truth = new Truth();
+  readonly #truth = new Oracle();
   readonly #counts = new Map<string, number>();
   readonly #current = new Map<Lane, string>();
   readonly #stopClients = new AbortController();
@@ -123,7 +123,7 @@ class Run {
     const asking = this.#startClients();
     const endMs = performance.now() + this.#options.durationMs;
     const progress = setInterval(() => this.#tellProgress(), 1000);
-    await Promise.all([this.#injure("members", endMs), this.#injure("network", endMs)]);
+    await Promise.all([this.#injectFaults("members", endMs), this.#injectFaults("network", endMs)]);
     this.#current.clear();
     await this.#cluster.heal();
     const healedAt = this.#recorder.now;
@@ -188,7 +188,7 @@ class Run {
   }
 
   /** Injects a lane's faults sequentially until `endMs`. */
-  async #injure(lane: Lane, endMs: number): Promise<void> {
+  async #injectFaults(lane: Lane, endMs: number): Promise<void> {
     const random = this.#random.fork(lane);
     const faults = (this.#options.faults ?? allFaults).filter((fault) => fault.lane === lane);
     const scene: FaultScene = {

@@ -7,7 +7,7 @@ import type { SimMember } from "./sim-member.ts";
 import { pick } from "./world.ts";
 
 /** Flips a random bit in the written part of the WAL. */
-export function damageLog(member: SimMember, random: Random): boolean {
+export function corruptWal(member: SimMember, random: Random): boolean {
   const folder = "/member/log";
   let names: string[];
   try {

@@ -8,7 +8,7 @@ import { createRandom, type Random } from "../../../server/lib/random.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { sleep } from "../../support/wait.ts";
 import { allKeys, onlyRequest, openWire, type Wire } from "../../support/wire.ts";
-import { isLeaseKey, LeaseBook, leaseKeyOf } from "./lease-book.ts";
+import { isLeaseKey, LeaseTracker, leaseKeyOf } from "./lease-tracker.ts";
 import { type Attempt, type Change, Ledger } from "./ledger.ts";
 
 export interface StormOptions {
@@ -47,7 +47,7 @@ const deathCodes = new Set([Status.UNAVAILABLE, Status.CANCELLED]);
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const text = (data: Uint8Array): string => Buffer.from(data).toString();
 
-export async function runKillStorm(options: StormOptions): Promise<StormReport> {
+export async function runKillLoop(options: StormOptions): Promise<StormReport> {
   const target = targets().find(({ name }) => name === "quorate");
   assert(target !== undefined, "there is no program to test");
   await using server = await target.start({ args: memberArgs });
@@ -59,7 +59,7 @@ class Storm {
   readonly #server: ServerUnderTest;
   readonly #random: Random;
   readonly #ledger = new Ledger();
-  readonly #leases = new LeaseBook();
+  readonly #leases = new LeaseTracker();
   /** The last known value of each writer's key pair. */
   readonly #pairs: (string | "unknown" | undefined)[] = Array.from({ length: writers }, () => undefined);
   #wire: Wire;
