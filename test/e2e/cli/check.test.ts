@@ -7,14 +7,14 @@ import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 import { runInProcess } from "./run-program.ts";
 
-test("check writes, judges, and leaves nothing behind", async (t) => {
+test("check reports a verdict and deletes its keys", async (t) => {
   const member = await startLocalMember(tempDir(t));
   t.after(() => member.close());
   const run = (...args: string[]) => runInProcess(["--endpoints", member.clientUrls[0]!, ...args]);
 
   const perf = await run("check", "perf", "--duration=500ms", "--auto-compact");
   const shown = perf.stdout.toString().replace(/\d+(\.\d+)?/g, "N");
-  // A busy machine may fail the check; what it says has the same form.
+  // The check may fail on a busy machine, so only the output format is compared.
   assert.match(
     shown,
     /^Compacting with revision N\nCompacted with revision N\n(PASS|FAIL): Throughput [a-z ]+:? N writes\/s\n.*lowest request took.* Ns\n.*(Stddev is|Stddev too high:) Ns\n(PASS|FAIL)\n$/,
@@ -34,7 +34,7 @@ test("check writes, judges, and leaves nothing behind", async (t) => {
   assert.match(refused.stderr, /has keys\. Delete with quorate del --prefix \/etcdctl-check-perf\/ first/);
 });
 
-test("latencies are summed up without being kept", () => {
+test("latency statistics are computed incrementally", () => {
   const latencies = new Latencies();
   for (const latencyMs of [2, 4, 4, 4, 5, 5, 7, 9]) latencies.add(latencyMs);
   latencies.elapsedMs = 2000;
@@ -42,7 +42,7 @@ test("latencies are summed up without being kept", () => {
   assert.deepEqual([count, perSecond, slowestMs, deviationMs], [8, 4, 9, 2]);
 });
 
-test("a progress line says how much is left", () => {
+test("the progress line shows the remaining time", () => {
   assert.equal(
     progressLine(0.5, "30 of 60 seconds", 30_000),
     `${"█".repeat(15)}${"░".repeat(15)} 50 %  30 of 60 seconds, 30 s left`,

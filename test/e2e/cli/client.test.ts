@@ -1,5 +1,4 @@
-// Client commands as processes: what only shows there. Streams and exact bytes, commands that go on until they are
-// interrupted, commands that run others, servers that cannot be reached.
+// Client commands run as real processes: streams, binary data, signals, child commands and unreachable servers.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -69,7 +68,7 @@ function commandsOn(target: Target): void {
     assert.match(lost.stderr, /^Error: .*ECONNREFUSED/);
     const found = await runQuorate(["--endpoints", `${nobody},${server.endpoint}`, "get", "nothing"]);
     assert.deepEqual([found.status, found.stderr], [0, ""]);
-    // The member that is there has no more time to answer than the one that is not.
+    // The dial timeout also applies to the reachable member, so it must not be too short.
     const both = ["--endpoints", `${nobody},${server.endpoint}`, "--dial-timeout=4s"];
     const [status, health, defragmented] = await Promise.all([
       runQuorate([...both, "endpoint", "status", "-w", "json"]),
@@ -195,7 +194,7 @@ function commandsOn(target: Target): void {
     leader.signal("SIGTERM");
     assert.deepEqual(await leader.closed, [0, null]);
     await listener.waitForOutput("two\n");
-    // The listener may hear of it before the winner does.
+    // The observer may see the new leader before the winner does.
     await next.waitForOutput("two\n");
     next.signal("SIGINT");
     assert.deepEqual(await next.closed, [0, null]);
@@ -219,7 +218,7 @@ function commandsOn(target: Target): void {
       theirs: startProgram(etcdctl, ["--endpoints", server.endpoint.replace("http://", ""), ...args(format)]),
     }));
     const all = pairs.flatMap(({ ours, theirs }) => [ours, theirs]);
-    // What went before comes in one piece, which must be there before more happens.
+    // Historical events arrive in one batch. Wait for it before writing more.
     const untilAll = async (text: string): Promise<void> => {
       const forms = [text, Buffer.from(text).toString("base64")];
       for (const one of all) await one.waitForOutput(() => forms.some((form) => one.stdout.includes(form)));
@@ -245,7 +244,7 @@ function commandsOn(target: Target): void {
     return child;
   }
 
-  /** Resolves once a watch of the prefix shows what happens now. */
+  /** Resolves once the watch on `prefix` receives live events. */
   async function settle(through: Client, prefix: string, watch: TestProcess): Promise<void> {
     for (let round = 0; !watch.stdout.includes(`${prefix}settled`); round++) {
       await through.kv.put(`${prefix}settled`, String(round));

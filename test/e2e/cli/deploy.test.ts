@@ -1,5 +1,5 @@
-// The files of server/deploy say what members understand: every flag, variable and key in them is read as a member reads
-// it, and the members of one file agree about their cluster.
+// Validates every flag, variable and key in server/deploy, and checks that the members of each example form one
+// cluster.
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

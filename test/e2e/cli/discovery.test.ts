@@ -1,4 +1,4 @@
-// Members that find each other: in the name service, and in the keys of a cluster that runs already, ours or an etcd.
+// Peer discovery through DNS SRV records and through an existing Quorate or etcd cluster.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -15,7 +15,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 
 const domain = "example.com";
 
-/** A name service with these records. */
+/** Creates a fake DNS resolver with these records. */
 const serviceOf = (
   services: { readonly [name: string]: readonly string[] },
   addresses: { readonly [host: string]: string },
@@ -60,7 +60,7 @@ test("SRV records name the members, under etcd's names", async () => {
       serviceOf(records, hosts),
     );
 
-  // Known by address as well as by name; one that cannot be resolved belongs to the cluster all the same.
+  // The local member matches by address or by name. Unresolvable hosts stay in the cluster.
   for (const url of ["http://10.0.0.2:2380", "http://b.example.com:2380"]) {
     assert.deepEqual(await find(plain, url), [
       { name: "b", peerUrls: ["http://b.example.com:2380"] },
@@ -79,7 +79,7 @@ test("SRV records name the members, under etcd's names", async () => {
   await assert.rejects(find(plain, "https://b.example.com:2380"), /cannot find local/, "TLS is another place");
 });
 
-/** Three members that know nothing but a token find each other at the registry, and a fourth is too late. */
+/** Three members discover each other by token, and a fourth is rejected. */
 async function meetAt(t: TestContext, endpoint: string, token: string): Promise<void> {
   const folder = tempDir(t);
   const ports = await freePorts(4);
@@ -121,7 +121,7 @@ async function meetAt(t: TestContext, endpoint: string, token: string): Promise<
     await using client = await connect(members[0]!.clientUrls[0]!);
     await client.kv.put("k", "v");
     assert.equal((await client.cluster.list()).members.length, 3);
-    // Who has data asks nobody.
+    // A member with existing data skips discovery.
     assert.equal(await find(configs[2]!), configs[2]!.member);
   } finally {
     await Promise.all(members.map((member) => member.close()));

@@ -1,5 +1,4 @@
-// Every flag that etcd 3.5 to its main branch knows, and its feature gates: facts to hold flags-table.ts to where the
-// page that they come from is not at hand.
+// The flags and feature gates of etcd, from 3.5 to its main branch. flags-table.ts is checked against them.
 
 export const etcdFlags: readonly string[] = `
 name data-dir wal-dir snapshot-count snapshot-catchup-entries max-snapshots max-wals heartbeat-interval
@@ -40,7 +39,7 @@ proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout
   .trim()
   .split(/\s+/);
 
-/** Names that etcd accepts and drops. */
+/** Flags that etcd accepts and ignores. */
 export const etcdIgnored: readonly string[] = `
 cluster-active-size cluster-remove-delay cluster-sync-interval config force max-result-buffer
 max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot v vv

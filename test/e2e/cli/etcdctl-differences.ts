@@ -1,10 +1,10 @@
-// Where our commands answer otherwise than etcdctl 3.5 on purpose, each with its reason.
+// Intended differences from etcdctl 3.5, with their reasons.
 import type { Answered } from "./etcdctl-rows.ts";
 
 interface Difference {
   readonly row: RegExp;
   readonly reason: string;
-  /** Whether this is the difference that is meant. */
+  /** Whether the two results differ only in the intended way. */
   isMeant(ours: Answered, theirs: Answered): boolean;
 }
 
@@ -33,7 +33,7 @@ const differences: readonly Difference[] = [
   },
 ];
 
-/** Only what is said on standard error may differ, never what is printed or how the command ends. */
+/** Only stderr may differ; stdout and the exit status must match. */
 const isAlikeButErrors = (ours: Answered, theirs: Answered): boolean =>
   ours.status === theirs.status && ours.stdout === theirs.stdout;
 

@@ -1,5 +1,4 @@
-// The rows of etcdctl-rows.txt, how both programs are run on them, and what of their answers is the same by nature: ids,
-// ports, sizes and times are not.
+// Runs the commands in etcdctl-rows.txt and normalizes IDs, ports, sizes and times in their output.
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { methods } from "../../../sdk/index.ts";
@@ -8,19 +7,19 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { type Ended, runInProcess, runProgram } from "./run-program.ts";
 
 export interface Row {
-  /** As it stands in the file. */
+  /** The line's source text. */
   readonly text: string;
   readonly args: readonly string[];
   readonly input: string;
   readonly isLocal: boolean;
-  /** `kv.range` and so on: the answer that standard output is. */
+  /** The RPC whose response is printed on stdout, such as `kv.range`. */
   readonly message: string | undefined;
 }
 
 export interface Answered {
   readonly status: number | null;
   readonly stdout: string;
-  /** The words on standard error, without log lines. */
+  /** The error message on stderr, without log lines. */
   readonly error: string;
 }
 
@@ -41,7 +40,7 @@ export function readRows(): readonly Row[] {
     });
 }
 
-/** Runs a row: with the program of that file, or with our own commands. */
+/** Runs a row with `program`, or with Quorate's CLI if it is undefined. */
 export async function answer(program: string | undefined, endpoint: string, row: Row): Promise<Answered> {
   const args = ["--endpoints", endpoint.replace("http://", ""), ...row.args];
   const options = { input: bytesOf(row.input) };
@@ -61,13 +60,13 @@ function withBoxBorders(table: Buffer): Buffer {
   return Buffer.from(redrawn.replaceAll("|", "│"));
 }
 
-/** What is compared of what a program wrote. */
+/** Extracts the comparable parts of a program's output. */
 export function answeredBy({ status, stdout, stderr }: Omit<Ended, "signal">, message?: string): Answered {
   const shown = message === undefined ? stdout.toString() : decode(message, stdout);
   return { status, stdout: normalise(helpCut(shown)), error: normalise(errorOf(stderr)) };
 }
 
-/** Input holds bytes that are no UTF-8 as lone surrogates; see raw-text.ts. */
+/** Non-UTF-8 input bytes are written as lone surrogates; see raw-text.ts. */
 const bytesOf = (text: string): Buffer =>
   Buffer.concat(
     [...text].map((character) => {
@@ -86,10 +85,10 @@ function decode(name: string, bytes: Uint8Array): string {
   );
 }
 
-/** etcdctl prints its usage when a flag is wrong; ours says where to find it. */
+/** Drops the usage text that etcdctl prints for an invalid flag. */
 const helpCut = (stdout: string): string => (stdout.startsWith("NAME:\n") ? "" : stdout);
 
-/** The first of the lines that say what was wrong; etcdctl says some things twice, and suggests. */
+/** Returns the first error line. etcdctl repeats some errors and adds suggestions. */
 const errorOf = (stderr: string): string =>
   stderr
     .split("\n")

@@ -1,6 +1,5 @@
-// Our client commands print what etcdctl 3.5 prints and end as it ends: on our member and, where one is found, on a real
-// etcd. Each program has a server of its own, and both servers get the same commands. Without etcdctl, what it printed on
-// a real etcd is compared, from etcdctl-3.5.recorded.json.
+// Compares output and exit status with etcdctl 3.5, on Quorate and, if available, on etcd. Each program gets its own
+// server. Without etcdctl, recorded results are used.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -26,7 +25,7 @@ test("every row is recorded", () => {
 });
 
 for (const target of targets()) {
-  // What never reaches a server is the same on every one.
+  // Commands that never reach a server need only one target.
   const some = target.name === "quorate" ? rows : rows.filter(({ isLocal }) => !isLocal);
   test(`quorate answers as etcdctl ${etcdctl === undefined ? `${recorded.version} did` : "does"}, on ${target.name}`, async (t) => {
     const { differences, leftOut } = await compare(target, some);
@@ -36,7 +35,7 @@ for (const target of targets()) {
 }
 
 async function compare(target: Target, some: readonly Row[]) {
-  // The version that a member reports is shown, so ours reports the recorded one.
+  // The output includes the server version, so report the recorded one.
   const env = { QUORATE_API_VERSION: recorded.version };
   await using ours = await target.start({ env });
   await using theirs = etcdctl === undefined ? undefined : await target.start({ env });
@@ -58,7 +57,7 @@ async function compare(target: Target, some: readonly Row[]) {
         : answer(etcdctl, theirs.endpoint, row),
     ]);
     if (isSame(found, expected) || allowed(row.text, found, expected)) continue;
-    // A recording knows what etcd offers, not what our member does.
+    // The recording may use features that Quorate does not implement.
     if (theirs === undefined && /not offered|not implemented/i.test(found.error)) leftOut.push(row.text);
     else differences.push({ row: row.text, found, expected });
   }

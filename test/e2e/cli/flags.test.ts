@@ -1,5 +1,4 @@
-// The flags of a member: that each of etcd's is known, how their text is read, where they come from and which source
-// wins, and that every problem is told at once.
+// Server flags: coverage of etcd's flags, value syntax, precedence of sources, and error reporting.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, totalmem } from "node:os";
@@ -203,7 +202,7 @@ test("the command line wins over QUORATE_, that over ETCD_, that over the file, 
   });
 });
 
-test("unknown variables are warned of, with the name that is meant", async () => {
+test("unknown environment variables produce a warning with a suggestion", async () => {
   const { warnings } = await configOf([], {
     ETCD_NAM: "x",
     QUORATE_VERSION: "1",
@@ -294,7 +293,7 @@ experimental-snapshot-catch-up-entries: 7
   });
 });
 
-test("a file that cannot be read, is no YAML or has values of the wrong kind is told", async () => {
+test("an unreadable, malformed or mistyped configuration file is reported", async () => {
   const missing = await problemsOf(["--config-file", "/nonexistent/etcd.yml"]);
   assert.match(missing[0]?.found ?? "", /ENOENT/);
   await withFile("name: [a\n", async (path) => {
@@ -309,7 +308,7 @@ test("a file that cannot be read, is no YAML or has values of the wrong kind is 
   });
 });
 
-test("a request may be as large as members can hand on to one another, and no larger", async () => {
+test("--max-request-bytes is limited to what peers can replicate", async () => {
   const most = 32 * 1024 * 1024;
   assert.equal((await resolve([`--max-request-bytes=${most}`], {})).kind, "config");
   const problems = await problemsOf([`--max-request-bytes=${most + 1}`]);
@@ -319,7 +318,7 @@ test("a request may be as large as members can hand on to one another, and no la
   );
 });
 
-test("every problem is told at once, with what was found, what is expected and what to type", async () => {
+test("all configuration errors are reported together, with suggestions", async () => {
   await withFile("max-txn-ops: 0\n", async (path) => {
     const problems = await problemsOf(
       [
@@ -363,7 +362,7 @@ test("every problem is told at once, with what was found, what is expected and w
   });
 });
 
-test("a flag without its value is told, not given the next flag as one", async () => {
+test("a flag without a value does not consume the next flag", async () => {
   const problems = await problemsOf(["--name", "--data-dir", "d"]);
   assert.deepEqual(
     problems.map(({ label, found }) => [label, found]),
@@ -372,7 +371,7 @@ test("a flag without its value is told, not given the next flag as one", async (
   assert.equal((await problemsOf(["--data-dir"]))[0]?.found, "no value");
 });
 
-test("what has no effect is warned of when set to something else, what is not offered is refused", async () => {
+test("ineffective flags produce warnings, and unsupported flags are rejected", async () => {
   const harmless = ["--max-wals=9", "--raft-read-timeout=7s", "--metrics=extensive", "--snapshot=1"];
   assert.equal((await configOf(harmless)).warnings.length, 4);
   const defaults = ["--max-wals=5", "--grpc-keepalive-interval=2h", "--proxy=off", "--cors=*"];

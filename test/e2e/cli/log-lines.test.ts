@@ -1,4 +1,4 @@
-// Lines of the log that tools wait for, word by word as etcd has them.
+// Log lines that tools depend on must match etcd's exactly.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { resolveConfig } from "../../../server/cli/serve/resolve-config.ts";

@@ -1,4 +1,4 @@
-// Log rotation when somebody else has changed the files.
+// Log rotation after the files were changed externally.
 import assert from "node:assert/strict";
 import { closeSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

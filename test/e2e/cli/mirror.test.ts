@@ -1,5 +1,4 @@
-// make-mirror: the destination ends up with what the source has, whatever happens to the connections and the history
-// meanwhile, and no key is touched that is not the mirror's.
+// make-mirror converges despite disconnects and compactions, and does not touch keys outside its prefix.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
@@ -13,9 +12,9 @@ const quick = { liveness: { probeAfter: 200, deadAfter: 1_000 }, requestTimeout:
 
 interface Side {
   readonly proxy: TcpProxy;
-  /** Goes to the member directly. */
+  /** Connects to the member directly. */
   readonly client: Client;
-  /** Goes through the proxy. */
+  /** Connects through the fault proxy. */
   readonly mirrorClient: Client;
 }
 
@@ -80,7 +79,7 @@ test("a mirror copies, follows, and survives lost connections and compactions on
     await destination.proxy.refuse();
     await source.client.kv.put("a4", "while away");
     await waitFor("the outage is reported", async () =>
-      said.some((line) => line.startsWith("the destination does not answer")),
+      said.some((line) => line.startsWith("destination is unavailable")),
     );
     await source.client.kv.delete("a3");
     await destination.proxy.accept();

@@ -1,4 +1,4 @@
-// What goes wrong first, for whoever is new here, ends with what to type next, in words that work where they are read.
+// Common first-time errors include a hint that can be run as shown.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
@@ -11,7 +11,7 @@ import { runInProcess, runQuorate } from "./run-program.ts";
 
 const fromNpx = { npm_command: "exec" };
 
-test("where no member listens, a command says how to start one and how to name another", async () => {
+test("a connection failure suggests starting a member or setting --endpoints", async () => {
   const [port] = await freePorts(1);
   const get = ["--endpoints", `127.0.0.1:${port}`, "--dial-timeout=1s", "get", "a"];
   const plain = await runInProcess(get);
@@ -21,7 +21,7 @@ test("where no member listens, a command says how to start one and how to name a
   assert.match(stderr, /\nTo start a member, run npx quorate; /);
 });
 
-test("whoever has the program from npx is told commands that npx finds", async () => {
+test("hints use npx when the program runs under npx", async () => {
   const { stderr } = await runInProcess(["explain", "lock"], { env: fromNpx });
   assert.match(stderr, /run npx quorate explain lock NAME/);
   const usage = await runInProcess(["lok"], { env: fromNpx });
@@ -33,7 +33,7 @@ test("whoever has the program from npx is told commands that npx finds", async (
   assert.equal(withNpxPrefix(others, fromNpx), others);
 });
 
-test("a cluster with accounts: whoever gives no name is told how to", async () => {
+test("a missing user suggests --user when auth is enabled", async () => {
   await using server = await startTestServer();
   const run = (...args: readonly string[]) => runInProcess([`--endpoints=${server.endpoint}`, ...args]);
   assert.equal((await run("user", "add", "root:secret")).status, 0);
@@ -42,7 +42,7 @@ test("a cluster with accounts: whoever gives no name is told how to", async () =
   assert.match(stderr, /^Error: .*user name is empty\nAuthentication is enabled: .* --user NAME\.\n$/);
 });
 
-test("who held a lock when the accounts were turned on hears one reason, and no stack", async () => {
+test("enabling auth fails a held lock with one message and no stack trace", async () => {
   await using server = await startTestServer();
   const run = (...args: readonly string[]) => runInProcess([`--endpoints=${server.endpoint}`, ...args]);
   const held = run("lock", "deploy", "--ttl=4");
@@ -54,7 +54,7 @@ test("who held a lock when the accounts were turned on hears one reason, and no 
   assert.match(stderr, /^Error: lock deploy \(token \d+\) is lost: .*\n$/);
 });
 
-test("an address that is taken: the console says so, and what to do", async () => {
+test("the console reports an address in use with a hint", async () => {
   const other = createServer().listen(0, "127.0.0.1");
   await once(other, "listening");
   try {

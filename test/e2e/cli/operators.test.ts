@@ -1,5 +1,4 @@
-// Commands that operators type now and then: a snapshot that begins at a later revision, the hash of a file, a way back to
-// an older version.
+// Operator commands: snapshot restore with a revision bump, hashkv and downgrade.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";

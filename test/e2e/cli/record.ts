@@ -1,4 +1,4 @@
-// Records what etcdctl answers to the rows of etcdctl-rows.txt on a real etcd: `node dist/test/e2e/cli/record.js`.
+// Records etcdctl's results for etcdctl-rows.txt against etcd: `node dist/test/e2e/cli/record.js`.
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// Runs the `quorate` program, or another one, to its end and says what it wrote and how it ended.
+// Runs `quorate` or another program to completion and returns its output and exit status.
 import { Readable, Writable } from "node:stream";
 import { runClient } from "../../../server/cli/client/run.ts";
 import { quorateProgram } from "../../support/paths.ts";
@@ -15,18 +15,18 @@ export interface RunOptions {
   readonly input?: string | Uint8Array;
   readonly env?: { readonly [name: string]: string | undefined };
   readonly cwd?: string;
-  /** After this long it is killed. Default: a minute. */
+  /** Time after which the program is killed. Default: one minute. */
   readonly timeoutMs?: number;
-  /** Called when it runs. */
+  /** Called after the program is spawned. */
   readonly onStart?: (child: TestProcess) => void;
 }
 
 const timeoutMsDefault = 60_000;
 
-/** A busy machine is no failure of a command: what flags do not say, these do. */
+/** Generous default timeouts, so that commands do not fail on a busy machine. */
 export const patience = { QUORATECTL_DIAL_TIMEOUT: "20s", QUORATECTL_COMMAND_TIMEOUT: "30s" };
 
-/** Variables that would change what programs do, taken out of the environment. */
+/** Returns the environment without Quorate's and etcd's variables. */
 export function cleanEnvironment(): { [name: string]: string | undefined } {
   return Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !/^(QUORATE|ETCD|QUORATECTL|ETCDCTL)_/.test(name)),
@@ -42,7 +42,7 @@ export async function runProgram(program: string, args: readonly string[], optio
   return { status, signal, stdout: child.stdoutBytes, stderr: child.stderr };
 }
 
-/** Runs a client command in this process, which takes a hundredth of the time. */
+/** Runs a client command in this process, which is much faster than spawning it. */
 export async function runInProcess(
   args: readonly string[],
   options: Pick<RunOptions, "input" | "env"> = {},

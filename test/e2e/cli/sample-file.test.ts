@@ -1,4 +1,4 @@
-// Files that people bring along from etcd start a member as they are.
+// etcd configuration files start a member unchanged.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

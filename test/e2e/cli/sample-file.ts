@@ -1,5 +1,4 @@
-// Configuration files as people have them: one with the keys and values of etcd's sample, removed ones included, and one
-// with every key that a file may have.
+// Two configuration files: one with the keys of etcd's sample, including removed ones, and one with every valid key.
 import type { Flag } from "../../../server/cli/serve/flag.ts";
 import { flagGroups, olderFlags } from "../../../server/cli/serve/flags-table.ts";
 
@@ -60,11 +59,11 @@ tls-min-version: 'TLS1.2'
 tls-max-version: 'TLS1.3'
 `;
 
-/** Where a file cannot say a thing, or where it stands in a map. */
+/** Flags that are nested in the file, or cannot be set in it. */
 const elsewhere =
   /^(config-file|.*-crl-file|raft-.*-timeout|(peer-)?(cert-file|key-file|client-.*|trusted-ca-file|auto-tls)|.*-allowed-.*|.*skip-client-san-verification|socket-.*|discovery-.*)$/;
 
-/** Every flag that stands at the top of a file, with its default. */
+/** Returns a file with every top-level key set to its default. */
 export function everyKeyFile(): string {
   const flags = [...flagGroups.flatMap(({ flags: group }) => group), ...olderFlags];
   const lines = flags
@@ -82,7 +81,7 @@ socket-options: {reuse-port: true, reuse-address: true}
 function textOf({ name, type, default: preset }: Flag): string {
   if (name === "strict-reconfig-check") return "false";
   if (name === "initial-cluster" || name === "data-dir" || preset === "") return "";
-  // In a file these are nanoseconds.
+  // Durations in the file are nanoseconds.
   if (type === "duration") return preset.startsWith("0") ? "0" : "5000000000";
   return `'${preset}'`;
 }

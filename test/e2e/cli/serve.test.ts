@@ -1,4 +1,4 @@
-// The member as a process: what it says, how it starts and refuses to start, how it ends, what it loads.
+// The server process: logging, startup failures, shutdown and loaded modules.
 import assert from "node:assert/strict";
 import {
   appendFileSync,
@@ -39,7 +39,7 @@ function scratch(t: TestContext): string {
   return folder;
 }
 
-/** Flags for a member of its own on ports that were free a moment ago. */
+/** Returns flags for a single member on free ports. */
 async function memberFlags(dataDir: string): Promise<{ readonly flags: readonly string[]; readonly url: string }> {
   const [clientPort, peerPort] = await freePorts(2);
   const url = `http://127.0.0.1:${clientPort}`;
@@ -60,7 +60,7 @@ interface Running {
   ended: Promise<Ended>;
 }
 
-/** Starts a member and resolves once it says that it serves. */
+/** Starts a member and resolves once it logs that it is ready. */
 async function startMember(
   t: TestContext,
   dataDir: string,
@@ -128,7 +128,7 @@ test("SIGTERM and SIGINT stop it in order, and it ends by that signal", async (t
     const member = await startMember(t, join(scratch(t), "d"));
     await using client = await connect({ endpoints: member.url, lazy: true });
     await client.kv.put("k", "v");
-    // Something that is under way all the time must not hold it up.
+    // An open watch must not delay shutdown.
     const watch = client.watch("k");
     await watch.ready;
     const startMs = performance.now();
@@ -147,7 +147,7 @@ test("SIGTERM and SIGINT stop it in order, and it ends by that signal", async (t
 
 test("a second signal ends it at once", async (t) => {
   const member = await startMember(t, join(scratch(t), "d"));
-  // Stopped meanwhile, the process finds both when it goes on.
+  // Suspend the process so that both signals are pending when it resumes.
   await member.child.suspend();
   member.child.signal("SIGTERM");
   member.child.signal("SIGINT");
@@ -249,7 +249,7 @@ test("folders that cannot be used, or are etcd's, are refused", async (t) => {
   assert.equal(status, 1);
   assert.match(stderr, /contains the data of an etcd member; choose another --data-dir/);
 
-  // Root may read everything, so there is nothing to refuse.
+  // Permission checks do not apply to root.
   if (process.getuid?.() === 0) t.diagnostic("run as root: the unreadable folder is left out");
   else {
     mkdirSync(join(folder, "closed"));
@@ -330,7 +330,7 @@ test("rotation puts full files aside and keeps as many as asked for", async (t) 
   const write = openLogOutputs({ level: "info", format: "json", outputs: [path], rotation });
   for (let index = 0; index < 40; index++) {
     write(`line ${index} ${"x".repeat(30)}\n`);
-    // Names of old files are times to the millisecond.
+    // Rotated file names have millisecond resolution.
     const untilMs = Date.now() + 2;
     while (Date.now() < untilMs);
   }

@@ -1,4 +1,4 @@
-// `quorate service`: what it shows, and instances that are listed exactly while their program serves.
+// `quorate service`: listing services, and registering instances only while they are healthy.
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,7 +17,7 @@ import { cleanEnvironment, patience, runInProcess } from "./run-program.ts";
 const scratch = mkdtempSync(join(tmpdir(), "quorate-service-"));
 after(() => rmSync(scratch, { recursive: true, force: true }));
 
-/** A program that serves HTTP on a port, is as healthy as a file says, and writes down what happens to it. */
+/** An HTTP server whose health is controlled by a file and that prints the signals it receives. */
 const program = `
 const { appendFileSync, readFileSync } = require("node:fs");
 const [port, log, health] = process.argv.slice(1);
@@ -176,7 +176,7 @@ function commandsOn(target: Target): void {
     assert.equal(running.lines().includes("SIGTERM"), false, "clients have time to notice");
     running.signal("SIGTERM");
     await waitFor("a second signal hurries it up", () => running.lines().includes("SIGTERM"));
-    // It takes its time, and is waited for.
+    // The command waits for the program to exit.
     assert(isAlive(running.programPid()));
     running.signal("SIGINT");
     assert.deepEqual(await running.exited, [7, null], running.stderr);
@@ -274,7 +274,7 @@ function commandsOn(target: Target): void {
           await using resolver = await resolve(`checked-${index}`);
           const running = start("register", `checked-${index}`, "--address=a:1", "--check-timeout=20s", flag);
           if (reason === undefined) await waitFor(flag, () => isListed(resolver));
-          // A warning tells of whoever waits in vain.
+          // A failing check is reported as a warning.
           else await waitFor(flag, () => reason.test(running.stderr));
           assert.equal(isListed(resolver), reason === undefined);
           running.signal("SIGTERM");

@@ -1,4 +1,4 @@
-// The console and the DNS server that a member was asked for live with it, and die with it.
+// The console and discovery sidecars start and stop with their member.
 import assert from "node:assert/strict";
 import { Resolver } from "node:dns/promises";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ test("what was asked for runs beside the member, and is gone when that was kille
   const [consolePort, dnsPort, httpPort] = (await freePorts(3)) as [number, number, number];
   const quorate = targets().find(({ name }) => name === "quorate")!;
   const server = await quorate.start({
-    // As in the shell of somebody who uses etcdctl.
+    // An etcdctl user's shell may have this set.
     env: { ETCDCTL_USER: "root:secret" },
     args: [
       "--console",
@@ -28,7 +28,7 @@ test("what was asked for runs beside the member, and is gone when that was kille
   const isConsoleThere = async (): Promise<boolean> => {
     const headers = { "quorate-console": "page" };
     const response = await fetch(`http://127.0.0.1:${consolePort}/ui/api/session`, { headers }).catch(() => undefined);
-    // It may end in the middle of an answer.
+    // The connection may close mid-response.
     const state = (await response?.json().catch(() => undefined)) as SessionState | undefined;
     return response?.status === 200 && state?.mayWrite === true;
   };
@@ -51,7 +51,7 @@ test("what was asked for runs beside the member, and is gone when that was kille
   }
 });
 
-test("what is no address or domain for a companion keeps the member from starting", async () => {
+test("an invalid sidecar address or domain prevents startup", async () => {
   const resolved = await resolveConfig(
     ["--registry-dns-addr=8600", "--registry-http-addr=http://127.0.0.1:8500", "--registry-domain=a..b"],
     {},

@@ -1,5 +1,4 @@
-// What starting costs: CPU time of a member until it says that it serves, and of a whole client command.
-// `node dist/test/e2e/cli/start-cost.js [rounds]`.
+// Measures the CPU time of member startup and of one client command: `node dist/test/e2e/cli/start-cost.js [rounds]`.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +10,7 @@ import { cleanEnvironment, runQuorate } from "./run-program.ts";
 
 const rounds = Number(process.argv[2] ?? 7);
 
-/** Makes a process say at its end how much CPU time it took. */
+/** Makes a process print its CPU time on exit. */
 const tellCost = `data:text/javascript,${encodeURIComponent(
   'process.on("exit", () => { const { user, system } = process.cpuUsage(); process.stderr.write("cpu " + (user + system)); });',
 )}`;

@@ -1,4 +1,4 @@
-// How client commands read what is typed and show what is stored: exact bytes in, Go's forms out.
+// Argument parsing and output formatting of client commands.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { PassThrough, Readable } from "node:stream";

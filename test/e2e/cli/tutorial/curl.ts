@@ -1,7 +1,7 @@
-// What `curl` sends and shows, as far as tutorials use it, so that the test needs no curl.
+// Emulates the subset of `curl` that the tutorial uses.
 import { request } from "node:http";
 
-/** Answers with the body, or with its first lines, after which it hangs up. */
+/** Returns the response body, or only its first lines and then disconnects. */
 export function curl(baseUrl: string, words: readonly string[], linesMax = Number.POSITIVE_INFINITY): Promise<string> {
   let method: string | undefined;
   let path = "";

@@ -1,10 +1,10 @@
-// Where a tutorial's reader sees something else than with etcd 3.5, on purpose, each with its reason.
+// Intended differences from etcd 3.5 in the tutorial, with their reasons.
 import type { Answered } from "../etcdctl-rows.ts";
 
 interface Difference {
   readonly step: RegExp;
   readonly reason: string;
-  /** Our answer as it would be without this difference. */
+  /** Removes this difference from Quorate's result. */
   undone(ours: Answered): Answered;
 }
 
@@ -31,6 +31,6 @@ const differences: readonly Difference[] = [
   },
 ];
 
-/** Our answer without what differs on purpose. */
+/** Removes all intended differences from Quorate's result. */
 export const withoutDifferences = (step: string, ours: Answered): Answered =>
   differences.filter((difference) => difference.step.test(step)).reduce((answer, { undone }) => undone(answer), ours);

@@ -1,4 +1,4 @@
-// A member as a tutorial runs it: from a configuration file, with its data, its log and its words in files of its own.
+// A tutorial member, started from a configuration file, with its own data directory and log files.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { launch, type TestProcess } from "../../../support/process.ts";
@@ -7,7 +7,7 @@ import { cleanEnvironment } from "../run-program.ts";
 
 /** What differs between our server and etcd. */
 export interface ServerProgram {
-  /** The program, and what stands before its flags. */
+  /** The executable and the arguments that precede its flags. */
   readonly command: readonly [string, ...string[]];
   readonly env: { readonly [name: string]: string };
   /** More lines for each configuration file. */
@@ -39,7 +39,7 @@ export class Machine {
     this.#logFile = join(options.folder, `${options.name}.log`);
   }
 
-  /** Resolves when its log says that it serves clients. */
+  /** Resolves when the member logs that it is ready. */
   async start(): Promise<void> {
     const { folder, name } = this.options;
     const file = join(folder, `${name}.yaml`);
@@ -57,7 +57,7 @@ export class Machine {
     await this.#child?.stop();
   }
 
-  /** Ends it at once; nothing in its data matters any more. */
+  /** Kills the member without a graceful shutdown. */
   async kill(): Promise<void> {
     await this.#child?.kill();
   }

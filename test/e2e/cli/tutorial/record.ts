@@ -1,5 +1,5 @@
-// Types the session with etcdctl and etcdutl on genuine etcd members and keeps what they answer:
-// `node dist/test/e2e/cli/tutorial/record.js`, with etcd's programs on PATH or in $QUORATE_ETCD_DIR. Takes two minutes.
+// Records the session with etcdctl and etcdutl against etcd: `node dist/test/e2e/cli/tutorial/record.js`. Needs etcd's
+// binaries on PATH or in $QUORATE_ETCD_DIR, and takes two minutes.
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,13 +8,13 @@ import { findEtcd } from "../../../support/server-under-test.ts";
 import { sleep } from "../../../support/wait.ts";
 import { readSteps, Session } from "./session.ts";
 
-/** After this long, a cluster at rest answers what it will answer from then on. */
+/** Time for an idle cluster to reach a stable state. */
 const settleMs = 1500;
 
 const [etcd, etcdctl] = [findEtcd("etcd"), findEtcd("etcdctl")];
 if (etcd === undefined || etcdctl === undefined) throw new Error("etcd and etcdctl are needed");
 const version = /version: (\S+)/.exec(spawnSync(etcdctl, ["version"], { encoding: "utf8" }).stdout)?.[1] ?? "unknown";
-// etcd 3.5 has its first API only when it is asked for it; here it needs no asking.
+// etcd 3.5 serves the v2 API only if it is enabled.
 const server = { command: [etcd] as const, env: {}, moreConfig: "enable-v2: true\n" };
 const answers = [];
 {

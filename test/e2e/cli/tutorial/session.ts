@@ -1,4 +1,4 @@
-// Types the lines of session.txt, either with quorate or with etcd's programs, and says what each of them answered.
+// Runs the commands in session.txt with quorate or with etcd's tools, and returns their results.
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,15 +11,15 @@ import { cleanEnvironment, type Ended, patience, runInProcess, runProgram, runQu
 import { curl } from "./curl.ts";
 import { Machine, type ServerProgram } from "./machine.ts";
 
-/** With what the session is typed. */
+/** The programs that run the session. */
 export interface Tools {
   readonly server: ServerProgram;
-  /** Where etcdctl and etcdutl lie; undefined for quorate. */
+  /** Paths of etcdctl and etcdutl; undefined for quorate. */
   readonly etcd?: { readonly etcdctl: string; readonly etcdutl: string };
 }
 
 export interface Step {
-  /** As it stands in the file. */
+  /** The line's source text. */
   readonly text: string;
   readonly at: string;
   readonly command: string;
@@ -53,14 +53,14 @@ export function readSteps(): readonly Step[] {
     });
 }
 
-/** A busy machine may not spoil a recording. */
+/** Generous timeouts, so that a busy machine does not corrupt a recording. */
 const etcdPatience = { ETCDCTL_DIAL_TIMEOUT: "20s", ETCDCTL_COMMAND_TIMEOUT: "30s" };
 
 /** `etcdctl check perf` takes a minute. */
 const commandTimeoutMs = 180_000;
 
 const founders = ["m1", "m2", "m3"];
-/** Who a member's configuration file names as its cluster. */
+/** The initial cluster in each member's configuration file. */
 const clusters: { readonly [name: string]: readonly string[] } = {
   m1: founders,
   m2: founders,
@@ -137,12 +137,12 @@ export class Session implements AsyncDisposable {
         await runProgram(program, words, { input, env: etcdPatience, timeoutMs: commandTimeoutMs }),
       );
     }
-    // What a command runs writes where the command does.
+    // The child of `lock` inherits stdout, so `lock` needs a real process.
     const run = words.includes("lock") ? runQuorate : runInProcess;
     return this.#compared(await run(words, { input }));
   }
 
-  /** Keeps in mind what later lines name, and takes out what differs by nature. */
+  /** Saves values that later commands refer to, and normalizes output that varies between runs. */
   #compared(ended: Omit<Ended, "signal">): Answered {
     const text = ended.stdout.toString();
     for (const [, id, name] of text.matchAll(/^([0-9a-f]+), started, (\w+),/gm)) this.#variables.set(`${name}_id`, id!);
@@ -152,7 +152,7 @@ export class Session implements AsyncDisposable {
     if (added !== undefined) this.#variables.set("m4_id", added);
     const { status, stdout, error } = answeredBy({ ...ended, stdout: Buffer.from(this.#nameless(text)) });
     const shown = sameForm(stdout);
-    // `check perf` ends with what it thinks of the machine.
+    // The exit status of `check perf` depends on the machine's speed.
     const isVerdict = /^VERDICT$/m.test(shown);
     return { status: isVerdict ? 0 : status, stdout: shown, error: isVerdict ? "" : sameForm(this.#nameless(error)) };
   }
@@ -176,7 +176,7 @@ export class Session implements AsyncDisposable {
   }
 }
 
-/** A program that goes on until it is interrupted. */
+/** A program that runs until it is interrupted. */
 class Running {
   readonly child: TestProcess;
 
@@ -184,7 +184,7 @@ class Running {
     this.child = launch(program!, [...before, ...args], { env: { ...cleanEnvironment(), ...patience } });
   }
 
-  /** Interrupts it when it has written that much, or after a minute. */
+  /** Interrupts the program after `count` lines of output, or after a minute. */
   async lines(count: number): Promise<Omit<Ended, "signal">> {
     const { child } = this;
     // Missing lines are reported by the comparison of the output.
@@ -197,10 +197,10 @@ class Running {
 }
 
 const replacements: readonly (readonly [RegExp, string])[] = [
-  // A progress bar, which etcdctl writes into the answer, and etcdutl's log.
+  // Drop etcdctl's progress bar and etcdutl's log lines.
   [/^[^\n]*\r[^\n]*\n/gm, ""],
   [/^\d{4}-\d\d-\S+Z\t.*(\n|$)/gm, ""],
-  // Go puts blanks into its JSON or not, by the program's build.
+  // Whitespace in Go's JSON output varies between builds.
   [/(?<=[\w"\]}]), (?=["{])/g, ","],
   [/"(raft_term|raftTerm|cluster_id|member_id)":"\d+"/g, '"$1":"N"'],
   [/(true|false), false, \d+, \d+, \d+, /g, "$1, false, N, N, N, "],
@@ -209,7 +209,7 @@ const replacements: readonly (readonly [RegExp, string])[] = [
   [/Compact(ing|ed) with revision \d+/g, "Compact$1 with revision N"],
   [/^[0-9a-f]{1,8}, (.*, )\d+ kB$/gm, "HASH, $1SIZE"],
   [/│[0-9a-f]{1,8} │(.*)SIZE │/g, "│HASH │$1SIZE │"],
-  // How fast it was; a busy machine may even fail.
+  // Performance figures and verdicts depend on the machine.
   [/(PASS|FAIL): Throughput (is|too low:) \d+/g, "Throughput N"],
   [/(PASS: )?Slowest request took (too long: )?[\d.]+s/g, "Slowest request took N"],
   [/(PASS: )?Stddev (is|too high:) [\d.]+s/g, "Stddev N"],
@@ -218,7 +218,7 @@ const replacements: readonly (readonly [RegExp, string])[] = [
   [/used : -?[\d.]+ MB/g, "used : N MB"],
 ];
 
-/** Members stand in the order of their ids, which chance decides: lists of them, and what one of them is. */
+/** Patterns for a member list and for one of its entries. Members are ordered by ID, which varies between runs. */
 const memberLists: readonly (readonly [list: RegExp, member: RegExp])[] = [
   [/(^.*127\.0\.0\.1:PORT.*\n)+/gm, /.*\n/g],
   [/(\{"ID":0[^}]*\}(, ?)?)+/g, /\{.*?\}/g],

@@ -1,5 +1,4 @@
-// A tutorial's session, typed with quorate on three members of ours, reads as it does with etcdctl and etcdutl on three of
-// etcd's. What those answered lies in etcd-3.5.recorded.json; record.ts makes it anew.
+// Runs a tutorial on three Quorate members and compares it with etcd-3.5.recorded.json, which record.ts regenerates.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +19,7 @@ const recorded = JSON.parse(
   readFileSync(join(repositoryRoot, "test/e2e/cli/tutorial/etcd-3.5.recorded.json"), "utf8"),
 ) as Recorded;
 
-/** For what may take a moment, on a machine that is busy with other things. */
+/** Timeout for eventually consistent steps on a busy machine. */
 const patienceMs = 60_000;
 
 test(`a tutorial's session reads as on etcd ${recorded.version}`, async () => {
@@ -30,7 +29,7 @@ test(`a tutorial's session reads as on etcd ${recorded.version}`, async () => {
     steps.map(({ text }) => text),
     "session.txt has changed: record it anew",
   );
-  // The version that a member reports is shown, so ours report the recorded one.
+  // The output includes the server version, so report the recorded one.
   const env = { QUORATE_API_VERSION: recorded.version };
   const server = { command: [process.execPath, quorateProgram] as const, env, moreConfig: "" };
   await using session = await Session.begin({ server });
