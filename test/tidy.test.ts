@@ -241,6 +241,7 @@ const longFiles: { readonly [file: string]: string } = {
   "server/server.ts": "the composition root: all wiring, in start order",
   "server/replica/replica.ts": "wires up the replica's components and holds no logic",
   "test/tidy.test.ts": "the rules of the tree and their checks",
+  "server/cli/serve/flags-table.ts": "one declaration for each server flag",
   "test/e2e/cli/flags.test.ts": "one test for each group of server flags",
 };
 

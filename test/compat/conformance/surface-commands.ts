@@ -125,8 +125,8 @@ export const commandRows: readonly Row[] = [
   row("CT17", "user", sameAnswers),
   row("CT18", "role", sameAnswers),
   row("CT19", "make-mirror", inFile("e2e/cli/mirror")("a mirror copies, follows, and survives lost connections")),
-  row("CT20", "check perf", inFile("e2e/cli/check")("check writes, judges, and leaves nothing behind"), tutorial),
-  row("CT21", "check datascale", inFile("e2e/cli/check")("check writes, judges, and leaves nothing behind"), tutorial),
+  row("CT20", "check perf", inFile("e2e/cli/check")("check reports a verdict and deletes its keys"), tutorial),
+  row("CT21", "check datascale", inFile("e2e/cli/check")("check reports a verdict and deletes its keys"), tutorial),
   row(
     "CT22",
     "completion, version, help, options",

@@ -213,7 +213,7 @@ export const observedRows: readonly Row[] = [
     "O37",
     "flags that later versions dropped",
     flags("older spellings do what the newer ones do"),
-    flags("what has no effect is warned of"),
+    flags("ineffective flags produce warnings"),
     otherwise("all are taken, so that an old start script works"),
   ),
   row("O38", "etcd3gw's requests, with 63-bit lease ids as bare numbers", cases("gateway: etcd3gw")),

@@ -60,7 +60,7 @@ export const commandLineRows: readonly Row[] = [
     "F10",
     "variables stand for flags",
     flags("the command line wins over QUORATE_"),
-    flags("unknown variables are warned of"),
+    flags("unknown environment variables produce a warning"),
   ),
   row("F11", "features that are switched", flags("feature gates are taken and checked")),
   row(

@@ -224,7 +224,7 @@ function commandsOn(target: Target): void {
     const asGuest = (...args: readonly string[]) =>
       runInProcess(["--endpoints", guarded.endpoint, "--user=guest:guest", "service", ...args]);
     for (const [args, permission] of [
-      [["list"], 'read "" --prefix, or give a prefix that you may read'],
+      [["list"], 'read "" --prefix, or specify a prefix that the user can read'],
       [["list", "shop/"], 'read "shop/" --prefix'],
       [["show", "shop"], 'read "shop/" --prefix'],
       [["register", "shop", "--address=a:1"], 'readwrite "shop/" --prefix'],
