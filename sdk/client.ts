@@ -1,4 +1,4 @@
-// The client: builds the parts, connects, keeps the state that a user sees, closes everything again.
+// The client: wires the components together, tracks the connection status and shuts everything down.
 
 import { EventEmitter } from "node:events";
 import { MaintenanceDefinition, StatusResponse } from "../proto/gen/etcdserverpb/rpc.ts";
@@ -6,12 +6,12 @@ import { Auth } from "./admin/auth.ts";
 import { Cluster } from "./admin/cluster.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { Raw } from "./admin/raw.ts";
-import { agreedHeader, Guards, isBehind } from "./call/guards.ts";
 import { authMethods, methodsByPath } from "./call/methods.ts";
-import { Hold } from "./call/process-ref.ts";
+import { ProcessRef } from "./call/process-ref.ts";
 import { abortError, closedError, toClientError } from "./call/server-errors.ts";
+import { isBehind, linearizableHeader, StoreGuard } from "./call/store-guard.ts";
 import { createTokenSource, fixedToken } from "./call/token.ts";
-import { Caller, timeoutMsOf } from "./call/unary-invoker.ts";
+import { timeoutMsOf, UnaryInvoker } from "./call/unary-invoker.ts";
 import { parseProxy } from "./connection/address.ts";
 import { type Connection, loadGrpc } from "./connection/connection.ts";
 import { reservedChannelOptions } from "./connection/connection-options.ts";
@@ -38,25 +38,28 @@ import { WatchMux } from "./watch/watch-mux.ts";
 import type { WatchOptions } from "./watch/watch-options.ts";
 
 /**
- * - `connecting`: no member has been reached yet;
- * - `connected`: calls can be made;
- * - `suspended`: the connection is lost and another one is being looked for; calls wait;
- * - `lost`: the members were refused because they belong to another cluster or their data is older than what was seen;
- *   `lostReason` says which. It stays so unless the old store comes back, or with `onStoreReplaced: "follow"`;
- * - `closed`: `close()` was called. Final.
+ * The connection status. `connecting`: no member has been reached yet. `connected`: calls can be made. `suspended`: the
+ * client is reconnecting and calls wait. `lost`: the members belong to another cluster or have older data (see
+ * `lostReason`); this lasts until the original store returns, unless `onStoreReplaced` is `"follow"`. `closed`:
+ * `close()` was called; final.
  */
 export type ClientStatus = "connecting" | "connected" | "suspended" | "lost" | "closed";
 
+/** The events of a {@link Client}. */
 export interface ClientEvents {
+  /** The connection status has changed. */
   status: [status: ClientStatus, previous: ClientStatus];
-  /** The client goes on with another store: only with `onStoreReplaced: "follow"`. */
+  /** The client switched to a replaced store. Emitted only with `onStoreReplaced: "follow"`. */
   storeReplaced: [reason: StoreMismatchError];
 }
 
+/** Options of {@link Client.close}. */
 export interface CloseOptions {
-  /** Time that revoking the leases may take. Default 2 s. */
+  /** Time limit for revoking the leases. Default 2 s. */
   readonly timeout?: Duration;
-  /** `false` leaves leases to run out by themselves. Default `true`: they are revoked, the newest first. */
+  /**
+   * Whether to revoke the leases that the client keeps alive, newest first. With `false` they expire. Default `true`.
+   */
   readonly release?: boolean;
 }
 
@@ -64,26 +67,30 @@ const statusPath = `/${MaintenanceDefinition.fullName}/${MaintenanceDefinition.m
 const empty = new Uint8Array(0);
 
 /**
- * A connection to a cluster, made by {@link connect}. It finds another member by itself when one is lost.
+ * A client for one cluster, usually created by {@link connect}. It fails over between members automatically.
  *
- * Only a call that waits for its answer keeps the process alive, and `next()` of a watch unless that is unreferenced.
- * Leases, collections and idle connections do not; `ref()` does.
+ * Pending calls and `next()` of a referenced watch keep the process alive. Leases, collections and idle connections do
+ * not; use `ref()` for that.
  */
 export class Client extends EventEmitter<ClientEvents> implements AsyncDisposable {
-  /** Reads and writes. */
+  /** Key-value operations. */
   readonly kv: Kv;
+  /** Lease operations. */
   readonly lease: Leases;
+  /** Authentication and RBAC. */
   readonly auth: Auth;
+  /** Membership operations. */
   readonly cluster: Cluster;
+  /** Status, alarms, defragmentation and snapshots. */
   readonly maintenance: Maintenance;
-  /** Calls in etcd's own messages. See {@link Raw}. */
+  /** Calls with etcd's protobuf messages. See {@link Raw}. */
   readonly raw: Raw;
   readonly #options: ClientOptions;
   readonly #root: Keyspace;
   readonly #pool: EndpointPool;
-  readonly #caller: Caller;
-  readonly #guards = new Guards();
-  readonly #hold = new Hold();
+  readonly #invoker: UnaryInvoker;
+  readonly #guard = new StoreGuard();
+  readonly #processRef = new ProcessRef();
   readonly #budget: RetryBudget;
   readonly #mux: WatchMux;
   readonly #watches = new Set<Watch<unknown>>();
@@ -103,33 +110,33 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.#budget = new RetryBudget(settings.retryShare);
     this.#pool = new EndpointPool({
       endpoints: settings.endpoints,
-      balance: options.loadBalancingPolicy ?? "sticky",
+      policy: options.loadBalancingPolicy ?? "sticky",
       connection: settings.connection,
-      handshake: (connection, previousRefusal) => this.#handshake(connection, previousRefusal),
+      handshake: (connection, previousMismatch) => this.#handshake(connection, previousMismatch),
       onState: (state) => this.#onPoolState(state),
-      onReplaced: (refusal) => options.onStoreReplaced === "follow" && this.#follow(refusal),
+      onReplaced: (mismatch) => options.onStoreReplaced === "follow" && this.#follow(mismatch),
     });
-    const anonymous = new Caller({
+    const anonymous = new UnaryInvoker({
       pool: this.#pool,
-      guards: this.#guards,
-      hold: this.#hold,
+      guard: this.#guard,
+      processRef: this.#processRef,
       budget: this.#budget,
       backoff: settings.backoff,
-      attemptsMax: settings.attemptsMax,
+      maxAttempts: settings.maxAttempts,
       deadlineMs: settings.deadlineMs,
       connectTimeoutMs: settings.connectTimeoutMs,
     });
     const { credentials, token } = options;
     if (credentials !== undefined && token !== undefined) {
-      throw new InvalidArgumentError("`credentials` and `token` exclude each other");
+      throw new InvalidArgumentError("invalid client options: `credentials` and `token` are mutually exclusive");
     }
     if (credentials !== undefined)
-      this.#caller = anonymous.withTokens(createTokenSource(anonymous, credentials, this.#logger));
-    else this.#caller = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
-    this.#mux = new WatchMux(this.#caller, childLogger(this.#logger, { part: "watch" }), settings);
+      this.#invoker = anonymous.withTokens(createTokenSource(anonymous, credentials, this.#logger));
+    else this.#invoker = token === undefined ? anonymous : anonymous.withTokens(fixedToken(token));
+    this.#mux = new WatchMux(this.#invoker, childLogger(this.#logger, { part: "watch" }), settings);
     this.#root = new Keyspace(
       {
-        caller: this.#caller,
+        invoker: this.#invoker,
         mux: this.#mux,
         logger: childLogger(this.#logger, { part: "watch" }),
         onWatch: (watch) => this.#onWatch(watch),
@@ -138,31 +145,31 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
       options.namespace === undefined ? empty : keyBytes(options.namespace),
     );
     this.kv = this.#root.kv;
-    this.lease = new Leases(this.#caller, childLogger(this.#logger, { part: "lease" }), settings);
-    this.auth = new Auth(this.#caller);
-    this.cluster = new Cluster(this.#caller);
-    this.maintenance = new Maintenance(this.#caller, settings.connectTimeoutMs);
-    this.raw = new Raw(this.#caller, settings.deadlineMs);
+    this.lease = new Leases(this.#invoker, childLogger(this.#logger, { part: "lease" }), settings);
+    this.auth = new Auth(this.#invoker);
+    this.cluster = new Cluster(this.#invoker);
+    this.maintenance = new Maintenance(this.#invoker, settings.connectTimeoutMs);
+    this.raw = new Raw(this.#invoker, settings.deadlineMs);
   }
 
-  /** How the client stands with its cluster. Changes are emitted as `status`. */
+  /** The connection status. Changes are emitted as `status` events. */
   get status(): ClientStatus {
     return this.#status;
   }
 
-  /** Why the client is `lost`, while it is. */
+  /** The reason while the status is `lost`; otherwise `undefined`. */
   get lostReason(): StoreMismatchError | undefined {
-    return this.#status === "lost" ? this.#pool.refusal : undefined;
+    return this.#status === "lost" ? this.#pool.mismatch : undefined;
   }
 
-  /** Highest revision of the store that any answer or event has shown. */
+  /** The highest revision seen in any response or event. */
   get revision(): bigint {
-    return this.#guards.revision;
+    return this.#guard.revision;
   }
 
-  /** The cluster that this client talks to; `undefined` until a member has answered. */
+  /** The cluster ID; `undefined` until the first response. */
   get clusterId(): bigint | undefined {
-    return this.#guards.clusterId;
+    return this.#guard.clusterId;
   }
 
   /** Starts a transaction. See {@link Txn}. */
@@ -175,23 +182,27 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     return this.#root.watch(keys, options);
   }
 
-  /** A live, map-like view of a range. See {@link Collection}. */
+  /** Creates a local cache of a range that a watch keeps up to date. See {@link Collection}. */
   collection<T = string>(keys: KeyRange, options: CollectionOptions<T> = {}): Collection<T> {
     return this.#root.collection(keys, options);
   }
 
-  /** The keys below `prefix`, as if there were no others. */
+  /** Returns a view of the keys under `prefix`. See {@link Keyspace}. */
   namespace(prefix: Key): Keyspace {
     return this.#root.namespace(prefix);
   }
 
-  /** Waits until a member is reachable. */
+  /**
+   * Waits until a member is connected. `timeout` defaults to `connectTimeout`.
+   *
+   * @throws {UnavailableError} If no member is reachable in time.
+   */
   async waitForReady(options: CallOptions = {}): Promise<void> {
     checkOptions(options, callOptionNames);
     const { signal } = options;
     const timeoutMs = timeoutMsOf(options.timeout, this.#connectTimeoutMs);
     try {
-      await this.#hold.during(this.#pool.acquire(timeoutMs, signal));
+      await this.#processRef.during(this.#pool.acquire(timeoutMs, signal));
     } catch (error) {
       if (signal?.aborted) throw abortError(signal, "notApplied");
       if (this.#status === "closed") throw closedError("the client");
@@ -200,34 +211,33 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   /**
-   * Another client with the same options, except for those that are given: for one member alone, or for work that must not
-   * share its connections with others. It connects when it is first used, and is closed by itself.
+   * Creates a client with the same options, except for the given overrides. It has its own connections, connects on
+   * first use, and must be closed separately.
    *
-   * @example
-   * await using member = client.clone({ endpoints: "http://10.0.0.2:2379" });
-   * console.log((await member.maintenance.status()).version);
+   * @example await using member = client.clone({ endpoints: "http://10.0.0.2:2379" });
    */
   clone(options: Partial<ClientOptions> = {}): Client {
     return new Client({ ...this.#options, endpoints: this.#pool.urls, ...options });
   }
 
-  /** Replaces the list of endpoints. Connections to those that stay are kept. */
+  /** Replaces the endpoints. Connections to endpoints that remain in the list are kept. */
   setEndpoints(endpoints: readonly string[]): void {
     this.#pool.setEndpoints(endpoints);
   }
 
   /**
-   * Asks the cluster where its members listen for clients and uses that list from now on, if one of them can be reached
-   * there. The endpoints that were given stay as a fallback, for when none of the list can be reached any more.
-   * @returns The list in use; the one from before when nothing that the cluster advertises can be reached from here.
+   * Switches to the client URLs that the voting members advertise, provided that one of them is reachable. The
+   * configured endpoints remain as a fallback.
+   *
+   * @returns The endpoints in use, which are unchanged if no advertised URL is reachable.
    */
   async refreshEndpoints(options: CallOptions = {}): Promise<readonly string[]> {
     const { members } = await this.cluster.list(options);
     const urls = members.filter((member) => !member.isLearner).flatMap((member) => member.clientUrls);
     const timeoutMs = timeoutMsOf(options.timeout, this.#connectTimeoutMs);
-    const isUsed = await this.#hold.during(this.#pool.learnEndpoints(urls, timeoutMs, options.signal));
+    const isUsed = await this.#processRef.during(this.#pool.learnEndpoints(urls, timeoutMs, options.signal));
     if (options.signal?.aborted) throw abortError(options.signal, "notApplied");
-    if (!isUsed) this.#logger.warn({ urls }, "none of the members can be reached where the cluster says they listen");
+    if (!isUsed) this.#logger.warn({ urls }, "failed to refresh endpoints: no advertised client URL is reachable");
     return this.#pool.urls;
   }
 
@@ -235,25 +245,27 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   ref(): this {
     if (!this.#isRef && this.#closing === undefined) {
       this.#isRef = true;
-      this.#hold.acquire();
+      this.#processRef.acquire();
     }
     return this;
   }
 
   /** Undoes `ref()`. */
   unref(): this {
-    if (this.#isRef) this.#hold.release();
+    if (this.#isRef) this.#processRef.release();
     this.#isRef = false;
     return this;
   }
 
-  /** Everything that is worth knowing when something is wrong, as plain data that JSON can hold; ids are hexadecimal. */
+  /**
+   * Returns the state of connections, watches and leases for debugging, as JSON-serializable data. IDs are hexadecimal.
+   */
   inspect() {
     return {
       status: this.#status,
       lostReason: this.lostReason?.message,
-      clusterId: this.#guards.clusterId?.toString(16),
-      revision: this.#guards.revision.toString(),
+      clusterId: this.#guard.clusterId?.toString(16),
+      revision: this.#guard.revision.toString(),
       retryTokens: this.#budget.tokens,
       endpoints: this.#pool.endpoints.map((endpoint) => ({
         url: endpoint.address.url,
@@ -278,8 +290,8 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   /**
-   * Revokes the leases that the client keeps alive, ends its watches, fails calls that are still waiting, and closes its
-   * connections. Closing twice is fine.
+   * Closes the watches, revokes the leases that the client keeps alive, fails pending calls and closes the connections.
+   * Idempotent.
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkOptions(options, ["timeout", "release"]);
@@ -302,52 +314,55 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.#setStatus("closed");
   }
 
-  /** Newest first, as a stack of things that were built on one another. */
+  /** Revokes the newest lease first, because later leases may depend on earlier ones. */
   async #releaseLeases(timeoutMs: number): Promise<void> {
     const signal = AbortSignal.timeout(Math.min(timeoutMs, maxTimerMs));
     for (const lease of [...this.lease.handles].reverse()) {
       try {
         await lease.revoke({ signal });
       } catch (error) {
-        // The lease runs out by itself; closing must not fail over it.
+        // The lease will expire, so this must not fail `close()`.
         const reason = error instanceof ClientError ? error.message : String(error);
-        this.#logger.warn({ lease: lease.id.toString(16), reason }, "lease was not revoked");
+        this.#logger.warn({ lease: lease.id.toString(16), reason }, "failed to revoke lease");
       }
     }
   }
 
-  /** First contact with a member over a new connection: is it ours, and who is it? */
+  /** Verifies the store identity on a new connection and returns the member's identity. */
   async #handshake(
     connection: Connection,
-    previousRefusal: StoreMismatchError | undefined,
+    previousMismatch: StoreMismatchError | undefined,
   ): Promise<MemberIdentity | undefined> {
-    const revisionSeen = this.#guards.revision;
+    const revisionSeen = this.#guard.revision;
     let bytes: Uint8Array;
     try {
       bytes = await connection.unary(statusPath, empty, { timeoutMs: this.#connectTimeoutMs });
     } catch (error) {
-      // It answers, though not this call or not to everybody. Its cluster will show with the first real answer.
+      // The member responds, but Status is unimplemented or needs auth. The first real response will verify the cluster
+      // ID.
       if (!(error instanceof CallFailure) || error.progress !== "answered") throw error;
-      if (previousRefusal !== undefined) await this.#verifyStore(connection, previousRefusal);
+      if (previousMismatch !== undefined) await this.#verifyStore(connection, previousMismatch);
       return undefined;
     }
     const { header, version, isLearner } = StatusResponse.decode(bytes);
-    this.#guards.check(header, connection.address.url, "notApplied");
-    const refusal = isBehind(header, revisionSeen) ? await this.#caller.prove(connection, revisionSeen) : undefined;
-    if (refusal !== undefined) throw refusal;
+    this.#guard.check(header, connection.address.url, "notApplied");
+    const mismatch = isBehind(header, revisionSeen)
+      ? await this.#invoker.verifyRevision(connection, revisionSeen)
+      : undefined;
+    if (mismatch !== undefined) throw mismatch;
     return { memberId: header?.memberId ?? 0n, version, isLearner };
   }
 
   /** With auth enabled, Status identifies nothing. A rejected member stays rejected until it shows the expected store. */
-  async #verifyStore(connection: Connection, refusal: StoreMismatchError): Promise<void> {
+  async #verifyStore(connection: Connection, mismatch: StoreMismatchError): Promise<void> {
     const { credentials, token } = this.#options;
     const { path, request, response } = authMethods.authenticate;
     const options = { timeoutMs: this.#connectTimeoutMs, metadata: token === undefined ? {} : { token } };
-    const revisionSeen = this.#guards.revision;
+    const revisionSeen = this.#guard.revision;
     try {
       const header =
         credentials === undefined
-          ? await agreedHeader(connection, options)
+          ? await linearizableHeader(connection, options)
           : response.decode(
               await connection.unary(
                 path,
@@ -355,10 +370,10 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
                 options,
               ),
             ).header;
-      if (header === undefined || isBehind(header, revisionSeen)) throw refusal;
-      this.#guards.check(header, connection.address.url, "notApplied");
+      if (header === undefined || isBehind(header, revisionSeen)) throw mismatch;
+      this.#guard.check(header, connection.address.url, "notApplied");
     } catch (error) {
-      throw error instanceof CallFailure ? refusal : error;
+      throw error instanceof CallFailure ? mismatch : error;
     }
   }
 
@@ -371,24 +386,24 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
   }
 
   #onWatch(watch: Watch<unknown>): void {
-    // A watch whose signal had fired before it began is over already.
+    // A watch whose signal was already aborted has ended in its constructor.
     if (!watch.isEnded) this.#watches.add(watch);
     if (this.#closing !== undefined) watch.endWith(closedError("the client"));
   }
 
-  /** Before any member of the new store is connected: nothing of the old one may outlive this. */
-  #follow(refusal: StoreMismatchError): true {
-    this.#logger.warn({ reason: refusal.message }, "the store was replaced, going on with the new one");
-    this.#guards.follow(refusal);
-    this.lease.loseAll(refusal);
-    for (const watch of [...this.#watches]) watch.startOver(refusal);
-    this.emit("storeReplaced", refusal);
+  /** Discards all state of the old store. Runs before any member of the new store is used. */
+  #follow(mismatch: StoreMismatchError): true {
+    this.#logger.warn({ reason: mismatch.message }, "the store was replaced; continuing with the new store");
+    this.#guard.follow(mismatch);
+    this.lease.loseAll(mismatch);
+    for (const watch of [...this.#watches]) watch.restart(mismatch);
+    this.emit("storeReplaced", mismatch);
     return true;
   }
 
   #onPoolState(state: PoolState): void {
-    this.#setStatus(state === "ready" ? "connected" : state === "refused" ? "lost" : "suspended");
-    // Told now rather than when the next keepalive is due. Watches are looking for a member already and hear it there.
+    this.#setStatus(state === "ready" ? "connected" : state === "rejected" ? "lost" : "suspended");
+    // Fail leases now instead of at their next keepalive. Watches get the error from the pool when they reconnect.
     if (this.lostReason !== undefined) this.lease.loseAll(this.lostReason);
   }
 
@@ -409,16 +424,17 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
  * await using client = await connect({ endpoints: ["http://10.0.0.1:2379", "http://10.0.0.2:2379"] });
  * await client.kv.put("greeting", "hello");
  *
- * @param options Endpoints alone, or everything that {@link ClientOptions} names.
- * @returns The client, connected to one of the members; at once with `lazy`.
- * @throws {ClientError} `UNAVAILABLE` when no member is reachable within `connectTimeout`.
+ * @param options One or more endpoints, or {@link ClientOptions}.
+ * @returns The client, once a member is connected; immediately with `lazy`.
+ * @throws {ClientError} `UNAVAILABLE` if no member is reachable within `connectTimeout`; `INVALID_ARGUMENT` for an
+ * invalid or unknown option.
  */
 export async function connect(options: string | readonly string[] | ClientOptions): Promise<Client> {
   const isList = typeof options === "string" || Array.isArray(options);
   const full = isList ? { endpoints: options as string | readonly string[] } : (options as ClientOptions);
   if (typeof full !== "object" || full === null) {
     throw new InvalidArgumentError(
-      `connect: expected endpoints, such as "http://127.0.0.1:2379", found ${String(full)}`,
+      `invalid endpoints: expected a URL such as "http://127.0.0.1:2379" or an options object, got ${String(full)}`,
     );
   }
   const client = new Client(full);
@@ -466,14 +482,14 @@ function checkNames(options: ClientOptions): void {
   checkChoice(options.onStoreReplaced, ["reject", "follow"], "onStoreReplaced");
 }
 
-/** Callers without types, and environment variables that are not set, are where the wrong ones come from. */
+/** Validates at run time, because endpoints often come from JavaScript or from an unset environment variable. */
 function endpointsOf({ endpoints }: ClientOptions): readonly string[] {
   const list = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
   if (Array.isArray(list) && list.every((endpoint) => typeof endpoint === "string")) return list;
   const found = Array.isArray(list)
     ? `a list with ${String(list.find((one) => typeof one !== "string"))}`
     : String(list);
-  throw new InvalidArgumentError(`endpoints: expected texts such as "http://127.0.0.1:2379", found ${found}`);
+  throw new InvalidArgumentError(`invalid endpoints: expected URLs such as "http://127.0.0.1:2379", got ${found}`);
 }
 
 function readSettings(options: ClientOptions) {
@@ -484,21 +500,21 @@ function readSettings(options: ClientOptions) {
   const deadAfterMs = ms(options.liveness?.deadAfter, 2500, "liveness.deadAfter");
   if (deadAfterMs <= probeAfterMs) {
     throw new InvalidArgumentError(
-      `liveness: deadAfter (${deadAfterMs} ms) must be more than probeAfter (${probeAfterMs} ms)`,
+      `invalid liveness.deadAfter: expected more than probeAfter (${probeAfterMs} ms), got ${deadAfterMs} ms`,
     );
   }
-  const attemptsMax = options.retry?.maxAttempts ?? 4;
-  if (!(attemptsMax >= 1))
-    throw new InvalidArgumentError(`retry.maxAttempts: expected at least 1, found ${attemptsMax}`);
+  const maxAttempts = options.retry?.maxAttempts ?? 4;
+  if (!(maxAttempts >= 1))
+    throw new InvalidArgumentError(`invalid retry.maxAttempts: expected at least 1, got ${maxAttempts}`);
   if (typeof options.tls === "object") checkTls(options.tls);
   return {
     endpoints: endpointsOf(options),
     connectTimeoutMs,
-    // A busy member may take its time to confirm a watch; one that answers nothing is found by its silence much sooner.
+    // A busy member may be slow to confirm a watch. An unresponsive one fails the liveness check much sooner.
     confirmMs: 4 * deadAfterMs,
     deadlineMs: ms(options.requestTimeout, 10_000, "requestTimeout"),
     electionTimeoutMs: ms(options.electionTimeout, 1000, "electionTimeout"),
-    attemptsMax,
+    maxAttempts,
     retryShare: options.retry?.budget ?? 0.1,
     backoff: { initialMs: ms(options.retry?.backoff, 50, "retry.backoff"), maxMs: 1000 },
     connection: {

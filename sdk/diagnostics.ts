@@ -1,42 +1,43 @@
-// Hooks for whoever wants to measure or trace, through node:diagnostics_channel: they cost nothing while nobody listens.
-//
-// Channels and what they publish:
-// - `quorate:call`: one message per finished unary call, {@link CallDiagnostics};
-// - `quorate:connection`: a connection opened, closed or refused, {@link ConnectionDiagnostics};
-// - `quorate:watch`: a watch started, resumed, was paused, resynchronized or ended, {@link WatchDiagnostics};
-// - `quorate:lease`: a lease was granted, renewed or lost, and stalls of the event loop, {@link LeaseDiagnostics}.
+// Instrumentation through node:diagnostics_channel. Messages are created only while a channel has subscribers.
 import { channel } from "node:diagnostics_channel";
 import type { ClientError, LeaseLostReason } from "./errors.ts";
 
+/** Published on `quorate:call` when a unary call finishes. */
 export interface CallDiagnostics {
   /** gRPC path, such as `/etcdserverpb.KV/Put`. */
   readonly method: string;
   readonly endpoint: string | undefined;
   readonly durationMs: number;
-  /** Times the request was started, 1 without retries. */
+  /** Number of attempts; 1 without retries. */
   readonly attempts: number;
   readonly error: ClientError | undefined;
 }
 
+/**
+ * Published on `quorate:connection` when a connection opens, closes, fails to open, or is rejected for a store
+ * mismatch.
+ */
 export interface ConnectionDiagnostics {
   readonly event: "open" | "closed" | "failed" | "rejected";
   readonly endpoint: string;
   readonly error: Error | undefined;
 }
 
+/** Published on `quorate:watch` when a watch starts, pauses, resumes, resyncs or ends. */
 export interface WatchDiagnostics {
   readonly event: "start" | "resume" | "pause" | "resync" | "end";
   readonly key: string;
-  /** Where the watch stands: every event up to here was handed over or is in its buffer. */
+  /** All events up to this revision have been delivered or buffered. */
   readonly revision: bigint;
 }
 
+/** Published on `quorate:lease` when a lease is granted, renewed, late or lost, and after an event loop stall. */
 export interface LeaseDiagnostics {
   readonly event: "grant" | "renew" | "late" | "lost" | "stall";
   readonly leaseId: bigint | undefined;
-  /** `renew`: until the deadline; `stall`: how long the event loop stood still. */
+  /** `grant`: the TTL. `renew`: the time until the deadline. `stall`: the duration of the event loop stall. */
   readonly ms: number;
-  /** `lost`: why. `released` is no trouble: its holder gave it up. */
+  /** The reason of a `lost` event. `released` is not a failure: the holder revoked or detached the lease. */
   readonly reason?: LeaseLostReason;
 }
 

@@ -1,18 +1,16 @@
-// The errors of the SDK. Every failure that a caller can meet is one of these classes; each says what it was (`code`),
-// whether the change it asked for happened (`outcome`) and whether asking again can help (`retryable`).
-// server-errors.ts turns a server's answer into one of them.
+// The error classes of the SDK. Each error has a `code`, the `outcome` of the requested change, and a `retryable` flag.
+// call/server-errors.ts maps gRPC statuses to them.
 
 /**
- * What became of the change that a failed call asked for.
- * - `applied`: the store changed, the failure came afterwards;
- * - `notApplied`: the store did not change, and will not change because of this call;
- * - `unknown`: the request left and no answer came. It may have been applied, or may still be.
+ * The effect of a failed call on the store. `applied`: the write was applied, and the failure came afterwards.
+ * `notApplied`: the call did not and will not change the store. `unknown`: the write may have been applied, or may
+ * still be.
  *
- * A call that only reads is always `notApplied`.
+ * Reads are always `notApplied`.
  */
 export type Outcome = "applied" | "notApplied" | "unknown";
 
-/** Stable names for what went wrong; unlike messages they do not change between releases. */
+/** Error codes. Unlike messages, they are stable across releases. */
 export type ClientErrorCode =
   | "ABORTED"
   | "ALREADY_EXISTS"
@@ -42,19 +40,20 @@ export type ClientErrorCode =
   | "UNIMPLEMENTED"
   | "WATCH_OVERFLOW";
 
+/** The optional properties of a {@link ClientError}. */
 export interface ClientErrorDetails {
   readonly outcome?: Outcome;
   readonly retryable?: boolean;
   readonly cause?: unknown;
-  /** Address of the member that answered, or that the call was sent to. */
+  /** URL of the endpoint that the call was sent to. */
   readonly endpoint?: string | undefined;
-  /** gRPC status code, when the error came as a gRPC status. */
+  /** The gRPC status code, if there is one. */
   readonly grpcStatus?: number | undefined;
 }
 
 /**
- * What every call of the SDK rejects with. Test `code` (or `instanceof` a subclass) for what happened and `outcome`
- * for what became of a write.
+ * The base class of all SDK errors. Check `code`, or use `instanceof` with a subclass, for the cause, and `outcome`
+ * for the effect of a write.
  *
  * @example
  * try {
@@ -66,11 +65,15 @@ export interface ClientErrorDetails {
  */
 export class ClientError extends Error {
   override readonly name: string = "ClientError";
+  /** The kind of error. */
   readonly code: ClientErrorCode;
+  /** Whether the failed call changed the store. */
   readonly outcome: Outcome;
-  /** True when the same call may be made again without doing anything twice, and may then succeed. */
+  /** True if retrying the call is safe and may succeed. */
   readonly retryable: boolean;
+  /** URL of the endpoint that the call was sent to, if any. */
   readonly endpoint: string | undefined;
+  /** The gRPC status code, if there is one. */
   readonly grpcStatus: number | undefined;
 
   constructor(code: ClientErrorCode, message: string, details: ClientErrorDetails = {}) {
@@ -83,7 +86,7 @@ export class ClientError extends Error {
   }
 }
 
-/** No member could be reached, or the one that was reached cannot serve now. Nothing was changed. */
+/** No member is reachable, or the member cannot serve requests at the moment. The store was not changed. */
 export class UnavailableError extends ClientError {
   override readonly name = "UnavailableError";
   constructor(message: string, details: ClientErrorDetails = {}) {
@@ -92,8 +95,8 @@ export class UnavailableError extends ClientError {
 }
 
 /**
- * A write left and its answer did not come: it may or may not have been applied, or may be applied later. The SDK
- * never repeats it. Find out by reading back something that only this write can have made.
+ * A write was sent but not confirmed. It may have been applied, or may be applied later. The SDK never retries it. To
+ * find out, read back data that only this write could have produced.
  */
 export class IndeterminateError extends ClientError {
   override readonly name = "IndeterminateError";
@@ -102,7 +105,7 @@ export class IndeterminateError extends ClientError {
   }
 }
 
-/** The call's deadline passed. For a write that had been sent, `outcome` is `unknown`; anything else may be tried again. */
+/** The call timed out. If a write had already been sent, `outcome` is `unknown`; otherwise the call is retryable. */
 export class DeadlineError extends ClientError {
   override readonly name = "DeadlineError";
   constructor(message: string, details: ClientErrorDetails = {}) {
@@ -110,7 +113,10 @@ export class DeadlineError extends ClientError {
   }
 }
 
-/** The caller's `AbortSignal` fired; its reason is the `cause`. For a write that had been sent, `outcome` is `unknown`. */
+/**
+ * The call's `AbortSignal` was aborted; its reason is the `cause`. If a write had already been sent, `outcome` is
+ * `unknown`.
+ */
 export class AbortError extends ClientError {
   override readonly name = "AbortError";
   constructor(message: string, details: ClientErrorDetails = {}) {
@@ -118,7 +124,7 @@ export class AbortError extends ClientError {
   }
 }
 
-/** The client, or the watch, lease or collection in question, was closed. */
+/** The client, watch or collection is closed. */
 export class ClosedError extends ClientError {
   override readonly name = "ClosedError";
   constructor(message: string, details: ClientErrorDetails = {}) {
@@ -126,7 +132,7 @@ export class ClosedError extends ClientError {
   }
 }
 
-/** The request itself is wrong and would fail again. */
+/** The request or an option is invalid. Retrying does not help. */
 export class InvalidArgumentError extends ClientError {
   override readonly name = "InvalidArgumentError";
   constructor(message: string, details: ClientErrorDetails = {}) {
@@ -134,10 +140,10 @@ export class InvalidArgumentError extends ClientError {
   }
 }
 
-/** The revision asked for is older than the store's compaction. */
+/** The requested revision has been compacted. */
 export class CompactedError extends ClientError {
   override readonly name = "CompactedError";
-  /** Oldest revision that can still be read, where the server said it. */
+  /** The oldest available revision, if the server reported it. */
   readonly compactRevision: bigint | undefined;
   constructor(message: string, compactRevision: bigint | undefined, details: ClientErrorDetails = {}) {
     super("COMPACTED", message, details);
@@ -145,19 +151,19 @@ export class CompactedError extends ClientError {
   }
 }
 
-/** Credentials are missing, wrong or not enough: `UNAUTHENTICATED`, `AUTH_FAILED` or `PERMISSION_DENIED`. */
+/** Authentication or authorization failed: `UNAUTHENTICATED`, `AUTH_FAILED` or `PERMISSION_DENIED`. */
 export class AuthError extends ClientError {
   override readonly name = "AuthError";
 }
 
 /**
- * A member answered that belongs to another cluster, or whose revision is lower than one this client has already seen:
- * it was wiped, restored from a backup, or the address now leads elsewhere. Answers from it are refused.
- * Codes `CLUSTER_MISMATCH` and `REVISION_REGRESSED`.
+ * A member belongs to another cluster (`CLUSTER_MISMATCH`), or its revision is lower than one this client has seen
+ * (`REVISION_REGRESSED`). It was wiped or restored from a backup, or its address was reused. The client does not use
+ * such a member.
  */
 export class StoreMismatchError extends ClientError {
   override readonly name = "StoreMismatchError";
-  /** The store that was found there. */
+  /** The store that the member has. */
   readonly found: StoreIdentity;
   constructor(
     code: "CLUSTER_MISMATCH" | "REVISION_REGRESSED",
@@ -170,13 +176,13 @@ export class StoreMismatchError extends ClientError {
   }
 }
 
-/** What a member says of its store. */
+/** The cluster ID and revision that a member reported. */
 export interface StoreIdentity {
   readonly clusterId: bigint;
   readonly revision: bigint;
 }
 
-/** Compare-and-set was beaten by other writers as often as the cap allows. */
+/** A compare-and-swap conflicted with other writers on every attempt. */
 export class ContentionError extends ClientError {
   override readonly name = "ContentionError";
   readonly attempts: number;
@@ -186,10 +192,10 @@ export class ContentionError extends ClientError {
   }
 }
 
-/** A stored value could not be decoded, or a value to store could not be encoded. */
+/** A value could not be encoded or decoded. */
 export class CodecError extends ClientError {
   override readonly name = "CodecError";
-  /** Key of the value, where it is known. */
+  /** The key of the value, if known. */
   readonly key: string | undefined;
   constructor(message: string, details: ClientErrorDetails & { readonly key?: string | undefined } = {}) {
     super("CODEC", message, details);
@@ -197,18 +203,18 @@ export class CodecError extends ClientError {
   }
 }
 
-/** Why a lease is lost. Each is final. */
+/** Why a lease was lost. A loss is permanent. */
 export type LeaseLostReason =
-  /** Its validity deadline passed without an answered keepalive. */
+  /** No keepalive was acknowledged before the client-side deadline. */
   | "deadline"
-  /** The server says that it does not exist: expired or revoked. */
+  /** The server reports that the lease has expired or was revoked. */
   | "notFound"
-  /** A member of another cluster, or one that went back in time, answered. */
+  /** The cluster's store was replaced. See {@link StoreMismatchError}. */
   | "storeMismatch"
-  /** The holder revoked it or gave it up. */
+  /** The holder revoked or detached the lease. */
   | "released";
 
-/** The lease is, or must be taken to be, gone. Reason of the abort of `lease.signal`. */
+/** The lease has expired, or must be assumed to have. This is the abort reason of `lease.signal`. */
 export class LeaseLostError extends ClientError {
   override readonly name = "LeaseLostError";
   readonly leaseId: bigint;
@@ -220,7 +226,7 @@ export class LeaseLostError extends ClientError {
   }
 }
 
-/** A watch with `overflow: "error"` was not read fast enough. */
+/** The buffer of a watch with `overflow: "error"` is full. */
 export class WatchOverflowError extends ClientError {
   override readonly name = "WatchOverflowError";
   constructor(message: string) {

@@ -1,13 +1,9 @@
-// The public face of the SDK: everything that programs and the recipes may use. What is not exported here may change at
-// any time.
-//
-// await using client = await connect("http://127.0.0.1:2379");
-// await client.kv.put("greeting", "hello");
+// The public API of the SDK. Anything that is not exported here is internal.
 
-// Streams, signals and timers are Node's. Compilers from TypeScript 6 on know them only if they are told to.
+// The declarations use Node's types, which TypeScript 6 and later load only on request.
 /// <reference types="node" preserve="true" />
 
-/** etcd's own messages, as {@link Raw} takes and gives them. */
+/** Types of etcd's protobuf messages, for {@link Raw}. */
 export type * as wire from "../proto/gen/etcdserverpb/rpc.ts";
 export type * as wireKv from "../proto/gen/mvccpb/kv.ts";
 export type { Auth, AuthResponse, PermissionType, RolePermission, Roles, Users } from "./admin/auth.ts";

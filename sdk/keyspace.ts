@@ -1,4 +1,4 @@
-// The keys below one prefix, with everything that can be done to them. A client is one with an empty prefix.
+// Key operations within a namespace.
 
 import type { ClientError } from "./errors.ts";
 import { checkOptions } from "./internal/options.ts";
@@ -11,23 +11,26 @@ import { Watch } from "./watch/watch.ts";
 import type { WatchHost } from "./watch/watch-host.ts";
 import type { WatchOptions } from "./watch/watch-options.ts";
 
+/** Options of a {@link Collection}. */
 export interface CollectionOptions<T> {
+  /** Decodes the values. Default: UTF-8 strings. */
   readonly codec?: Codec<T, never>;
+  /** Ends the collection with `AbortError`. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What a keyspace needs of its client. @internal */
+/** @internal The parts of the client that a keyspace uses. */
 export type KeyspaceHost = Omit<WatchHost<Watch<unknown>>, "context" | "onEnd"> & {
   readonly onWatch: (watch: Watch<unknown>) => void;
   readonly onWatchEnd: (watch: Watch<unknown>) => void;
 };
 
 /**
- * A part of the store: every key written or read through it lies below its prefix, and the prefix never shows.
- * Leases, members and users belong to the whole cluster and are found on the client.
+ * A namespace. Its prefix is prepended to the keys of requests and stripped from those of responses. Leases, members
+ * and users are cluster-wide and are accessed through the client.
  */
 export class Keyspace {
-  /** Reads and writes. */
+  /** Key-value operations. */
   readonly kv: Kv;
   readonly #host: KeyspaceHost;
   readonly #prefix: Uint8Array;
@@ -36,24 +39,24 @@ export class Keyspace {
   constructor(host: KeyspaceHost, prefix: Uint8Array) {
     this.#host = host;
     this.#prefix = Uint8Array.from(prefix);
-    this.kv = new Kv(host.caller, { namespace: this.#prefix });
+    this.kv = new Kv(host.invoker, { namespace: this.#prefix });
   }
 
-  /** Prefix that is put before every key, as text. */
+  /** The full prefix, decoded as UTF-8. */
   get prefix(): string {
     return keyText(this.#prefix);
   }
 
   /** Starts a transaction. See {@link Txn}. */
   txn(): Txn {
-    return new Txn(this.#host.caller, { namespace: this.#prefix });
+    return new Txn(this.#host.invoker, { namespace: this.#prefix });
   }
 
   /** Watches a key or a range from now on, from an older revision, or beginning with a snapshot. See {@link Watch}. */
   watch<T = string>(keys: KeyOrRange, options: WatchOptions<T> = {}): Watch<T> {
-    const { caller, mux, logger, onWatch, onWatchEnd } = this.#host;
+    const { invoker, mux, logger, onWatch, onWatchEnd } = this.#host;
     const watch = new Watch<T>(
-      { caller, mux, logger, context: { namespace: this.#prefix }, onEnd: onWatchEnd },
+      { invoker, mux, logger, context: { namespace: this.#prefix }, onEnd: onWatchEnd },
       keys,
       options,
     );
@@ -61,14 +64,17 @@ export class Keyspace {
     return watch;
   }
 
-  /** A live, map-like view of a range. See {@link Collection}. */
+  /** Creates a local cache of a range that a watch keeps up to date. See {@link Collection}. */
   collection<T = string>(keys: KeyRange, options: CollectionOptions<T> = {}): Collection<T> {
     checkOptions(options, ["codec", "signal"], "collection");
-    return new Collection(this.watch<T>(keys, { ...options, snapshot: true, ref: false }), this.#host.caller.hold);
+    return new Collection(
+      this.watch<T>(keys, { ...options, snapshot: true, ref: false }),
+      this.#host.invoker.processRef,
+    );
   }
 
   /**
-   * The part of this keyspace below `prefix`. Nothing is added between the two: end the prefix with a separator.
+   * Returns a nested namespace. No separator is inserted, so `prefix` should end with one.
    *
    * @example
    * const orders = client.namespace("orders/");
@@ -79,7 +85,7 @@ export class Keyspace {
   }
 }
 
-/** Ends every watch of `watches`: quietly, or with an error. */
+/** Ends the watches, with `failure` if it is given. */
 export function endWatches(watches: Iterable<Watch<unknown>>, failure: ClientError | undefined): void {
   for (const watch of [...watches]) watch.endWith(failure);
 }

@@ -1,9 +1,9 @@
-// The logger that the SDK accepts: pino's shape, so that pino, fastify's logger and most others fit as they are.
+// The logger interface of the SDK. It is compatible with pino.
 
-/** A method that takes fields and a message. */
+/** Logs a message with structured fields. */
 export type LogMethod = (fields: object, message: string) => void;
 
-/** What the SDK needs of a logger. `child`, where there is one, is called with the part of the SDK that logs. */
+/** A pino-compatible logger. If `child` exists, it is called with the name of the SDK component. */
 export interface Logger {
   readonly debug: LogMethod;
   readonly info: LogMethod;
@@ -16,5 +16,5 @@ const ignore: LogMethod = () => undefined;
 
 export const silentLogger: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 
-/** A logger whose lines carry `bindings`, where the given one can do that. */
+/** Returns a child logger with `bindings`, if the logger supports children. */
 export const childLogger = (logger: Logger, bindings: object): Logger => logger.child?.(bindings) ?? logger;

@@ -1,42 +1,44 @@
-// What `connect()` and the calls take, with their defaults.
+// The options of the client and of its calls.
 import type { ClientMiddleware } from "nice-grpc-common";
 import type { Duration } from "./duration.ts";
 import type { Logger } from "./logger.ts";
 
 /**
- * TLS for `https:` and `unixs:` endpoints. Certificates and keys are PEM, as text or bytes, or in files. Files are read for
- * each new connection, so a certificate that is renewed on disk is used from then on.
+ * TLS options for `https:` and `unixs:` endpoints. Certificates and keys are in PEM format, inline or in files. Files
+ * are read for each new connection, so renewed certificates take effect without a restart.
  */
 export interface TlsOptions {
-  /** Authorities to trust instead of the system's, in PEM. An intermediate CA does not need its root. */
+  /** CA certificates to trust instead of the default ones. An intermediate CA works without its root. */
   readonly ca?: string | Uint8Array | readonly (string | Uint8Array)[];
-  /** Client certificate and its key, for servers that ask for one. */
+  /** The client certificate, for mutual TLS. Requires `key`. */
   readonly cert?: string | Uint8Array;
+  /** The private key of `cert`. */
   readonly key?: string | Uint8Array;
   /** Files to read `ca`, `cert` and `key` from. */
   readonly caFile?: string;
   readonly certFile?: string;
   readonly keyFile?: string;
+  /** The passphrase of an encrypted `key`. */
   readonly passphrase?: string;
-  /** Name to expect in the server's certificate, when it is not the endpoint's host. */
+  /** The name to verify in the server certificate. Default: the endpoint's host. */
   readonly serverName?: string;
   /** `false` accepts any certificate: for tests only. Default `true`. */
   readonly rejectUnauthorized?: boolean;
 }
 
-/** TLS options, or a function that gives those of the next connection: for certificates that are neither fixed nor in files. */
+/** TLS options, or a function that returns them for each new connection. */
 export type TlsSource = TlsOptions | (() => TlsOptions | Promise<TlsOptions>);
 
+/** An etcd user. */
 export interface Credentials {
   readonly username: string;
   readonly password: string;
 }
 
 /**
- * Which member calls go to.
- * - `sticky` (default): one, drawn at random, until it fails; spreads clients evenly and keeps connections few;
- * - `ordered`: the first in the list that works, so that a near member can be preferred;
- * - `rotate`: each call to the next one.
+ * How calls are distributed. `sticky` (default) uses one random member until it fails, which spreads clients evenly
+ * over few connections. `pickFirst` uses the first reachable endpoint in the list. `roundRobin` sends each call to the
+ * next member.
  */
 export type LoadBalancingPolicy = "sticky" | "pickFirst" | "roundRobin";
 
@@ -45,47 +47,53 @@ export type ChannelOptions = { readonly [name: string]: string | number | undefi
 
 /** Options of {@link connect} and of the {@link Client} constructor. Unknown options are rejected. */
 export interface ClientOptions {
-  /** Where members listen: `http://host:2379`, `https://…`, `unix:///path`, `unixs:///path`, or `host:port`; IPv6 in brackets, with its zone if it has one. */
+  /**
+   * Client URLs, as an array or comma-separated: `http://host:2379`, `https://…`, `unix:///path`, `unixs:///path` or
+   * `host:port`. IPv6 addresses go in brackets and may have a zone.
+   */
   readonly endpoints: string | readonly string[];
+  /** TLS options for `https:` and `unixs:` endpoints. Default: Node's trusted CAs and no client certificate. */
   readonly tls?: TlsSource;
-  /** User and password. The token they are exchanged for is refreshed when the server no longer takes it. */
+  /** Username and password. The client logs in again when the server rejects its token. */
   readonly credentials?: Credentials;
-  /** A token that was got elsewhere, a JWT for example, sent as it is. Not together with `credentials`. */
+  /** An auth token obtained elsewhere, such as a JWT. It is never renewed. Cannot be combined with `credentials`. */
   readonly token?: string;
-  /** Puts this in front of every key and takes it off every answer. See {@link Client.namespace}. */
+  /** A prefix for all keys. See {@link Client.namespace}. */
   readonly namespace?: string | Uint8Array;
+  /** Default `"sticky"`. */
   readonly loadBalancingPolicy?: LoadBalancingPolicy;
-  /** Time a unary call may take unless it says otherwise. Default 10 s. */
+  /** The default `timeout` of unary calls, including retries. Default 10 s. */
   readonly requestTimeout?: Duration;
-  /** Time that connecting to one member may take, and that a call waits for any member to be reachable. Default 5 s. */
+  /** Time limit for connecting to one member, and for a call to wait for any connection. Default 5 s. */
   readonly connectTimeout?: Duration;
   /**
-   * What to do when the members answer with another store than before: wiped, restored from a backup, or another cluster.
-   * - `refuse` (default): the client is `lost`, and everything that hangs on it fails with a `StoreMismatchError`. Whether the past
-   *   may be forgotten is for somebody to decide, who then makes a new client. The client logs a warning to `logger`,
-   *   or without one emits the process warning `QuorateClusterWarning`.
-   * - `follow`: the client goes on with the new store and emits `storeReplaced`. Its leases are lost, and with them locks
-   *   and registrations; writes that were waiting fail unsent; collections and watches get the whole new state as a
-   *   `resync`. Revisions and lease ids that the program kept mean nothing any more.
+   * What to do if the cluster was wiped, restored from a backup or replaced by another.
+   *
+   * With `reject` (default), the status becomes `lost`, and calls, watches and leases fail with `StoreMismatchError`.
+   * The client logs a warning, or emits the process warning `QuorateClusterWarning` if it has no logger.
+   *
+   * With `follow`, the client continues with the new store and emits `storeReplaced`. Its leases, locks and
+   * registrations are lost, pending writes fail without being sent, and watches and collections receive the full state
+   * as a `resync`. Earlier revisions and lease IDs are no longer valid.
    */
   readonly onStoreReplaced?: "reject" | "follow";
-  /** `true`: `connect()` does not wait for a first connection. Default `false`. */
+  /** With `true`, `connect()` returns without waiting for a connection. Default `false`. */
   readonly lazy?: boolean;
   /**
-   * Half-open connections are found by silence. While calls or streams are open and nothing has been received for
-   * `probeAfter` (default 1.25 s), the member is asked for a sign of life; after `deadAfter` (default 2.5 s) of silence
-   * the connection is given up and another member is used, within 3 s in all. A write after a silence of `probeAfter`
-   * waits for such a sign of life first, one round trip, so that it is not lost with a connection that was dropped.
+   * Detection of half-open connections. If calls or streams are open and no data has arrived for `probeAfter` (default
+   * 1.25 s), the client sends a health check. After `deadAfter` (default 2.5 s) without data it closes the connection
+   * and fails over. A write on a connection that was idle for `probeAfter` first waits for a health check, so that it
+   * is not lost.
    */
   readonly liveness?: { readonly probeAfter?: Duration; readonly deadAfter?: Duration };
-  /** Reads that failed are tried again: at most `attempts` in all (default 4), and repetitions at most `budget` of all calls (default 0.1). */
-  readonly retry?: { readonly maxAttempts?: number; readonly budget?: number; readonly backoff?: Duration };
   /**
-   * The cluster's election timeout, as its `--election-timeout` says. Leases shorter than four of them are refused,
-   * since one election could outlast them. Default 1 s.
+   * Retries of reads and of unprocessed writes: `maxAttempts` per call (default 4), the `budget` of retries per
+   * successful call (default 0.1), and the initial `backoff` (default 50 ms).
    */
+  readonly retry?: { readonly maxAttempts?: number; readonly budget?: number; readonly backoff?: Duration };
+  /** The cluster's `--election-timeout`. `lease.open` rejects a TTL below four times this value. Default 1 s. */
   readonly electionTimeout?: Duration;
-  /** Largest answer that is accepted, in bytes. Default 256 MiB. */
+  /** Maximum size of a response in bytes. Default 256 MiB. */
   readonly maxReceiveBytes?: number;
   /**
    * nice-grpc client middleware, outermost first. Every unary and streaming call passes through it, once per attempt,
@@ -103,10 +111,13 @@ export interface ClientOptions {
   readonly logger?: Logger;
 }
 
-/** What every asynchronous call takes. */
+/** The options that every asynchronous call accepts. */
 export interface CallOptions {
-  /** Gives the call up. It then rejects with `AbortError`; for a write that had been sent the outcome is `unknown`. */
+  /** Aborts the call with `AbortError`. If a write has already been sent, its outcome is `unknown`. */
   readonly signal?: AbortSignal | undefined;
-  /** Time the call may take, retries included, or the moment (wall clock) it must be done by. Default: the client's. */
+  /**
+   * Time limit for the call, including retries, after which it rejects with `DeadlineError`. Default: the client's
+   * `requestTimeout`.
+   */
   readonly timeout?: Duration | undefined;
 }

@@ -1,15 +1,12 @@
-// How often and how fast the SDK tries again: backoff with jitter, and a budget that keeps retries a small share of the
-// traffic. What may be tried again at all is decided in unary-invoker.ts.
+// The retry budget. unary-invoker.ts decides which calls may be retried.
 
-/** Tokens that a new client has, for its first failures. */
 const tokensAtStart = 20;
-/** Most that can be saved up: enough for what a busy client has under way when its member dies. */
-const tokensMax = 200;
+/** Enough to retry everything that a busy client has in flight when its member fails. */
+const maxTokens = 200;
 
 /**
- * A bucket of tokens: each call that ends well puts in a tenth of one, each repetition takes one out. A short outage is
- * ridden out on what is saved up; in a long one repetitions stay below a tenth of the calls, and a cluster that just
- * came back is not knocked over by its own clients.
+ * A token bucket. Each successful call adds a fraction of a token and each retry takes one. Saved tokens cover a short
+ * outage. In a long one, retries stay a small fraction of the calls and cannot overload a recovering cluster.
  */
 export class RetryBudget {
   readonly #tokensPerSuccess: number;
@@ -23,12 +20,12 @@ export class RetryBudget {
     return this.#tokens;
   }
 
-  /** A call ended well. */
+  /** Records a successful call. */
   earn(): void {
-    this.#tokens = Math.min(tokensMax, this.#tokens + this.#tokensPerSuccess);
+    this.#tokens = Math.min(maxTokens, this.#tokens + this.#tokensPerSuccess);
   }
 
-  /** Takes one repetition out; false when there is none left and the failure must be reported instead. */
+  /** Takes a token for one retry. Returns false if there is none. */
   spend(): boolean {
     if (this.#tokens < 1) return false;
     this.#tokens -= 1;

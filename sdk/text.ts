@@ -1,6 +1,9 @@
-// Text that can be stored: what has a UTF-8 form that reads back as the same text.
+// String validation for keys and values.
 
-/** False for text with half a surrogate pair, which UTF-8 cannot express. (Node 20 has the method, the library types do not.) */
+/**
+ * False if the string has a lone surrogate, which UTF-8 cannot encode. The cast is needed because the ES2023 types lack
+ * the method.
+ */
 export function isWellFormed(text: string): boolean {
   return (text as unknown as { isWellFormed(): boolean }).isWellFormed();
 }

@@ -1,19 +1,21 @@
-// Users, roles and permissions.
+// The Auth service: users, roles and permissions (RBAC).
 import { Permission_Type } from "../../proto/gen/authpb/auth.ts";
 import { authMethods } from "../call/methods.ts";
-import type { Caller } from "../call/unary-invoker.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import { type KeyOrRange, keyText, toWireRange } from "../keys/keys.ts";
 import type { CallOptions } from "../options.ts";
 
+/** The access that a permission grants. */
 export type PermissionType = "read" | "write" | "readwrite";
 
-/** What a role may do on which keys, in full: permissions know no namespaces. */
+/** A permission of a role. Keys are absolute: the client's namespace does not apply. */
 export interface RolePermission {
   readonly type: PermissionType;
+  /** The key, or the start of the range, decoded as UTF-8. */
   readonly key: string;
   readonly keyBytes: Uint8Array;
-  /** First key that is not covered any more; empty for a single key, one zero byte for no upper end. */
+  /** Exclusive end of the range. Empty for a single key; one zero byte for no upper bound. */
   readonly rangeEndBytes: Uint8Array;
 }
 
@@ -34,48 +36,63 @@ const fromWireType = new Map<number, PermissionType>([
 ]);
 const noNamespace = new Uint8Array(0);
 
-/** Authentication and authorization of the cluster. */
+/** Authentication and RBAC, available as `client.auth`. Once auth is enabled, changes require the `root` role. */
 export class Auth {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
+  /** User management. */
   readonly users: Users;
+  /** Role management. */
   readonly roles: Roles;
 
   /** @internal */
-  constructor(caller: Caller) {
-    this.#caller = caller;
-    this.users = new Users(caller);
-    this.roles = new Roles(caller);
+  constructor(invoker: UnaryInvoker) {
+    this.#invoker = invoker;
+    this.users = new Users(invoker);
+    this.roles = new Roles(invoker);
   }
 
-  /** From now on every call needs a user. The user `root` with the role `root` must exist. */
+  /**
+   * Enables authentication (`AuthEnable`). From then on every request needs credentials.
+   *
+   * @throws {ClientError} `FAILED_PRECONDITION` unless the user `root` exists and has the role `root`.
+   */
   async enable(options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#caller.unary(authMethods.enable, {}, options);
+    const { header } = await this.#invoker.unary(authMethods.enable, {}, options);
     return { header: toHeader(header) };
   }
 
+  /** Disables authentication (`AuthDisable`). Users and roles are kept. */
   async disable(options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#caller.unary(authMethods.disable, {}, options);
+    const { header } = await this.#invoker.unary(authMethods.disable, {}, options);
     return { header: toHeader(header) };
   }
 
+  /**
+   * Returns whether auth is enabled, and the revision of the auth store, which every RBAC change increments
+   * (`AuthStatus`).
+   */
   async status(
     options: CallOptions = {},
   ): Promise<AuthResponse & { readonly isEnabled: boolean; readonly revision: bigint }> {
-    const { header, enabled, authRevision } = await this.#caller.unary(authMethods.status, {}, options);
+    const { header, enabled, authRevision } = await this.#invoker.unary(authMethods.status, {}, options);
     return { header: toHeader(header), isEnabled: enabled, revision: authRevision };
   }
 }
 
-/** The cluster's users. */
+/** User management, available as `client.auth.users`. */
 export class Users {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
 
   /** @internal */
-  constructor(caller: Caller) {
-    this.#caller = caller;
+  constructor(invoker: UnaryInvoker) {
+    this.#invoker = invoker;
   }
 
-  /** Adds a user; without a password one that can only come with a client certificate. */
+  /**
+   * Creates a user (`UserAdd`). Without a password the user can authenticate only with a client certificate.
+   *
+   * @throws {ClientError} `ALREADY_EXISTS` if the name is taken.
+   */
   async add(name: string, password: string | undefined, options: CallOptions = {}): Promise<AuthResponse> {
     const request = {
       name,
@@ -83,61 +100,97 @@ export class Users {
       options: { noPassword: password === undefined },
       hashedPassword: "",
     };
-    const { header } = await this.#caller.unary(authMethods.userAdd, request, options);
+    const { header } = await this.#invoker.unary(authMethods.userAdd, request, options);
     return { header: toHeader(header) };
   }
 
+  /**
+   * Returns the names of a user's roles (`UserGet`).
+   *
+   * @throws {ClientError} `NOT_FOUND` if the user does not exist.
+   */
   async get(name: string, options: CallOptions = {}): Promise<AuthResponse & { readonly roles: readonly string[] }> {
-    const { header, roles } = await this.#caller.unary(authMethods.userGet, { name }, options);
+    const { header, roles } = await this.#invoker.unary(authMethods.userGet, { name }, options);
     return { header: toHeader(header), roles };
   }
 
+  /** Lists the names of all users (`UserList`). */
   async list(options: CallOptions = {}): Promise<AuthResponse & { readonly users: readonly string[] }> {
-    const { header, users } = await this.#caller.unary(authMethods.userList, {}, options);
+    const { header, users } = await this.#invoker.unary(authMethods.userList, {}, options);
     return { header: toHeader(header), users };
   }
 
+  /**
+   * Deletes a user (`UserDelete`). `root` cannot be deleted while auth is enabled.
+   *
+   * @throws {ClientError} `NOT_FOUND` if the user does not exist.
+   */
   async remove(name: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#caller.unary(authMethods.userDelete, { name }, options);
+    const { header } = await this.#invoker.unary(authMethods.userDelete, { name }, options);
     return { header: toHeader(header) };
   }
 
+  /**
+   * Sets a user's password (`UserChangePassword`).
+   *
+   * @throws {ClientError} `NOT_FOUND` if the user does not exist.
+   */
   async changePassword(name: string, password: string, options: CallOptions = {}): Promise<AuthResponse> {
     const request = { name, password, hashedPassword: "" };
-    const { header } = await this.#caller.unary(authMethods.userChangePassword, request, options);
+    const { header } = await this.#invoker.unary(authMethods.userChangePassword, request, options);
     return { header: toHeader(header) };
   }
 
+  /**
+   * Grants a role to a user (`UserGrantRole`).
+   *
+   * @throws {ClientError} `NOT_FOUND` if the user or the role does not exist.
+   */
   async grantRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#caller.unary(authMethods.userGrantRole, { user, role }, options);
+    const { header } = await this.#invoker.unary(authMethods.userGrantRole, { user, role }, options);
     return { header: toHeader(header) };
   }
 
+  /**
+   * Revokes a role from a user (`UserRevokeRole`).
+   *
+   * @throws {ClientError} `NOT_FOUND` if the user does not exist; `FAILED_PRECONDITION` if it does not have the role.
+   */
   async revokeRole(user: string, role: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#caller.unary(authMethods.userRevokeRole, { name: user, role }, options);
+    const { header } = await this.#invoker.unary(authMethods.userRevokeRole, { name: user, role }, options);
     return { header: toHeader(header) };
   }
 }
 
-/** The cluster's roles. */
+/** Role management, available as `client.auth.roles`. */
 export class Roles {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
 
   /** @internal */
-  constructor(caller: Caller) {
-    this.#caller = caller;
+  constructor(invoker: UnaryInvoker) {
+    this.#invoker = invoker;
   }
 
+  /**
+   * Creates a role without permissions (`RoleAdd`).
+   *
+   * @throws {ClientError} `ALREADY_EXISTS` if the name is taken.
+   */
   async add(name: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#caller.unary(authMethods.roleAdd, { name }, options);
+    const { header } = await this.#invoker.unary(authMethods.roleAdd, { name }, options);
     return { header: toHeader(header) };
   }
 
+  /**
+   * Returns the permissions of a role (`RoleGet`).
+   *
+   * @throws {ClientError} `NOT_FOUND` if the role does not exist.
+   */
   async get(
     role: string,
     options: CallOptions = {},
   ): Promise<AuthResponse & { readonly permissions: readonly RolePermission[] }> {
-    const { header, perm } = await this.#caller.unary(authMethods.roleGet, { role }, options);
+    const { header, perm } = await this.#invoker.unary(authMethods.roleGet, { role }, options);
     const permissions = perm.map(({ permType, key, rangeEnd }) => ({
       type: fromWireType.get(permType) ?? "readwrite",
       key: keyText(key),
@@ -147,16 +200,28 @@ export class Roles {
     return { header: toHeader(header), permissions };
   }
 
+  /** Lists the names of all roles (`RoleList`). */
   async list(options: CallOptions = {}): Promise<AuthResponse & { readonly roles: readonly string[] }> {
-    const { header, roles } = await this.#caller.unary(authMethods.roleList, {}, options);
+    const { header, roles } = await this.#invoker.unary(authMethods.roleList, {}, options);
     return { header: toHeader(header), roles };
   }
 
+  /**
+   * Deletes a role and revokes it from all users (`RoleDelete`).
+   *
+   * @throws {ClientError} `NOT_FOUND` if the role does not exist.
+   */
   async remove(role: string, options: CallOptions = {}): Promise<AuthResponse> {
-    const { header } = await this.#caller.unary(authMethods.roleDelete, { role }, options);
+    const { header } = await this.#invoker.unary(authMethods.roleDelete, { role }, options);
     return { header: toHeader(header) };
   }
 
+  /**
+   * Grants a role access to a key or range (`RoleGrantPermission`), replacing its permission for exactly that range.
+   * Keys are absolute: the client's namespace does not apply.
+   *
+   * @throws {ClientError} `NOT_FOUND` if the role does not exist.
+   */
   async grantPermission(
     role: string,
     type: PermissionType,
@@ -164,13 +229,18 @@ export class Roles {
     options: CallOptions = {},
   ): Promise<AuthResponse> {
     const perm = { permType: toWireType[type], ...toWireRange(keys, noNamespace) };
-    const { header } = await this.#caller.unary(authMethods.roleGrantPermission, { name: role, perm }, options);
+    const { header } = await this.#invoker.unary(authMethods.roleGrantPermission, { name: role, perm }, options);
     return { header: toHeader(header) };
   }
 
+  /**
+   * Revokes a permission (`RoleRevokePermission`). `keys` must be exactly the range that was granted.
+   *
+   * @throws {ClientError} `NOT_FOUND` if the role does not exist; `FAILED_PRECONDITION` if it has no such permission.
+   */
   async revokePermission(role: string, keys: KeyOrRange, options: CallOptions = {}): Promise<AuthResponse> {
     const request = { role, ...toWireRange(keys, noNamespace) };
-    const { header } = await this.#caller.unary(authMethods.roleRevokePermission, request, options);
+    const { header } = await this.#invoker.unary(authMethods.roleRevokePermission, request, options);
     return { header: toHeader(header) };
   }
 }

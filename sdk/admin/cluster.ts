@@ -1,22 +1,26 @@
-// The cluster's members.
+// The Cluster service: membership.
 
 import type { ResponseHeader, Member as WireMember } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { clusterMethods } from "../call/methods.ts";
-import type { Caller } from "../call/unary-invoker.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";
 
+/** A member of the cluster. */
 export interface Member {
   readonly id: bigint;
   /** Empty until the member has started. */
   readonly name: string;
+  /** The URLs at which other members reach it. */
   readonly peerUrls: readonly string[];
+  /** The URLs that it advertises to clients. Empty until the member has started. */
   readonly clientUrls: readonly string[];
-  /** Follows the log without a vote. */
+  /** A learner replicates the log but does not vote. */
   readonly isLearner: boolean;
 }
 
+/** The membership after a request. */
 export interface MemberList {
   readonly header: Header;
   readonly members: readonly Member[];
@@ -30,52 +34,79 @@ const toMember = (member: WireMember): Member => ({
   isLearner: member.isLearner,
 });
 
-const toMemberList = (answer: { header: ResponseHeader | undefined; members: readonly WireMember[] }): MemberList => ({
-  header: toHeader(answer.header),
-  members: answer.members.map(toMember),
+const toMemberList = (response: {
+  header: ResponseHeader | undefined;
+  members: readonly WireMember[];
+}): MemberList => ({
+  header: toHeader(response.header),
+  members: response.members.map(toMember),
 });
 
-/** Reads and changes who belongs to the cluster. */
+/** Lists and changes the cluster membership. Available as `client.cluster`. */
 export class Cluster {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
 
   /** @internal */
-  constructor(caller: Caller) {
-    this.#caller = caller;
+  constructor(invoker: UnaryInvoker) {
+    this.#invoker = invoker;
   }
 
-  /** The members. `serializable`: as the answering member knows them, without asking the others. */
+  /**
+   * Lists the members (`MemberList`). Linearizable by default; with `serializable` the member returns its local view,
+   * which needs no quorum.
+   */
   async list(options: { readonly serializable?: boolean } & CallOptions = {}): Promise<MemberList> {
     const request = { linearizable: !(options.serializable ?? false) };
     return toMemberList(
-      await this.#caller.unary(clusterMethods.memberList, request, checkCallOptions(options, ["serializable"])),
+      await this.#invoker.unary(clusterMethods.memberList, request, checkCallOptions(options, ["serializable"])),
     );
   }
 
+  /**
+   * Adds a member (`MemberAdd`), which must then be started with `--initial-cluster-state existing`. With `isLearner`
+   * it does not vote until it is promoted. Returns the new member and the full list.
+   *
+   * @throws {ClientError} `ALREADY_EXISTS` if a peer URL is in use; `UNAVAILABLE` or `FAILED_PRECONDITION` if the
+   * change would endanger the quorum.
+   */
   async add(
     peerUrls: readonly string[],
     options: { readonly isLearner?: boolean } & CallOptions = {},
   ): Promise<MemberList & { readonly member: Member }> {
     const request = { peerURLs: [...peerUrls], isLearner: options.isLearner ?? false };
-    const answer = await this.#caller.unary(
+    const response = await this.#invoker.unary(
       clusterMethods.memberAdd,
       request,
       checkCallOptions(options, ["isLearner"]),
     );
-    return { ...toMemberList(answer), member: toMember(answer.member!) };
+    return { ...toMemberList(response), member: toMember(response.member!) };
   }
 
+  /**
+   * Removes a member permanently (`MemberRemove`).
+   *
+   * @throws {ClientError} `NOT_FOUND` if the member does not exist.
+   */
   async remove(id: bigint, options: CallOptions = {}): Promise<MemberList> {
-    return toMemberList(await this.#caller.unary(clusterMethods.memberRemove, { ID: id }, options));
+    return toMemberList(await this.#invoker.unary(clusterMethods.memberRemove, { ID: id }, options));
   }
 
+  /**
+   * Replaces the peer URLs of a member (`MemberUpdate`).
+   *
+   * @throws {ClientError} `NOT_FOUND` if the member does not exist.
+   */
   async update(id: bigint, peerUrls: readonly string[], options: CallOptions = {}): Promise<MemberList> {
     const request = { ID: id, peerURLs: [...peerUrls] };
-    return toMemberList(await this.#caller.unary(clusterMethods.memberUpdate, request, options));
+    return toMemberList(await this.#invoker.unary(clusterMethods.memberUpdate, request, options));
   }
 
-  /** Makes a learner a voter. */
+  /**
+   * Promotes a learner to a voting member (`MemberPromote`).
+   *
+   * @throws {ClientError} `FAILED_PRECONDITION` if the member is not a learner or has not caught up with the leader.
+   */
   async promote(id: bigint, options: CallOptions = {}): Promise<MemberList> {
-    return toMemberList(await this.#caller.unary(clusterMethods.memberPromote, { ID: id }, options));
+    return toMemberList(await this.#invoker.unary(clusterMethods.memberPromote, { ID: id }, options));
   }
 }

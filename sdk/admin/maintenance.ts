@@ -1,5 +1,4 @@
-// Care of the members: status, alarms, defragmentation, hashes, snapshots. Most calls are about the member that answers:
-// use a client with that member as its only endpoint.
+// The Maintenance service: status, alarms, defragmentation, hashes and snapshots.
 
 import {
   AlarmRequest_AlarmAction,
@@ -7,54 +6,66 @@ import {
   DowngradeRequest_DowngradeAction,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { maintenanceMethods } from "../call/methods.ts";
-import type { Caller } from "../call/unary-invoker.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { CallOptions } from "../options.ts";
 import { streamOf } from "./server-stream.ts";
 
+/** The status of one member, from etcd's `StatusResponse`. */
 export interface MemberStatus {
   readonly header: Header;
+  /** The etcd version that the member reports. */
   readonly version: string;
+  /** The size of the database on disk. */
   readonly dbSizeBytes: number;
+  /** The part of the database that is in use. Defragmentation releases the rest. */
   readonly dbSizeInUseBytes: number;
-  /** Most that the store may grow to; 0 where the member does not tell (etcd before 3.6). */
+  /** The storage quota; 0 if the server does not report it (etcd before 3.6). */
   readonly dbSizeQuotaBytes: number;
-  /** Member id of the leader as this member knows it; `0n` for none. */
+  /** Member ID of the leader as known to this member; `0n` if there is none. */
   readonly leaderId: bigint;
   readonly raftTerm: bigint;
+  /** The committed Raft index. */
   readonly raftIndex: bigint;
   readonly raftAppliedIndex: bigint;
   readonly isLearner: boolean;
   readonly storageVersion: string;
-  /** Alarms and other trouble, in words. */
+  /** Active alarms and other errors. */
   readonly errors: readonly string[];
+  /** The state of a cluster downgrade, if the server reports it. */
   readonly downgrade: { readonly isEnabled: boolean; readonly targetVersion: string } | undefined;
 }
 
+/** `NOSPACE`: the storage quota is exceeded. `CORRUPT`: data corruption was detected. */
 export type AlarmName = "NOSPACE" | "CORRUPT";
 
+/** An alarm and the member that it concerns. */
 export interface Alarm {
   readonly memberId: bigint;
   readonly alarm: AlarmName;
 }
 
+/** The alarms that a request listed, raised or deactivated. */
 export interface AlarmList {
   readonly header: Header;
   readonly alarms: readonly Alarm[];
 }
 
+/** A 32-bit hash of a member's data. */
 export interface HashResult {
   readonly header: Header;
   readonly hash: number;
 }
 
+/** A hash of the key history between `compactRevision` and `hashRevision`. */
 export interface HashKvResult extends HashResult {
   readonly compactRevision: bigint;
-  /** Revision up to which keys are in the hash; `0n` where the member does not tell (etcd before 3.6). */
+  /** The revision up to which keys were hashed; `0n` if the server does not report it (etcd before 3.6). */
   readonly hashRevision: bigint;
 }
 
+/** A chunk of a snapshot, and the number of bytes that follow it. */
 export interface SnapshotChunk {
   readonly blob: Uint8Array;
   readonly remainingBytes: number;
@@ -72,33 +83,37 @@ const downgradeActions = {
   cancel: DowngradeRequest_DowngradeAction.CANCEL,
 } as const;
 
+/**
+ * Maintenance operations, available as `client.maintenance`. Most apply only to the connected member; to address a
+ * specific one, use `client.clone({ endpoints })`.
+ */
 export class Maintenance {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
   readonly #connectTimeoutMs: number;
 
   /** @internal */
-  constructor(caller: Caller, connectTimeoutMs: number) {
-    this.#caller = caller;
+  constructor(invoker: UnaryInvoker, connectTimeoutMs: number) {
+    this.#invoker = invoker;
     this.#connectTimeoutMs = connectTimeoutMs;
   }
 
-  /** How the answering member is doing. */
+  /** Returns the status of the connected member (`Status`). */
   async status(options: CallOptions = {}): Promise<MemberStatus> {
-    const answer = await this.#caller.unary(maintenanceMethods.status, {}, options);
-    const { downgradeInfo } = answer;
+    const response = await this.#invoker.unary(maintenanceMethods.status, {}, options);
+    const { downgradeInfo } = response;
     return {
-      header: toHeader(answer.header),
-      version: answer.version,
-      dbSizeBytes: Number(answer.dbSize),
-      dbSizeInUseBytes: Number(answer.dbSizeInUse),
-      dbSizeQuotaBytes: Number(answer.dbSizeQuota),
-      leaderId: answer.leader,
-      raftTerm: answer.raftTerm,
-      raftIndex: answer.raftIndex,
-      raftAppliedIndex: answer.raftAppliedIndex,
-      isLearner: answer.isLearner,
-      storageVersion: answer.storageVersion,
-      errors: answer.errors,
+      header: toHeader(response.header),
+      version: response.version,
+      dbSizeBytes: Number(response.dbSize),
+      dbSizeInUseBytes: Number(response.dbSizeInUse),
+      dbSizeQuotaBytes: Number(response.dbSizeQuota),
+      leaderId: response.leader,
+      raftTerm: response.raftTerm,
+      raftIndex: response.raftIndex,
+      raftAppliedIndex: response.raftAppliedIndex,
+      isLearner: response.isLearner,
+      storageVersion: response.storageVersion,
+      errors: response.errors,
       downgrade:
         downgradeInfo === undefined
           ? undefined
@@ -106,16 +121,17 @@ export class Maintenance {
     };
   }
 
-  /** The alarms that are raised. */
+  /** Lists the active alarms of the cluster. */
   alarms(options: CallOptions = {}): Promise<AlarmList> {
     return this.#alarm("get", { memberId: 0n, alarm: undefined }, options);
   }
 
+  /** Activates an alarm. While `NOSPACE` is active, the cluster rejects writes that need space. */
   raiseAlarm(alarm: Alarm, options: CallOptions = {}): Promise<AlarmList> {
     return this.#alarm("activate", alarm, options);
   }
 
-  /** Ends an alarm, once its reason is gone. */
+  /** Deactivates an alarm. Remove its cause first, or it is raised again. */
   disarm(alarm: Alarm, options: CallOptions = {}): Promise<AlarmList> {
     return this.#alarm("deactivate", alarm, options);
   }
@@ -127,7 +143,7 @@ export class Maintenance {
   ): Promise<AlarmList> {
     const method = action === "get" ? maintenanceMethods.alarmGet : maintenanceMethods.alarm;
     const request = { action: actions[action], memberID: memberId, alarm: AlarmType[alarm ?? "NONE"] };
-    const { header, alarms } = await this.#caller.unary(method, request, options);
+    const { header, alarms } = await this.#invoker.unary(method, request, options);
     const known = alarms.map((entry) => ({
       memberId: entry.memberID,
       alarm: entry.alarm === AlarmType.CORRUPT ? ("CORRUPT" as const) : ("NOSPACE" as const),
@@ -135,21 +151,23 @@ export class Maintenance {
     return { header: toHeader(header), alarms: known };
   }
 
-  /** Gives free space of the member's store back to the file system. The member may not serve meanwhile. */
+  /** Releases free space in the member's database to the file system. The member may block requests meanwhile. */
   async defragment(options: CallOptions = {}): Promise<void> {
-    await this.#caller.unary(maintenanceMethods.defragment, {}, options);
+    await this.#invoker.unary(maintenanceMethods.defragment, {}, options);
   }
 
-  /** Hash over the member's whole store; for tests. */
+  /** Returns a hash of the member's entire backend. Intended for tests. */
   async hash(options: CallOptions = {}): Promise<HashResult> {
-    const { header, hash } = await this.#caller.unary(maintenanceMethods.hash, {}, options);
+    const { header, hash } = await this.#invoker.unary(maintenanceMethods.hash, {}, options);
     return { header: toHeader(header), hash };
   }
 
-  /** Hash over all keys up to `revision` (default: now); equal on members that agree. */
+  /**
+   * Returns a hash of all keys up to `revision` (default: the current one). Consistent members return the same hash.
+   */
   async hashKv(options: { readonly revision?: bigint } & CallOptions = {}): Promise<HashKvResult> {
     const request = { revision: options.revision ?? 0n };
-    const { header, hash, compactRevision, hashRevision } = await this.#caller.unary(
+    const { header, hash, compactRevision, hashRevision } = await this.#invoker.unary(
       maintenanceMethods.hashKv,
       request,
       checkCallOptions(options, ["revision"]),
@@ -158,27 +176,27 @@ export class Maintenance {
   }
 
   /**
-   * The member's whole store, in pieces. The last 32 bytes are the SHA-256 of everything before them. It is as large as
-   * the store: write it to a file as it comes.
+   * Streams a snapshot of the member's store in chunks. The last 32 bytes are the SHA-256 of the preceding bytes. The
+   * snapshot is as large as the store, so write the chunks to a file as they arrive. Never retried.
    */
   async *snapshot(options: CallOptions = {}): AsyncGenerator<SnapshotChunk, void, undefined> {
-    const chunks = streamOf(this.#caller, maintenanceMethods.snapshot, {}, this.#connectTimeoutMs, options);
+    const chunks = streamOf(this.#invoker, maintenanceMethods.snapshot, {}, this.#connectTimeoutMs, options);
     for await (const { blob, remainingBytes } of chunks) yield { blob, remainingBytes: Number(remainingBytes) };
   }
 
-  /** Makes another member the leader. Only the leader itself can do that. */
+  /** Transfers leadership to `memberId`. The request must be sent to the current leader. */
   async moveLeader(memberId: bigint, options: CallOptions = {}): Promise<void> {
-    await this.#caller.unary(maintenanceMethods.moveLeader, { targetID: memberId }, options);
+    await this.#invoker.unary(maintenanceMethods.moveLeader, { targetID: memberId }, options);
   }
 
-  /** Checks, starts or cancels the downgrade of the cluster to `version`. Answers with the cluster's present version. */
+  /** Validates, starts or cancels a downgrade of the cluster to `version`. Returns the current cluster version. */
   async downgrade(
     action: keyof typeof downgradeActions,
     version: string,
     options: CallOptions = {},
   ): Promise<{ readonly header: Header; readonly version: string }> {
     const request = { action: downgradeActions[action], version };
-    const answer = await this.#caller.unary(maintenanceMethods.downgrade, request, options);
-    return { header: toHeader(answer.header), version: answer.version };
+    const response = await this.#invoker.unary(maintenanceMethods.downgrade, request, options);
+    return { header: toHeader(response.header), version: response.version };
   }
 }

@@ -1,19 +1,18 @@
-// Calls in etcd's own messages, for tools that show or pass on exactly what a member said. They go the same way as all
-// others: a member is picked, time is bounded, reads are repeated, a cluster that is not ours is refused.
+// Calls with etcd's protobuf messages, for tools that print or forward responses unchanged.
 
 import type { LeaseKeepAliveResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import {
-  type AnswerWithHeader,
   authMethods,
   clusterMethods,
   kvMethods,
   leaseMethods,
   type Method,
   maintenanceMethods,
+  type ResponseWithHeader,
   watchMethod,
 } from "../call/methods.ts";
 import { isTransient, isUnprocessed, toClientError } from "../call/server-errors.ts";
-import { type Caller, timeoutMsOf } from "../call/unary-invoker.ts";
+import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
 import type { Metadata, UnaryOptions } from "../connection/connection.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
@@ -22,11 +21,11 @@ import { checkCallOptions } from "../internal/options.ts";
 import { renewOnce } from "../lease/keep-alive.ts";
 import type { CallOptions } from "../options.ts";
 
-/** Members that a call which is passed on may be tried at, and how long it waits for one. */
-const passAttempts = 4;
-const passReachMs = 5_000;
+/** Limits of a forwarded call: the number of attempts, and the time to wait for a connection. */
+const maxForwardAttempts = 4;
+const forwardConnectTimeoutMs = 5_000;
 
-/** Every call that there is, with the encoders of its messages. */
+/** Descriptors of the etcd v3 methods by service, for {@link Raw.call}. */
 export const methods = {
   kv: kvMethods,
   lease: leaseMethods,
@@ -37,35 +36,39 @@ export const methods = {
 } as const;
 
 /**
- * @example
- * const answer = await client.raw.call(methods.maintenance.status, {});
- * console.log(answer.version, answer.raftIndex);
+ * Calls with etcd's protobuf messages, available as `client.raw`.
+ *
+ * @example const status = await client.raw.call(methods.maintenance.status, {});
  */
 export class Raw {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
   readonly #deadlineMs: number;
 
   /** @internal */
-  constructor(caller: Caller, defaultDeadlineMs: number) {
-    this.#caller = caller;
+  constructor(invoker: UnaryInvoker, defaultDeadlineMs: number) {
+    this.#invoker = invoker;
     this.#deadlineMs = defaultDeadlineMs;
   }
 
-  /** Makes a call with one answer. Keys are in full: there is no namespace here. */
-  call<Request, Response extends AnswerWithHeader>(
+  /**
+   * Makes a unary call with the usual load balancing, timeout, retries and store checks. The namespace does not apply.
+   */
+  call<Request, Response extends ResponseWithHeader>(
     method: Method<Request, Response>,
     request: Request,
     options: CallOptions = {},
   ): Promise<Response> {
-    return this.#caller.unary(method, request, options);
+    return this.#invoker.unary(method, request, options);
   }
 
-  /** Renews a lease once. A lease that there is not is answered with TTL 0. */
+  /** Sends one keepalive. The response has TTL 0 if the lease does not exist. */
   async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<LeaseKeepAliveResponse> {
     checkCallOptions(options, []);
     const timeoutMs = timeoutMsOf(options.timeout, this.#deadlineMs);
     try {
-      const { response } = await this.#caller.hold.during(renewOnce(this.#caller, id, timeoutMs, options.signal));
+      const { response } = await this.#invoker.processRef.during(
+        renewOnce(this.#invoker, id, timeoutMs, options.signal),
+      );
       return response;
     } catch (error) {
       throw error instanceof CallFailure ? toClientError(error, "read", undefined) : error;
@@ -73,43 +76,48 @@ export class Raw {
   }
 
   /**
-   * Passes a request on as it is, for somebody else: in bytes, with that caller's metadata and none of this client's.
-   * Only what provably was not processed goes to another member. Rejects with a {@link CallFailure}, which has the
-   * member's own status and text.
+   * Forwards an encoded request with the given metadata and without this client's token. Retries on another member only
+   * if the request was provably not processed.
+   *
+   * @throws {CallFailure} With the server's status and message, if it returned one.
    */
   async forward(path: string, message: Uint8Array, options: UnaryOptions): Promise<Uint8Array> {
     for (let attempt = 1; ; attempt++) {
-      const { endpoint, connection } = await this.#reach(options.signal);
+      const { endpoint, connection } = await this.#acquire(options.signal);
       try {
-        // It may be a write: see Caller.
+        // The request may be a write, which must not be lost on a half-open connection.
         if (connection.needsProbe) await connection.verifyAlive(options.timeoutMs, options.signal);
-        const answer = await connection.unary(path, message, options);
-        this.#caller.pool.succeed(endpoint);
-        return answer;
+        const response = await connection.unary(path, message, options);
+        this.#invoker.pool.succeed(endpoint);
+        return response;
       } catch (error) {
         if (!(error instanceof CallFailure)) throw error;
         const mayServe = !(isUnprocessed(error) || (error.progress === "answered" && isTransient(error)));
-        if (!mayServe && endpoint.connection !== undefined) this.#caller.pool.fail(endpoint, error);
-        if (!isUnprocessed(error) || attempt >= passAttempts || options.signal?.aborted) throw error;
+        if (!mayServe && endpoint.connection !== undefined) this.#invoker.pool.fail(endpoint, error);
+        if (!isUnprocessed(error) || attempt >= maxForwardAttempts || options.signal?.aborted) throw error;
       }
     }
   }
 
-  /** Opens a call in both directions for somebody else. Rejects with a {@link CallFailure} where no member is reachable. */
+  /**
+   * Opens a bidirectional stream of encoded messages with the given metadata.
+   *
+   * @throws {CallFailure} If no member is reachable within 5 s.
+   */
   async forwardStream(
     path: string,
     metadata: Metadata,
     handlers: StreamHandlers,
     signal?: AbortSignal,
   ): Promise<StreamCall> {
-    const { connection } = await this.#reach(signal);
+    const { connection } = await this.#acquire(signal);
     return connection.stream(path, metadata, handlers);
   }
 
-  async #reach(signal: AbortSignal | undefined): Promise<Ready> {
-    const { pool } = this.#caller;
+  async #acquire(signal: AbortSignal | undefined): Promise<Ready> {
+    const { pool } = this.#invoker;
     try {
-      return pool.ready ?? (await pool.acquire(passReachMs, signal));
+      return pool.ready ?? (await pool.acquire(forwardConnectTimeoutMs, signal));
     } catch (error) {
       if (error instanceof CallFailure) throw error;
       throw new CallFailure(grpcStatus.unavailable, (error as Error).message, "unsent", error);

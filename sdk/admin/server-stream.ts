@@ -1,19 +1,21 @@
-// Answers that come in many messages, as an async iterator that pulls: a slow reader slows the server down.
+// Exposes a server-streaming call as an async iterator with backpressure.
 
 import type { Method } from "../call/methods.ts";
 import { abortError, toClientError } from "../call/server-errors.ts";
-import type { Caller } from "../call/unary-invoker.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
 import { createDeferred, type Deferred, onAbort } from "../internal/abort.ts";
 import { checkCallOptions } from "../internal/options.ts";
 import type { CallOptions } from "../options.ts";
 
-/** Messages that wait for the reader before the stream is paused. */
-const queueMax = 16;
+/** Number of buffered messages at which the stream is paused. */
+const maxQueuedMessages = 16;
 
-/** Makes the call on some member and yields its messages. Never repeated: half of an answer cannot be taken back. */
+/**
+ * Makes the call and yields its responses. It is never retried, because some responses may already have been consumed.
+ */
 export async function* streamOf<Request, Response>(
-  caller: Caller,
+  invoker: UnaryInvoker,
   method: Method<Request, Response>,
   request: Request,
   timeoutMs: number,
@@ -31,18 +33,18 @@ export async function* streamOf<Request, Response>(
     end ??= { failure };
     wake();
   };
-  const ready = await reach(caller, timeoutMs, signal);
-  const { metadata } = await caller.metadata(options);
+  const ready = await acquire(invoker, timeoutMs, signal);
+  const { metadata } = await invoker.metadata(options);
   const call = ready.connection.stream(method.path, metadata, {
     onMessage: (message) => {
       queue.push(message);
-      if (queue.length >= queueMax) call.pause();
+      if (queue.length >= maxQueuedMessages) call.pause();
       wake();
     },
     onEnd: finish,
   });
-  const stopListening = onAbort(signal, () => finish(new CallFailure(grpcStatus.canceled, "given up", "sent")));
-  caller.hold.acquire();
+  const stopListening = onAbort(signal, () => finish(new CallFailure(grpcStatus.canceled, "request aborted", "sent")));
+  invoker.processRef.acquire();
   try {
     call.write(method.request.encode(request).finish());
     call.endWriting();
@@ -61,15 +63,15 @@ export async function* streamOf<Request, Response>(
       }
     }
   } finally {
-    caller.hold.release();
+    invoker.processRef.release();
     stopListening();
     call.cancel();
   }
 }
 
-async function reach(caller: Caller, timeoutMs: number, signal: AbortSignal | undefined) {
+async function acquire(invoker: UnaryInvoker, timeoutMs: number, signal: AbortSignal | undefined) {
   try {
-    return caller.pool.ready ?? (await caller.hold.during(caller.pool.acquire(timeoutMs, signal)));
+    return invoker.pool.ready ?? (await invoker.processRef.during(invoker.pool.acquire(timeoutMs, signal)));
   } catch (error) {
     if (signal?.aborted) throw abortError(signal, "notApplied");
     throw error instanceof CallFailure ? toClientError(error, "read", undefined) : error;

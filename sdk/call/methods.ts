@@ -1,4 +1,4 @@
-// Every call of etcd's API that the SDK makes: its path, its messages, and whether it can change the store.
+// The etcd methods that the SDK calls: path, message types, and whether each can modify the store.
 
 import {
   AuthDefinition,
@@ -12,10 +12,9 @@ import {
 import type { MessageType } from "../connection/connection-options.ts";
 import type { CallKind } from "./server-errors.ts";
 
-/** An answer as every call has it. */
-export type AnswerWithHeader = { readonly header?: ResponseHeader | undefined };
+export type ResponseWithHeader = { readonly header?: ResponseHeader | undefined };
 
-/** One remote procedure. */
+/** Descriptor of a gRPC method. See {@link methods}. */
 export interface Method<Request, Response> {
   readonly path: string;
   readonly kind: CallKind;
@@ -85,7 +84,7 @@ export const authMethods = {
   enable: method(AuthDefinition, auth.authEnable, "write"),
   disable: method(AuthDefinition, auth.authDisable, "write"),
   status: method(AuthDefinition, auth.authStatus, "read"),
-  // Makes a token and changes no data: asking twice does no harm.
+  // Creates a token but changes no data, so it is safe to retry.
   authenticate: method(AuthDefinition, auth.authenticate, "read"),
   userAdd: method(AuthDefinition, auth.userAdd, "write"),
   userGet: method(AuthDefinition, auth.userGet, "read"),

@@ -1,9 +1,9 @@
-// Keeps the process alive while somebody waits for an answer, and at no other time. Sockets and timers of the SDK are
-// all unreferenced; this one timer is referenced while the count is above zero.
+// Keeps the process alive only while a caller awaits a result. All sockets and timers of the SDK are unreferenced; this
+// timer exists while the reference count is above zero.
 
 import { maxTimerMs } from "../internal/sleep.ts";
 
-export class Hold {
+export class ProcessRef {
   #count = 0;
   #timer: NodeJS.Timeout | undefined;
 
@@ -19,7 +19,7 @@ export class Hold {
     this.#timer = undefined;
   }
 
-  /** Holds the process until `promise` settles. */
+  /** Keeps the process alive until `promise` settles. */
   async during<T>(promise: Promise<T>): Promise<T> {
     this.acquire();
     try {

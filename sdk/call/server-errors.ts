@@ -1,5 +1,5 @@
-// From a failed call to the error that the caller sees. The one place that reads etcd's error texts: its codes alone do
-// not tell a compacted revision from a future one, nor whether a refused write can still happen.
+// Converts failed calls to SDK errors. This is the only place that matches etcd's error messages. Status codes alone do
+// not distinguish a compacted revision from a future one, or show whether a failed write can still be applied.
 
 import { type CallFailure, grpcStatus, LocalFailure } from "../connection/grpc-status.ts";
 import {
@@ -17,12 +17,12 @@ import {
   UnavailableError,
 } from "../errors.ts";
 
-/** Whether a call can change the store. Only reads are repeated after an answer was lost. */
+/** Whether a call can modify the store. Only reads are retried after a lost response. */
 export type CallKind = "read" | "write";
 
 /**
- * Texts that decide more than their status code. etcd matches its own errors by these texts too, so they are stable.
- * `isDefinite`: the server answers this only when the request will never be applied.
+ * Error messages that take precedence over the status code. They are stable, because etcd's own client matches them
+ * too. `isDefinite` means that the server returns the error only if the request will never be applied.
  */
 const texts: readonly {
   readonly text: string;
@@ -60,11 +60,11 @@ const texts: readonly {
   { text: "unhealthy cluster", code: "UNAVAILABLE", isDefinite: true, retryable: true },
   { text: "watcher range is empty", code: "INVALID_ARGUMENT", isDefinite: true },
   { text: "raft proposal dropped", code: "UNAVAILABLE", isDefinite: true, retryable: true },
-  // Said instead of taking the request on; one that was taken on and lost is answered with a timeout or a changed leader.
+  // Returned before the request is proposed. A proposal that is lost later fails with a timeout or "leader changed".
   { text: "etcdserver: no leader", code: "UNAVAILABLE", isDefinite: true, retryable: true },
 ];
 
-/** Codes of statuses without a telling text. What is not listed is not definite. */
+/** Fallback by status code, for statuses that the server returned. Unlisted codes are not definite. */
 const statuses: { readonly [status: number]: { readonly code: ClientErrorCode; readonly isDefinite: boolean } } = {
   [grpcStatus.invalidArgument]: { code: "INVALID_ARGUMENT", isDefinite: true },
   [grpcStatus.notFound]: { code: "NOT_FOUND", isDefinite: true },
@@ -81,26 +81,26 @@ const statuses: { readonly [status: number]: { readonly code: ClientErrorCode; r
   [grpcStatus.internal]: { code: "INTERNAL", isDefinite: false },
 };
 
-/** True for answers that a fresh token may turn into success. The server looked no further than the token. */
-export function isTokenRefused(failure: CallFailure): boolean {
+/** Whether the server rejected the auth token. It did not process the request, and a new token may succeed. */
+export function isTokenRejected(failure: CallFailure): boolean {
   return failure.progress === "answered" && codeOf(failure).code === "UNAUTHENTICATED";
 }
 
-/** True when the call provably changed nothing and another member may well take it. */
+/** Whether the call provably had no effect and may be sent to another member. */
 export function isUnprocessed(failure: CallFailure): boolean {
   if (failure instanceof LocalFailure) return false;
   const rejections = ["rpc not supported for learner", "unhealthy cluster member"];
   return failure.progress === "unsent" || rejections.some((text) => failure.message.includes(text));
 }
 
-/** True when a read may succeed at another try: no answer came, or the member said that it cannot serve just now. */
+/** Whether retrying a read may succeed: the connection failed, or the member is temporarily unavailable. */
 export function isTransient(failure: CallFailure): boolean {
   if (failure.status === grpcStatus.resourceExhausted) return false;
   if (failure.progress !== "answered") return failure.status === grpcStatus.unavailable;
   return codeOf(failure).code === "UNAVAILABLE" || failure.status === grpcStatus.canceled;
 }
 
-/** What became of a write that ended like this. */
+/** Determines whether a failed write may have been applied. */
 export function outcomeOf(failure: CallFailure, kind: CallKind): Outcome {
   if (kind === "read" || failure.progress === "unsent") return "notApplied";
   return failure.progress === "answered" && codeOf(failure).isDefinite ? "notApplied" : "unknown";
@@ -111,7 +111,7 @@ function codeOf(failure: CallFailure): { code: ClientErrorCode; isDefinite: bool
   return byText ?? statuses[failure.status] ?? { code: "INTERNAL", isDefinite: false };
 }
 
-/** The error for a failed call of `kind` to `endpoint`. */
+/** Converts a failed call to the error that the user receives. */
 export function toClientError(failure: CallFailure, kind: CallKind, endpoint: string | undefined): ClientError {
   const outcome = outcomeOf(failure, kind);
   const details: ClientErrorDetails = {
@@ -124,17 +124,18 @@ export function toClientError(failure: CallFailure, kind: CallKind, endpoint: st
   if (failure.progress !== "answered") {
     if (failure.status === grpcStatus.canceled) return new AbortError(message, details);
     if (failure.status === grpcStatus.deadlineExceeded) return new DeadlineError(message, details);
-    if (outcome === "unknown") return new IndeterminateError(`no answer to a write: ${message}`, details);
+    if (outcome === "unknown")
+      return new IndeterminateError(`write outcome unknown, no response received: ${message}`, details);
     if (failure.status === grpcStatus.resourceExhausted) return new ClientError("RESOURCE_EXHAUSTED", message, details);
     if (failure.status !== grpcStatus.unavailable) return new ClientError("INTERNAL", message, details);
     return new UnavailableError(message, details);
   }
   const { code, retryable = false } = codeOf(failure);
   if (outcome === "unknown" && code !== "DEADLINE_EXCEEDED") {
-    return new IndeterminateError(`the write has no confirmed result: ${message}`, details);
+    return new IndeterminateError(`write outcome unknown: ${message}`, details);
   }
   if (/user name is empty/.test(message)) {
-    const advice = "give `credentials: { username, password }` to `connect`";
+    const advice = "pass `credentials: { username, password }` to `connect`";
     return errorFor(code, `${message}: ${advice}`, { ...details, cause: failure });
   }
   return errorFor(code, message, { ...details, retryable });
@@ -159,15 +160,15 @@ function errorFor(code: ClientErrorCode, message: string, details: ClientErrorDe
   }
 }
 
-/** The error for a call that the caller's signal ended. */
+/** Creates the error for a call that was aborted by its signal. */
 export function abortError(signal: AbortSignal, outcome: Outcome, endpoint?: string): AbortError {
   const { reason } = signal;
-  // Node's own reason for an abort without one says nothing more.
-  const isTelling = reason instanceof Error ? reason.name !== "AbortError" : typeof reason === "string";
-  const why = isTelling ? `: ${reason instanceof Error ? reason.message : reason}` : "";
-  return new AbortError(`given up by the caller${why}`, { cause: reason, outcome, endpoint });
+  // Node's default abort reason adds no information.
+  const isInformative = reason instanceof Error ? reason.name !== "AbortError" : typeof reason === "string";
+  const why = isInformative ? `: ${reason instanceof Error ? reason.message : reason}` : "";
+  return new AbortError(`request aborted${why}`, { cause: reason, outcome, endpoint });
 }
 
-/** The error for what was closed while, or before, it was used. */
+/** Creates the error for using a closed client, watch or collection. */
 export const closedError = (what: string, outcome: Outcome = "notApplied"): ClosedError =>
   new ClosedError(`${what} is closed`, { outcome });

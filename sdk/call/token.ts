@@ -1,4 +1,5 @@
-// The token that user and password are exchanged for. Fetched once for all calls, and again when a member refuses it.
+// Exchanges the username and password for an auth token. The token is shared by all calls and replaced when a member
+// rejects it.
 
 import { ClientError, DeadlineError } from "../errors.ts";
 import { createDeferred, monotonicMs, onAbort } from "../internal/abort.ts";
@@ -7,13 +8,13 @@ import type { Logger } from "../logger.ts";
 import type { CallOptions, Credentials } from "../options.ts";
 import { authMethods } from "./methods.ts";
 import { abortError } from "./server-errors.ts";
-import { type Caller, type TokenSource, timeoutMsOf } from "./unary-invoker.ts";
+import { type TokenSource, timeoutMsOf, type UnaryInvoker } from "./unary-invoker.ts";
 
 const timeoutsBeforeRenewal = 2;
 /** A login costs a Raft entry and a bcrypt check, and the timeouts may be caused by overload. */
 const minRenewalIntervalMs = 5000;
 
-export function createTokenSource(caller: Caller, credentials: Credentials, logger: Logger): TokenSource {
+export function createTokenSource(invoker: UnaryInvoker, credentials: Credentials, logger: Logger): TokenSource {
   let token: string | undefined;
   let fetching: Promise<string> | undefined;
   const request = { name: credentials.username, password: credentials.password };
@@ -22,10 +23,11 @@ export function createTokenSource(caller: Caller, credentials: Credentials, logg
 
   const fetchToken = async (isBackground: boolean): Promise<string> => {
     try {
-      const answer = await caller.unary(authMethods.authenticate, request, {}, { isAnonymous: true, isBackground });
-      token = answer.token;
+      const response = await invoker.unary(authMethods.authenticate, request, {}, { isAnonymous: true, isBackground });
+      token = response.token;
     } catch (error) {
-      // Credentials may be configured before the cluster asks for them. It will refuse an empty token when it does.
+      // Credentials may be configured before auth is enabled. Once it is, the empty token is rejected, which triggers a
+      // login.
       if (!(error instanceof ClientError) || !error.message.includes("authentication is not enabled")) throw error;
       token = "";
     }
@@ -65,30 +67,30 @@ export function createTokenSource(caller: Caller, credentials: Credentials, logg
     reportTimeout(used: string): void {
       if (used === token && ++timeouts >= timeoutsBeforeRenewal) void renew(used);
     },
-    refuse(refused: string): void {
-      // A later token must survive the refusal of an earlier one that was still under way.
-      if (token === refused) token = undefined;
+    invalidate(rejected: string): void {
+      // A late rejection of an old token must not discard a newer one.
+      if (token === rejected) token = undefined;
     },
   };
 }
 
-/** Always the same token: when a member refuses it, there is no other. */
+/** A token source for a token that the user supplied and that cannot be renewed. */
 export const fixedToken = (token: string): TokenSource => ({
   known: token,
   isRenewable: false,
   current: async () => token,
-  refuse: () => undefined,
+  invalidate: () => undefined,
   renew: async () => undefined,
   reportTimeout: () => undefined,
 });
 
-/** Waits no longer than this one caller may; the exchange goes on for the others. */
+/** Applies one caller's signal and timeout to the shared login, which continues for the other callers. */
 async function within<T>(promise: Promise<T>, { signal, timeout }: CallOptions): Promise<T> {
   const { promise: over, reject } = createDeferred<never>();
   const stopListening = onAbort(signal, () => reject(abortError(signal!, "notApplied")));
   const done = new AbortController();
   void sleep(timeoutMsOf(timeout, Number.POSITIVE_INFINITY), done.signal, { ref: false }).then(() =>
-    reject(new DeadlineError("the deadline passed before the login was answered; does the cluster have a leader?")),
+    reject(new DeadlineError("timed out waiting for authentication; check that the cluster has a leader")),
   );
   try {
     return await Promise.race([promise, over]);

@@ -1,8 +1,6 @@
-// Makes one unary call: picks a member, bounds the time, repeats what may be repeated, checks what came back, and turns
-// failures into the errors of errors.ts. The rules of repetition are here and nowhere else:
-// - what provably was not processed may go to another member, be it a read or a write;
-// - a read whose answer was lost may be repeated, with backoff and within the budget;
-// - a write whose answer was lost is never repeated.
+// Makes unary calls: picks a member, applies the timeout, retries, validates the response and converts errors. A
+// request that was provably not processed may be sent to another member. A read whose response was lost is retried with
+// backoff, within the retry budget. A write whose response was lost is never retried.
 
 import type { Connection, Metadata } from "../connection/connection.ts";
 import type { Endpoint } from "../connection/endpoint.ts";
@@ -17,29 +15,29 @@ import { callOptionNames, checkOptions } from "../internal/options.ts";
 import { sleep } from "../internal/sleep.ts";
 import type { CallOptions } from "../options.ts";
 import type { RetryBudget } from "../retry.ts";
-import { type Guards, isBehind } from "./guards.ts";
-import type { AnswerWithHeader, Method } from "./methods.ts";
-import type { Hold } from "./process-ref.ts";
+import type { Method, ResponseWithHeader } from "./methods.ts";
+import type { ProcessRef } from "./process-ref.ts";
 import {
   abortError,
   type CallKind,
   closedError,
-  isTokenRefused,
+  isTokenRejected,
   isTransient,
   isUnprocessed,
   toClientError,
 } from "./server-errors.ts";
+import { isBehind, type StoreGuard } from "./store-guard.ts";
 
-/** Where the auth token comes from, for clients that have credentials. */
+/** Supplies the auth token. */
 export interface TokenSource {
-  /** The token to send, waiting for the first one; empty while the cluster does not authenticate anybody. */
+  /** Returns the token, logging in first if necessary. Empty while auth is disabled. */
   current(options: CallOptions): Promise<string>;
-  /** The token, if there is one already. */
+  /** The cached token, if any. */
   readonly known: string | undefined;
-  /** False where there is no other token than the one that was given. */
+  /** False for a fixed token. */
   readonly isRenewable: boolean;
-  /** Forgets `token` because a member refused it. */
-  refuse(token: string): void;
+  /** Discards `token` because a member rejected it. */
+  invalidate(token: string): void;
   /**
    * Logs in again if `token` is still current, and keeps it in use meanwhile. Never rejects. A restored etcd does not
    * reject an old simple token: it waits for the Raft index in the token, so requests time out.
@@ -49,80 +47,81 @@ export interface TokenSource {
   reportTimeout(token: string): void;
 }
 
-export interface CallerOptions {
+export interface InvokerOptions {
   readonly pool: EndpointPool;
-  readonly guards: Guards;
-  readonly hold: Hold;
+  readonly guard: StoreGuard;
+  readonly processRef: ProcessRef;
   readonly budget: RetryBudget;
   readonly backoff: Backoff;
-  readonly attemptsMax: number;
+  readonly maxAttempts: number;
   readonly deadlineMs: number;
   readonly connectTimeoutMs: number;
 }
 
 export interface UnaryPolicy {
-  /** The answer must not be older than what this client has seen. Not for answers from a member's local state. */
+  /** The response must not be older than the highest revision seen. Not set for reads of a member's local state. */
   readonly isLinearizable?: boolean;
-  /** Send no token: the call that fetches one. */
+  /** Send no token. Used by the login itself. */
   readonly isAnonymous?: boolean;
   /** The call does not keep the process alive. */
   readonly isBackground?: boolean;
-  /** A txn that only reads may be repeated like any read. */
+  /** Overrides the method's kind, so that a read-only txn is retried like a read. */
   readonly kind?: CallKind;
 }
 
-export class Caller {
-  readonly #options: CallerOptions;
+export class UnaryInvoker {
+  readonly #options: InvokerOptions;
   readonly #tokens: TokenSource | undefined;
 
-  constructor(options: CallerOptions, tokens?: TokenSource) {
+  constructor(options: InvokerOptions, tokens?: TokenSource) {
     this.#options = options;
     this.#tokens = tokens;
   }
 
-  /** The same caller, sending a token with each call. */
-  withTokens(tokens: TokenSource): Caller {
-    return new Caller(this.#options, tokens);
+  /** Returns an invoker with the same settings that sends a token with each call. */
+  withTokens(tokens: TokenSource): UnaryInvoker {
+    return new UnaryInvoker(this.#options, tokens);
   }
 
-  get guards(): Guards {
-    return this.#options.guards;
+  get guard(): StoreGuard {
+    return this.#options.guard;
   }
 
   get pool(): EndpointPool {
     return this.#options.pool;
   }
 
-  get hold(): Hold {
-    return this.#options.hold;
+  get processRef(): ProcessRef {
+    return this.#options.processRef;
   }
 
   get backoff(): Backoff {
     return this.#options.backoff;
   }
 
-  /** Headers for a stream: the token, if there are credentials. */
+  /** Returns the metadata for opening a stream, with the auth token if there is one. */
   async metadata(options: CallOptions): Promise<{ readonly metadata: Metadata; readonly token: string | undefined }> {
     const token = await this.#tokens?.current(options);
     return { metadata: withToken(token), token };
   }
 
-  /** Asks a member that is behind `revisionSeen` whether it has another store. See {@link Guards.prove}. */
-  prove(connection: Connection, revisionSeen: bigint): Promise<StoreMismatchError | undefined> {
+  /** See {@link StoreGuard.verifyRevision}. */
+  verifyRevision(connection: Connection, revisionSeen: bigint): Promise<StoreMismatchError | undefined> {
     const metadata = withToken(this.#tokens?.known);
-    // A member that is cut off cannot say; it may still serve reads, and must not use up the time for finding a member.
+    // A partitioned member cannot complete the check but may still serve reads, so it must not use up the connect
+    // timeout.
     const timeoutMs = this.#options.connectTimeoutMs / 2;
-    return this.guards.prove(connection, revisionSeen, "notApplied", { metadata, timeoutMs });
+    return this.guard.verifyRevision(connection, revisionSeen, "notApplied", { metadata, timeoutMs });
   }
 
-  /** Whether another token can be had when one was refused. */
+  /** Whether a rejected token can be replaced. */
   get canRenewToken(): boolean {
     return this.#tokens?.isRenewable ?? false;
   }
 
-  /** A member refused `token`: the next call fetches another. */
-  refuseToken(token: string | undefined): void {
-    if (token !== undefined) this.#tokens?.refuse(token);
+  /** Discards a token that a member rejected. The next call logs in again. */
+  invalidateToken(token: string | undefined): void {
+    if (token !== undefined) this.#tokens?.invalidate(token);
   }
 
   /** See {@link TokenSource.renew}. */
@@ -135,8 +134,8 @@ export class Caller {
     if (token !== undefined) this.#tokens?.reportTimeout(token);
   }
 
-  /** Makes the call. Rejects with a {@link ClientError} and nothing else. */
-  async unary<Request, Response extends AnswerWithHeader>(
+  /** Makes the call. Always rejects with a {@link ClientError}. */
+  async unary<Request, Response extends ResponseWithHeader>(
     method: Method<Request, Response>,
     request: Request,
     options: CallOptions = {},
@@ -144,15 +143,15 @@ export class Caller {
   ): Promise<Response> {
     checkOptions(options, callOptionNames);
     const call = new UnaryCall(this.#options, method, request, options, policy, this.#tokens);
-    return policy.isBackground ? call.run() : this.#options.hold.during(call.run());
+    return policy.isBackground ? call.run() : this.#options.processRef.during(call.run());
   }
 }
 
 const slowCallMs = 500;
 
-/** One call with its repetitions. */
-class UnaryCall<Request, Response extends AnswerWithHeader> {
-  readonly #caller: CallerOptions;
+/** One call, including its retries. */
+class UnaryCall<Request, Response extends ResponseWithHeader> {
+  readonly #invoker: InvokerOptions;
   readonly #method: Method<Request, Response>;
   readonly #message: Uint8Array;
   readonly #options: CallOptions;
@@ -167,31 +166,32 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
   #hasNewToken = false;
 
   constructor(
-    caller: CallerOptions,
+    invoker: InvokerOptions,
     method: Method<Request, Response>,
     request: Request,
     options: CallOptions,
     policy: UnaryPolicy,
     tokens: TokenSource | undefined,
   ) {
-    this.#caller = caller;
+    this.#invoker = invoker;
     this.#method = method;
     this.#message = encodeRequest(method, request);
     this.#options = options;
     this.#policy = policy;
     this.#kind = policy.kind ?? method.kind;
-    this.#generation = caller.guards.generation;
+    this.#generation = invoker.guard.generation;
     this.#tokens = policy.isAnonymous ? undefined : tokens;
-    this.#endMs = this.#startMs + timeoutMsOf(options.timeout, caller.deadlineMs);
+    this.#endMs = this.#startMs + timeoutMsOf(options.timeout, invoker.deadlineMs);
   }
 
   async run(): Promise<Response> {
     let error: ClientError | undefined;
     try {
       for (;;) {
-        const answer = await this.#attempt();
-        if (answer instanceof CallFailure || answer instanceof StoreMismatchError) await this.#mayRepeat(answer);
-        else return answer;
+        const response = await this.#attempt();
+        if (response instanceof CallFailure || response instanceof StoreMismatchError)
+          await this.#waitForRetry(response);
+        else return response;
       }
     } catch (failure) {
       error = failure as ClientError;
@@ -209,26 +209,26 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
     }
   }
 
-  /** One try: the answer, or why there is none that can be used. */
+  /** Makes one attempt. Failures that may be retryable are returned rather than thrown. */
   async #attempt(): Promise<Response | CallFailure | StoreMismatchError> {
-    const { pool, guards } = this.#caller;
+    const { pool, guard } = this.#invoker;
     const { signal } = this.#options;
-    this.#throwIfOver();
-    const ready = pool.ready ?? (await this.#reach());
+    this.#throwIfEnded();
+    const ready = pool.ready ?? (await this.#acquire());
     const token = await this.#tokens?.current({ signal, timeout: Math.max(1, this.#endMs - monotonicMs()) });
-    this.#throwIfOver();
+    this.#throwIfEnded();
     try {
       this.#endpoint = ready.endpoint;
       this.#attempts += 1;
-      // A write that vanishes with a dropped connection cannot be sent again, so after a silence it waits for proof.
+      // A write that is lost on a half-open connection cannot be retried, so an idle connection is probed first.
       if (this.#kind === "write" && ready.connection.needsProbe) {
         await ready.connection.verifyAlive(Math.max(1, this.#endMs - monotonicMs()), signal);
-        this.#throwIfOver();
+        this.#throwIfEnded();
       }
-      // What is to be written was made up with the old store in mind; a read is as good in the new one.
-      if (this.#kind === "write") guards.checkGeneration(this.#generation, "notApplied");
-      const { generation } = guards;
-      const revisionMin = this.#policy.isLinearizable ? guards.revision : 0n;
+      // The write may be based on data from the replaced store. A read is still valid in the new one.
+      if (this.#kind === "write") guard.checkGeneration(this.#generation, "notApplied");
+      const { generation } = guard;
+      const revisionMin = this.#policy.isLinearizable ? guard.revision : 0n;
       const metadata = withToken(token);
       const bytes = await ready.connection.unary(this.#method.path, this.#message, {
         metadata,
@@ -236,21 +236,25 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
         signal,
       });
       const outcome = this.#kind === "write" ? "applied" : "notApplied";
-      guards.checkGeneration(generation, outcome);
+      guard.checkGeneration(generation, outcome);
       const response = this.#decode(bytes, outcome);
-      guards.check(response.header, ready.endpoint.address.url, outcome);
+      guard.check(response.header, ready.endpoint.address.url, outcome);
       if (isBehind(response.header, revisionMin)) {
         const timeoutMs = Math.max(1, this.#endMs - monotonicMs());
-        const refusal = await guards.prove(ready.connection, revisionMin, outcome, { metadata, timeoutMs, signal });
-        if (refusal !== undefined) throw refusal;
-        // A write has happened, whatever else the member has missed; a read from the past is asked again.
+        const mismatch = await guard.verifyRevision(ready.connection, revisionMin, outcome, {
+          metadata,
+          timeoutMs,
+          signal,
+        });
+        if (mismatch !== undefined) throw mismatch;
+        // A write was applied even if the member lags. A stale read is retried.
         if (this.#kind === "read") {
-          this.#throwIfOver();
+          this.#throwIfEnded();
           return lagging(ready.endpoint, revisionMin);
         }
       }
       pool.succeed(ready.endpoint);
-      this.#caller.budget.earn();
+      this.#invoker.budget.earn();
       return response;
     } catch (failure) {
       if (failure instanceof StoreMismatchError) {
@@ -258,7 +262,7 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
         return failure;
       }
       if (!(failure instanceof CallFailure)) throw failure;
-      if (token !== undefined && isTokenRefused(failure)) this.#tokens?.refuse(token);
+      if (token !== undefined && isTokenRejected(failure)) this.#tokens?.invalidate(token);
       if (token !== undefined && this.#isTimeout(failure)) this.#tokens?.reportTimeout(token);
       return failure;
     }
@@ -270,9 +274,9 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
     return status === grpcStatus.canceled && monotonicMs() - this.#startMs >= slowCallMs;
   }
 
-  /** Waits for a member. That wait has its own repetitions, so its failure is the call's. */
-  async #reach(): Promise<Ready> {
-    const { pool, connectTimeoutMs } = this.#caller;
+  /** Waits for a connection. The pool retries internally, so a failure here fails the call. */
+  async #acquire(): Promise<Ready> {
+    const { pool, connectTimeoutMs } = this.#invoker;
     try {
       return await pool.acquire(Math.min(connectTimeoutMs, this.#endMs - monotonicMs()), this.#options.signal);
     } catch (failure) {
@@ -285,7 +289,7 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
       return this.#method.response.decode(bytes);
     } catch (cause) {
       const endpoint = this.#endpoint?.address.url;
-      const text = `the answer is not a message of the expected type: ${(cause as Error).message}`;
+      const text = `failed to decode the response: ${(cause as Error).message}`;
       throw new ClientError("INTERNAL", text, {
         cause,
         outcome,
@@ -294,43 +298,44 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
     }
   }
 
-  /** Returns when the call may be made once more; throws what the caller gets when it may not. */
-  async #mayRepeat(failure: CallFailure | StoreMismatchError): Promise<void> {
-    const { pool, budget, attemptsMax, backoff } = this.#caller;
+  /** Returns after the backoff if the call may be retried. Otherwise throws the final error. */
+  async #waitForRetry(failure: CallFailure | StoreMismatchError): Promise<void> {
+    const { pool, budget, maxAttempts, backoff } = this.#invoker;
     if (failure instanceof StoreMismatchError) {
-      // A read is asked elsewhere. A write has happened where it should not have: that must be told.
-      if (this.#kind === "write" || this.#attempts >= attemptsMax) throw failure;
+      // A read is retried on another member. A write may have been applied to the wrong store, which the caller must
+      // know.
+      if (this.#kind === "write" || this.#attempts >= maxAttempts) throw failure;
       return;
     }
-    const isTokenNews = isTokenRefused(failure) && this.#tokens?.isRenewable === true && !this.#hasNewToken;
-    if (isTokenNews) {
+    const mayRenewToken = isTokenRejected(failure) && this.#tokens?.isRenewable === true && !this.#hasNewToken;
+    if (mayRenewToken) {
       this.#hasNewToken = true;
       return;
     }
     const endpoint = this.#endpoint;
-    const isElsewhere = isUnprocessed(failure);
-    const isAgain = this.#kind === "read" && isTransient(failure);
-    if (endpoint?.connection !== undefined && (isElsewhere || isTransient(failure)) && !this.#isOver()) {
-      // The connection is in order but the member cannot serve: others are better for the moment.
+    const mayFailOver = isUnprocessed(failure);
+    const mayRetryRead = this.#kind === "read" && isTransient(failure);
+    if (endpoint?.connection !== undefined && (mayFailOver || isTransient(failure)) && !this.#isOver()) {
+      // The member is connected but cannot serve requests, so prefer the others for a while.
       pool.fail(endpoint, failure);
     }
-    const isAllowed = (isElsewhere || isAgain) && this.#attempts < attemptsMax && !this.#isOver();
-    // What never left burdens nobody when it is sent over the next connection.
+    const isAllowed = (mayFailOver || mayRetryRead) && this.#attempts < maxAttempts && !this.#isOver();
+    // A request that was never sent caused no load, so resending it on a new connection does not use the retry budget.
     const isFree = failure.progress === "unsent" && endpoint?.connection === undefined;
     if (!isAllowed || !(isFree || budget.spend())) throw this.#errorOf(failure);
-    if (!isElsewhere) await sleep(backoffMs(backoff, this.#attempts), this.#options.signal, { ref: false });
+    if (!mayFailOver) await sleep(backoffMs(backoff, this.#attempts), this.#options.signal, { ref: false });
   }
 
   #isOver(): boolean {
-    return this.#caller.pool.isClosed || this.#options.signal?.aborted === true || monotonicMs() >= this.#endMs;
+    return this.#invoker.pool.isClosed || this.#options.signal?.aborted === true || monotonicMs() >= this.#endMs;
   }
 
-  /** Before anything of this try was sent: whatever ends it here, nothing was applied. */
-  #throwIfOver(): void {
-    if (this.#caller.pool.isClosed) throw closedError("the client");
+  /** Called before an attempt is sent, so the outcome is always `notApplied`. */
+  #throwIfEnded(): void {
+    if (this.#invoker.pool.isClosed) throw closedError("the client");
     const { signal } = this.#options;
     if (signal?.aborted) throw abortError(signal, "notApplied");
-    if (monotonicMs() >= this.#endMs) throw new DeadlineError("the deadline passed before the call could be made");
+    if (monotonicMs() >= this.#endMs) throw new DeadlineError("request timed out before it was sent");
   }
 
   #errorOf(failure: CallFailure): ClientError {
@@ -342,7 +347,7 @@ class UnaryCall<Request, Response extends AnswerWithHeader> {
   }
 }
 
-/** Encoding fails only for numbers that the wire has no room for. */
+/** Encoding fails only for numbers outside the range of their protobuf type. */
 function encodeRequest<Request>(method: Method<Request, unknown>, request: Request): Uint8Array {
   try {
     return method.request.encode(request).finish();
@@ -353,7 +358,7 @@ function encodeRequest<Request>(method: Method<Request, unknown>, request: Reque
 }
 
 function lagging({ address }: Endpoint, revisionSeen: bigint): CallFailure {
-  const text = `${address.url} lags behind: it has not reached revision ${revisionSeen}, which was seen before`;
+  const text = `${address.url} lags behind: it has not reached revision ${revisionSeen}, which this client has already seen`;
   return new CallFailure(grpcStatus.unavailable, text, "answered");
 }
 

@@ -1,9 +1,9 @@
-// Where a member listens, read from what the user wrote.
+// Parses endpoint and proxy URLs.
 import { unescape as percentDecode } from "node:querystring";
 import { InvalidArgumentError } from "../errors.ts";
 
 export interface Address {
-  /** As it is shown in errors and in `client.inspect()`; two spellings of one address become one. */
+  /** The normalized URL, as shown in errors and in `client.inspect()`. */
   readonly url: string;
   readonly isTls: boolean;
   /** The `:authority` of requests. */
@@ -29,7 +29,7 @@ export function parseAddress(endpoint: string): Address {
     parsed = new URL(text);
   } catch (cause) {
     throw new InvalidArgumentError(
-      `endpoint: expected a URL like http://host:2379, found ${JSON.stringify(endpoint)}`,
+      `invalid endpoint: expected a URL such as http://host:2379, got ${JSON.stringify(endpoint)}`,
       {
         cause,
       },
@@ -38,15 +38,15 @@ export function parseAddress(endpoint: string): Address {
   const isPlain = parsed.pathname === "/" || parsed.pathname === "";
   if (!["http:", "https:"].includes(parsed.protocol) || !isPlain || parsed.username !== "" || parsed.search !== "") {
     throw new InvalidArgumentError(
-      `endpoint: expected http, https, unix or unixs with a host, a port and nothing else, found ${JSON.stringify(endpoint)}`,
+      `invalid endpoint: expected an http, https, unix or unixs URL without a path, query or user, got ${JSON.stringify(endpoint)}`,
     );
   }
   const isTls = parsed.protocol === "https:";
-  // URL drops a port that is its scheme's default; etcd's default port is another, so only a written one counts.
+  // `URL` drops ports 80 and 443, but the default here is 2379, so the port is read from the original string.
   const written = /:(\d+)\/?$/.exec(text)?.[1];
   const port = written === undefined ? defaultPort : Number(written);
   const host = parsed.hostname.replace(/^\[(.*)\]$/, "$1");
-  // The zone means something on this machine alone: it chooses the interface and is not sent.
+  // The IPv6 zone selects a local interface and is not sent to the server.
   const authority = `${parsed.hostname}:${port}`;
   if (zone === undefined) return { url: `${parsed.protocol}//${authority}`, isTls, authority, target: { host, port } };
   const url = `${parsed.protocol}//[${host}%${zone}]:${port}`;
@@ -54,8 +54,8 @@ export function parseAddress(endpoint: string): Address {
 }
 
 /**
- * Takes the zone out of an address such as `[fe80::1%eth0]`, which URL does not know. Its `%` may be written as `%25`, as
- * it must be in a URL (RFC 6874).
+ * Removes the zone from an address such as `[fe80::1%eth0]`, which `URL` cannot parse. The `%` may be encoded as `%25`
+ * (RFC 6874).
  */
 function takeZone(endpoint: string): { readonly text: string; readonly zone: string | undefined } {
   const match = /^([^[]*\[[\da-fA-F:.]+)%(?:25(?=[^\]]))?([\w.~-]+)(\].*)$/.exec(endpoint);

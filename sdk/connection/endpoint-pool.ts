@@ -1,5 +1,5 @@
-// Which member the next call goes to. Remembers who failed, connects to another one when the current one is lost, and
-// races connection attempts so that a silent member delays nobody for long. Retries of calls are not its business.
+// Load balancing and failover. Selects the member for each call, tracks failures, and races connection attempts so that
+// an unresponsive member causes little delay. It does not retry calls.
 
 import { InvalidArgumentError, type StoreMismatchError } from "../errors.ts";
 import { createDeferred, type Deferred, monotonicMs, onAbort } from "../internal/abort.ts";
@@ -11,42 +11,42 @@ import type { ConnectionOptions } from "./connection-options.ts";
 import { Endpoint, type Handshake } from "./endpoint.ts";
 import { CallFailure, grpcStatus } from "./grpc-status.ts";
 
-/** A member with a connection that can be used now. */
+/** An endpoint with a usable connection. */
 export interface Ready {
   readonly endpoint: Endpoint;
   readonly connection: Connection;
 }
 
-/** `ready`: calls can be made; `searching`: a member is being looked for; `refused`: the members have another store. */
-export type PoolState = "ready" | "searching" | "refused";
+/** `ready`: calls can be made. `searching`: connecting to a member. `rejected`: most members have a different store. */
+export type PoolState = "ready" | "searching" | "rejected";
 
 export interface PoolOptions {
   readonly endpoints: readonly string[];
-  readonly balance: LoadBalancingPolicy;
+  readonly policy: LoadBalancingPolicy;
   readonly connection: ConnectionOptions;
   readonly handshake: Handshake;
-  /** Called at each change of state. */
+  /** Called on each state change. */
   readonly onState: (state: PoolState) => void;
-  /** Called when the store that was known is gone; true to go on with the one that `refusal` speaks of. */
-  readonly onReplaced: (refusal: StoreMismatchError) => boolean;
+  /** Called when the store has been replaced. Returns true to continue with the new store. */
+  readonly onReplaced: (mismatch: StoreMismatchError) => boolean;
 }
 
-/** How long one connection attempt may be silent before the next member is tried beside it. */
+/** Delay before the next member is tried in parallel with a pending connection attempt. */
 const staggerMs = 250;
 
 export class EndpointPool {
   readonly #options: PoolOptions;
   readonly #closing = new AbortController();
   #endpoints: readonly Endpoint[] = [];
-  /** What the user gave, which stays beside a list that was learned. */
+  /** The configured endpoints, which remain as fallbacks for a list learned from the cluster. */
   #given: readonly string[] = [];
-  /** Those that are used only when no other member can be reached. */
+  /** Endpoints that are used only when no other one is reachable. */
   #fallbacks: ReadonlySet<Endpoint> = new Set();
   #current: Endpoint | undefined;
   #next = 0;
-  /** Resolved when a member is ready. Present while one is being looked for. */
+  /** Set during a search for a member, and resolved after each round. */
   #search: Deferred<void> | undefined;
-  /** Ends the pause between two rounds of the search. */
+  /** Aborts the backoff between two rounds of the search. */
   #pause: AbortController | undefined;
   #state: PoolState = "searching";
 
@@ -59,7 +59,7 @@ export class EndpointPool {
     return this.#endpoints;
   }
 
-  /** The member that calls go to, unless each goes to the next one. */
+  /** The endpoint that receives calls, except with `roundRobin`. */
   get current(): Endpoint | undefined {
     return this.#current;
   }
@@ -68,29 +68,30 @@ export class EndpointPool {
     return this.#closing.signal.aborted;
   }
 
-  /** The list in use, without those that are there only in case none of them can be reached. */
+  /** The URLs in use, excluding fallbacks. */
   get urls(): readonly string[] {
     return this.#endpoints.filter((endpoint) => !this.#fallbacks.has(endpoint)).map((endpoint) => endpoint.address.url);
   }
 
-  /** Replaces the list by what the user gave. Connections to members that stay on it are kept. */
+  /** Replaces the configured endpoints, keeping the connections to those that remain. */
   setEndpoints(urls: readonly string[]): void {
     const endpoints = this.#endpointsAt(urls);
-    if (endpoints.length === 0) throw new InvalidArgumentError("endpoints: expected at least one, found none");
+    if (endpoints.length === 0) throw new InvalidArgumentError("invalid endpoints: expected at least one, got none");
     this.#given = [...urls];
     this.#replace(endpoints, []);
   }
 
   /**
-   * Replaces the list by one that was learned, once one of its members was reached: what a cluster advertises need not
-   * lead there from here. What the user gave stays as a fallback. False when none was reached; the list then stays.
+   * Switches to endpoints advertised by the cluster once one of them is connected, because advertised URLs may be
+   * unreachable from here. The configured endpoints become fallbacks. Returns false, and changes nothing, if none is
+   * reachable.
    */
   async learnEndpoints(urls: readonly string[], timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     const learned = this.#endpointsAt(urls);
     const over = new AbortController();
     const stopListening = onAbort(signal, () => over.abort());
-    const tooLate = sleep(timeoutMs, over.signal, { ref: false }).then(() => undefined);
-    const reached = await Promise.race([this.#race(learned), tooLate]);
+    const timedOut = sleep(timeoutMs, over.signal, { ref: false }).then(() => undefined);
+    const reached = await Promise.race([this.#race(learned), timedOut]);
     stopListening();
     over.abort();
     if (reached === undefined || this.isClosed) {
@@ -98,7 +99,7 @@ export class EndpointPool {
       return false;
     }
     const addresses = new Set(learned.map((endpoint) => endpoint.address.url));
-    // Made anew: those that are connected now end what they have under way and are left.
+    // Fallbacks get new Endpoint objects, so that their existing connections are drained.
     const fallbacks = this.#given
       .map(parseAddress)
       .filter((address) => !addresses.has(address.url))
@@ -114,7 +115,7 @@ export class EndpointPool {
     return new Endpoint(address, connection, handshake, (closed) => this.#onClosed(closed));
   }
 
-  /** Members at these addresses, each once: those that are known, and new ones. */
+  /** Returns one endpoint per distinct address, reusing existing ones. */
   #endpointsAt(urls: readonly string[]): readonly Endpoint[] {
     const addresses = new Map(urls.map(parseAddress).map((address) => [address.url, address]));
     const known = new Map(this.#endpoints.map((endpoint) => [endpoint.address.url, endpoint]));
@@ -125,8 +126,8 @@ export class EndpointPool {
     const previous = this.#endpoints;
     this.#endpoints = [...endpoints, ...fallbacks];
     this.#fallbacks = new Set(fallbacks);
-    // Drawn anew, so that clients that learn a list at the same time do not all turn to its first member.
-    this.#next = this.#options.balance === "pickFirst" ? 0 : Math.floor(Math.random() * endpoints.length);
+    // Start at a random index, so that clients that learn the list together do not all pick its first member.
+    this.#next = this.#options.policy === "pickFirst" ? 0 : Math.floor(Math.random() * endpoints.length);
     for (const endpoint of previous) if (!this.#endpoints.includes(endpoint)) this.#retire(endpoint);
     this.#pause?.abort();
   }
@@ -136,16 +137,16 @@ export class EndpointPool {
     if (this.#current === endpoint) this.#leave();
   }
 
-  /** A member that can be called at once, if there is one. */
+  /** A member that can be called without waiting, if there is one. */
   get ready(): Ready | undefined {
-    if (this.#options.balance === "roundRobin") return this.#rotate();
+    if (this.#options.policy === "roundRobin") return this.#rotate();
     const connection = this.#current?.connection;
     if (connection !== undefined) return { endpoint: this.#current!, connection };
     return undefined;
   }
 
   #rotate(): Ready | undefined {
-    // Fallbacks come last in the list and get no turn.
+    // Fallbacks are at the end of the list and are not part of the rotation.
     const count = this.#endpoints.length - this.#fallbacks.size;
     const now = monotonicMs();
     let found: Ready | undefined;
@@ -153,21 +154,23 @@ export class EndpointPool {
       const endpoint = this.#endpoints[(this.#next + step) % count]!;
       const connection = endpoint.connection;
       if (connection === undefined) {
-        // Brought in beside the calls, so that its turn comes once it is connected.
-        if (endpoint.retryAtMs <= now) endpoint.open().catch(() => undefined); // Remembered by the endpoint.
+        // Connect in the background. The endpoint joins the rotation once it is connected.
+        if (endpoint.retryAtMs <= now) endpoint.open().catch(() => undefined); // The endpoint records the failure.
       } else if (found === undefined && endpoint.retryAtMs <= now) {
         found = { endpoint, connection };
         this.#next = (this.#next + step + 1) % count;
       }
     }
-    // Members that failed lately are left out only while there are others.
-    const leastBad = found === undefined ? this.#leastBad() : undefined;
-    return leastBad?.connection === undefined ? found : { endpoint: leastBad, connection: leastBad.connection };
+    // Endpoints in backoff are skipped only while there are alternatives.
+    const bestConnected = found === undefined ? this.#bestConnected() : undefined;
+    return bestConnected?.connection === undefined
+      ? found
+      : { endpoint: bestConnected, connection: bestConnected.connection };
   }
 
   /**
-   * Waits for a member that can be called. Rejects with a {@link CallFailure} when the wait is over, or with the
-   * {@link StoreMismatchError} when the members were refused by a guard.
+   * Waits for a usable connection. Rejects with a {@link CallFailure} on timeout or abort, and with a {@link
+   * StoreMismatchError} if the store was replaced.
    */
   async acquire(timeoutMs: number, signal: AbortSignal | undefined): Promise<Ready> {
     const endMs = monotonicMs() + timeoutMs;
@@ -177,21 +180,21 @@ export class EndpointPool {
       }
       const ready = this.ready;
       if (ready !== undefined) return ready;
-      if (signal?.aborted) throw new CallFailure(grpcStatus.canceled, "given up by the caller", "unsent");
-      // Set by the search, which knows whether that is the end.
-      if (this.#state === "refused" && this.refusal !== undefined) throw this.refusal;
+      if (signal?.aborted) throw new CallFailure(grpcStatus.canceled, "request aborted", "unsent");
+      // Only the search sets this state, after deciding not to follow the new store.
+      if (this.#state === "rejected" && this.mismatch !== undefined) throw this.mismatch;
       const leftMs = endMs - monotonicMs();
       if (leftMs <= 0) throw this.#unreachable(timeoutMs);
       await this.#found(leftMs, signal);
     }
   }
 
-  /** A call to `endpoint` was answered. */
+  /** Records a successful call, which resets the endpoint's backoff. */
   succeed(endpoint: Endpoint): void {
     endpoint.succeed();
   }
 
-  /** A call to `endpoint` failed through no fault of the request: others are preferred for a while. */
+  /** Records a failure of the member, as opposed to the request. Other endpoints are preferred during its backoff. */
   fail(endpoint: Endpoint, error: Error): void {
     endpoint.fail(error);
     if (this.#current === endpoint) this.#leave();
@@ -207,15 +210,16 @@ export class EndpointPool {
 
   #onClosed(endpoint: Endpoint): void {
     if (this.#current === endpoint) this.#leave();
-    else if (this.#options.balance === "roundRobin") this.#leave();
+    else if (this.#options.policy === "roundRobin") this.#leave();
   }
 
-  /** The current member is no longer the choice. Another one is looked for at once: watches and leases depend on it. */
+  /** Abandons the current endpoint and looks for another immediately, because watches and leases need a connection. */
   #leave(): void {
     this.#current = undefined;
     if (this.#closing.signal.aborted || this.ready !== undefined) return;
-    // With nobody better to turn to, a member that answers "not now" is still the one to ask: the caller paces itself.
-    if (this.#due().length === 0) this.#current = this.#leastBad();
+    // Without an alternative, keep using a connected member that is temporarily unavailable. Callers back off
+    // themselves.
+    if (this.#due().length === 0) this.#current = this.#bestConnected();
     if (this.#current !== undefined) return;
     this.#setState("searching");
     this.#startSearch();
@@ -228,40 +232,40 @@ export class EndpointPool {
   }
 
   /**
-   * Set when more than half of the members were refused. Those that are left, if any, cannot agree on anything without
-   * them, so the store that was known is not served any more.
+   * Set when a majority of the endpoints have a different store. The rest cannot form a quorum, so the original store
+   * is unavailable.
    */
-  get refusal(): StoreMismatchError | undefined {
-    const refusals = this.#endpoints.flatMap((endpoint) => endpoint.refusal ?? []);
-    return refusals.length * 2 > this.#endpoints.length ? refusals[0] : undefined;
+  get mismatch(): StoreMismatchError | undefined {
+    const mismatches = this.#endpoints.flatMap((endpoint) => endpoint.mismatch ?? []);
+    return mismatches.length * 2 > this.#endpoints.length ? mismatches[0] : undefined;
   }
 
-  /** True when the client goes on with the store that refused members have. They are then tried again at once. */
-  #isFollowed(refusal: StoreMismatchError): boolean {
-    if (!this.#options.onReplaced(refusal)) return false;
-    for (const endpoint of this.#endpoints) endpoint.forgive();
+  /** Returns true if the client switches to the new store. Rejected endpoints are then retried immediately. */
+  #isFollowed(mismatch: StoreMismatchError): boolean {
+    if (!this.#options.onReplaced(mismatch)) return false;
+    for (const endpoint of this.#endpoints) endpoint.clearMismatch();
     return true;
   }
 
   #unreachable(timeoutMs: number): CallFailure {
     const causes = this.#endpoints.map(
-      (endpoint) => endpoint.lastFailure ?? new Error(`${endpoint.address.url}: no answer yet`),
+      (endpoint) => endpoint.lastFailure ?? new Error(`${endpoint.address.url}: no response yet`),
     );
     const text = `no member could be reached within ${Math.round(timeoutMs)} ms: ${causes.map((cause) => cause.message).join("; ")}`;
     const cause = causes.length === 1 ? causes[0] : new AggregateError(causes, text);
     return new CallFailure(grpcStatus.unavailable, text, "unsent", cause);
   }
 
-  /** Resolves when a member was found, the wait is over or it was given up. */
+  /** Resolves after the next round of the search, on timeout, or on abort. */
   async #found(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     this.#startSearch();
-    const givenUp = new AbortController();
-    const stopListening = onAbort(signal, () => givenUp.abort());
+    const aborted = new AbortController();
+    const stopListening = onAbort(signal, () => aborted.abort());
     try {
-      await Promise.race([this.#search!.promise, sleep(timeoutMs, givenUp.signal, { ref: false })]);
+      await Promise.race([this.#search!.promise, sleep(timeoutMs, aborted.signal, { ref: false })]);
     } finally {
       stopListening();
-      givenUp.abort();
+      aborted.abort();
     }
   }
 
@@ -276,20 +280,20 @@ export class EndpointPool {
 
   async #searchUntilFound(): Promise<void> {
     while (!this.#closing.signal.aborted) {
-      const found = (await this.#race(this.#due())) ?? this.#leastBad();
+      const found = (await this.#race(this.#due())) ?? this.#bestConnected();
       if (found !== undefined) {
         this.#current = found;
-        // Where it stays, and where a later search starts.
-        if (this.#options.balance === "sticky") this.#next = this.#endpoints.indexOf(found);
+        // The next search starts from this endpoint.
+        if (this.#options.policy === "sticky") this.#next = this.#endpoints.indexOf(found);
         this.#setState("ready");
         return;
       }
-      const { refusal } = this;
-      if (refusal !== undefined) {
-        if (this.#isFollowed(refusal)) continue;
-        this.#setState("refused");
+      const { mismatch } = this;
+      if (mismatch !== undefined) {
+        if (this.#isFollowed(mismatch)) continue;
+        this.#setState("rejected");
       }
-      // Whoever waits looks again after each round: the members may all have been refused.
+      // Wake the waiters after each round, so that they notice a store mismatch.
       this.#search?.resolve();
       this.#search = createDeferred<void>();
       const nextMs = Math.min(...this.#endpoints.map((endpoint) => endpoint.retryAtMs));
@@ -298,36 +302,36 @@ export class EndpointPool {
     }
   }
 
-  /** Members that are in good health or have waited long enough. */
+  /** Endpoints that are not in backoff, in order of preference. */
   #due(): readonly Endpoint[] {
     const now = monotonicMs();
     return this.#ranked().filter((endpoint) => endpoint.retryAtMs <= now);
   }
 
-  /** A member that failed lately but is connected. */
-  #leastBad(): Endpoint | undefined {
+  /** The most preferred connected endpoint, even if it is in backoff. */
+  #bestConnected(): Endpoint | undefined {
     return this.#ranked().find((endpoint) => endpoint.connection !== undefined);
   }
 
-  /** In order of preference: as configured, fallbacks last but for learners, since those serve next to nothing. */
+  /** Orders endpoints by preference: regular ones, then fallbacks, then learners, which serve very few requests. */
   #ranked(): readonly Endpoint[] {
-    const start = this.#options.balance === "pickFirst" ? 0 : this.#next;
+    const start = this.#options.policy === "pickFirst" ? 0 : this.#next;
     const ordered = this.#endpoints.map((_, index) => this.#endpoints[(start + index) % this.#endpoints.length]!);
     const rank = (endpoint: Endpoint): number =>
       endpoint.identity?.isLearner ? 2 : Number(this.#fallbacks.has(endpoint));
     return ordered.sort((a, b) => rank(a) - rank(b));
   }
 
-  /** Nothing watches over a connection that nobody uses: one that lost the race is closed rather than kept. */
+  /** Closes a connection that lost the race, because unused connections are not checked for liveness. */
   #dropSpare(endpoint: Endpoint): void {
-    if (this.#options.balance === "roundRobin") return;
-    // After the race's own promise has settled, so that a winner has become current.
+    if (this.#options.policy === "roundRobin") return;
+    // Deferred until the winner has become the current endpoint.
     setImmediate(() => {
       if (this.#current !== endpoint && this.#search === undefined) endpoint.drop(new Error("not needed"));
     });
   }
 
-  /** The first of `candidates` that connects; the next one starts when one fails or is silent for a moment. */
+  /** Resolves with the first candidate that connects. The next attempt starts when one fails, or after `staggerMs`. */
   #race(candidates: readonly Endpoint[]): Promise<Endpoint | undefined> {
     return new Promise((resolve) => {
       let started = 0;

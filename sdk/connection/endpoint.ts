@@ -1,4 +1,4 @@
-// One member as this client knows it: its address, the connection to it when there is one, and how it has behaved.
+// One endpoint: its address, its connection and its backoff state.
 
 import { connectionChannel } from "../diagnostics.ts";
 import { StoreMismatchError } from "../errors.ts";
@@ -10,17 +10,17 @@ import { Connection } from "./connection.ts";
 import type { ConnectionOptions } from "./connection-options.ts";
 import { CallFailure, grpcStatus, LivenessFailure } from "./grpc-status.ts";
 
-/** What a member says of itself when a connection to it opens; unknown where it keeps that to authorized users. */
+/** What a member reports in the handshake. Unavailable if Status requires authentication. */
 export interface MemberIdentity {
   readonly memberId: bigint;
   readonly version: string;
   readonly isLearner: boolean;
 }
 
-/** Asks a freshly connected member who it is. Throws {@link StoreMismatchError} for one that must not be used. */
+/** Identifies the member on a new connection. Throws {@link StoreMismatchError} if it must not be used. */
 export type Handshake = (
   connection: Connection,
-  previousRefusal: StoreMismatchError | undefined,
+  previousMismatch: StoreMismatchError | undefined,
 ) => Promise<MemberIdentity | undefined>;
 
 interface Opened {
@@ -28,15 +28,15 @@ interface Opened {
   readonly identity: MemberIdentity | undefined;
 }
 
-/** Backoff between attempts on one member. Short at the top, since a lease may depend on the only member there is. */
+/** Reconnect backoff. The maximum is short, because a lease may depend on a single member. */
 const backoff = { initialMs: 100, maxMs: 1000 };
-/** A member that was refused by a guard is looked at again after this time; an operator may have put it right. */
-const refusedMs = 5000;
+/** Delay before a member with a different store is checked again, in case an operator has restored it. */
+const mismatchBackoffMs = 5000;
 /**
- * A member that is silent again and again may be overloaded rather than gone. Giving it up as fast each time would add to
- * its load, so each silence in a row doubles the patience, up to this factor.
+ * A member that repeatedly fails the liveness check may be overloaded, and fast reconnects would add load. Each
+ * consecutive failure doubles the liveness timeout, up to this factor. A success resets it.
  */
-const patienceMax = 4;
+const maxLivenessFactor = 4;
 
 export class Endpoint {
   readonly address: Address;
@@ -48,9 +48,9 @@ export class Endpoint {
   #failures = 0;
   #retryAtMs = 0;
   #lastFailure: Error | undefined;
-  #refusal: StoreMismatchError | undefined;
+  #mismatch: StoreMismatchError | undefined;
   #identity: MemberIdentity | undefined;
-  #patience = 1;
+  #livenessFactor = 1;
   readonly #closing = new AbortController();
 
   constructor(
@@ -65,7 +65,7 @@ export class Endpoint {
     this.#onClosed = onClosed;
   }
 
-  /** The connection that new calls may use, if there is one. */
+  /** The connection, if it accepts new calls. */
   get connection(): Connection | undefined {
     return this.#connection?.isUsable ? this.#connection : undefined;
   }
@@ -80,30 +80,33 @@ export class Endpoint {
 
   /** The liveness timeout that currently applies to this member. */
   get deadAfterMs(): number {
-    return this.#options.deadAfterMs * this.#patience;
+    return this.#options.deadAfterMs * this.#livenessFactor;
   }
 
   get lastFailure(): Error | undefined {
     return this.#lastFailure;
   }
 
-  /** When this member may be tried again, on the monotonic clock; in the past for one in good health. */
+  /** End of the backoff on the monotonic clock. In the past for a healthy endpoint. */
   get retryAtMs(): number {
     return this.#retryAtMs;
   }
 
-  /** Set when a guard refused the member, until it proves to be ours again: that it is away now takes nothing back. */
-  get refusal(): StoreMismatchError | undefined {
-    return this.#refusal;
+  /**
+   * Set when the member was found to have a different store. Only a successful handshake clears it; being unreachable
+   * does not.
+   */
+  get mismatch(): StoreMismatchError | undefined {
+    return this.#mismatch;
   }
 
-  /** What was held against it counts no more: the client goes on with the store that it has. */
-  forgive(): void {
-    this.#refusal = undefined;
+  /** Clears the mismatch and the backoff, because the client has switched to this member's store. */
+  clearMismatch(): void {
+    this.#mismatch = undefined;
     this.succeed();
   }
 
-  /** The open connection, or a new one. Concurrent callers share the attempt. */
+  /** Returns the open connection or connects. Concurrent callers share one attempt. */
   open(): Promise<Connection> {
     const connection = this.connection;
     if (connection !== undefined) return Promise.resolve(connection);
@@ -116,7 +119,7 @@ export class Endpoint {
   async #connect(): Promise<Connection> {
     let opened: Opened;
     try {
-      opened = await this.#firstAnswered();
+      opened = await this.#connectHedged();
     } catch (error) {
       this.fail(error as Error);
       this.#publish(error instanceof StoreMismatchError ? "rejected" : "failed", error as Error);
@@ -124,34 +127,34 @@ export class Endpoint {
     }
     this.#failures = 0;
     this.#identity = opened.identity ?? this.#identity;
-    if (this.#refusal !== undefined) this.#lastFailure = undefined;
-    this.#refusal = undefined;
+    if (this.#mismatch !== undefined) this.#lastFailure = undefined;
+    this.#mismatch = undefined;
     this.#connection = opened.connection;
     this.#publish("open", undefined);
     return opened.connection;
   }
 
   /**
-   * Connects. An attempt that is not answered for a while is not waited for alone: a member that stood still, or a router
-   * on the way, may have forgotten it, and a new one gets through at once. The first that is settled decides.
+   * Connects with hedging: while an attempt gets no response, further ones start in parallel. A paused member or a
+   * router may have dropped the first while a new one succeeds at once. The first attempt to settle decides the result.
    */
-  async #firstAnswered(): Promise<Opened> {
+  async #connectHedged(): Promise<Opened> {
     const over = new AbortController();
     const stopListening = onAbort(this.#closing.signal, () => over.abort());
     const attempts: Promise<Opened>[] = [];
     let first: Opened | undefined;
     try {
-      for (let patienceMs = this.#options.deadAfterMs; first === undefined; patienceMs *= 2) {
-        if (over.signal.aborted) throw new CallFailure(grpcStatus.canceled, "the client was closed", "unsent");
+      for (let attemptTimeoutMs = this.#options.deadAfterMs; first === undefined; attemptTimeoutMs *= 2) {
+        if (over.signal.aborted) throw new CallFailure(grpcStatus.canceled, "the client is closed", "unsent");
         attempts.push(this.#attempt(over.signal));
-        first = (await Promise.race([...attempts, sleep(patienceMs, over.signal, { ref: false })])) ?? undefined;
+        first = (await Promise.race([...attempts, sleep(attemptTimeoutMs, over.signal, { ref: false })])) ?? undefined;
       }
       return first;
     } finally {
       stopListening();
       over.abort();
       for (const attempt of attempts) {
-        // One that came in at the same moment; the others fail because they were given up.
+        // Close any other attempt that also succeeded. The rest fail because they were aborted.
         attempt.then(
           (opened) => opened !== first && opened.connection.close(),
           () => undefined,
@@ -161,7 +164,7 @@ export class Endpoint {
   }
 
   async #attempt(signal: AbortSignal): Promise<Opened> {
-    // It may close before it was handed over; the handshake then fails.
+    // If the connection closes before it becomes current, the handshake reports the failure.
     const onClose = (cause: CallFailure): void => {
       if (connection !== undefined && this.#connection === connection) this.#lost(cause);
     };
@@ -172,9 +175,13 @@ export class Endpoint {
     const opened = connection;
     const stopListening = onAbort(signal, () => opened.close());
     try {
-      const identity = await this.#handshake(opened, this.#refusal);
+      const identity = await this.#handshake(opened, this.#mismatch);
       if (!opened.isUsable)
-        throw new CallFailure(grpcStatus.unavailable, `${this.address.url}: closed at once`, "unsent");
+        throw new CallFailure(
+          grpcStatus.unavailable,
+          `${this.address.url}: connection closed during the handshake`,
+          "unsent",
+        );
       return { connection: opened, identity };
     } catch (error) {
       opened.close();
@@ -187,42 +194,42 @@ export class Endpoint {
   #lost(cause: CallFailure): void {
     this.#connection = undefined;
     if (this.#closing.signal.aborted) return;
-    if (cause instanceof LivenessFailure) this.#patience = Math.min(patienceMax, this.#patience * 2);
+    if (cause instanceof LivenessFailure) this.#livenessFactor = Math.min(maxLivenessFactor, this.#livenessFactor * 2);
     this.fail(cause);
     this.#publish("closed", cause);
     this.#onClosed(this);
   }
 
-  /** A call to it ended well. */
+  /** Resets the backoff and the liveness timeout after a successful call. */
   succeed(): void {
-    this.#patience = 1;
+    this.#livenessFactor = 1;
     this.#failures = 0;
     this.#retryAtMs = 0;
     this.#lastFailure = undefined;
   }
 
-  /** A call or connection to it failed through no fault of the request. */
+  /** Records a failure of the member or its connection, and starts the backoff. */
   fail(error: Error): void {
     this.#failures += 1;
     this.#lastFailure = error;
-    const waitMs = error instanceof StoreMismatchError ? refusedMs : backoffMs(backoff, this.#failures);
+    const waitMs = error instanceof StoreMismatchError ? mismatchBackoffMs : backoffMs(backoff, this.#failures);
     this.#retryAtMs = monotonicMs() + waitMs;
     if (!(error instanceof StoreMismatchError)) return;
-    this.#refusal = error;
+    this.#mismatch = error;
     this.drop(error);
   }
 
-  /** Gives the connection up; calls in flight on it fail. */
+  /** Destroys the connection. Calls in flight fail. */
   drop(cause: Error): void {
     const connection = this.#connection;
     this.#connection = undefined;
     connection?.destroy(new CallFailure(grpcStatus.unavailable, cause.message, "sent", cause));
   }
 
-  /** It is not on the list any more: calls under way may end, nothing new begins. */
+  /** Drains the connection after the endpoint was removed from the list. */
   retire(): void {
     this.#closing.abort();
-    const text = `${this.address.url} is not an endpoint any more`;
+    const text = `${this.address.url} was removed from the endpoints`;
     this.#connection?.drain(new CallFailure(grpcStatus.unavailable, text, "sent"));
     this.#connection = undefined;
   }

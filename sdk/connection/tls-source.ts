@@ -1,5 +1,5 @@
-// Certificates as they are now. Those that are named by file, or given by a function, are read for each new connection,
-// so a renewed one is used without a restart.
+// Loads TLS options. Files and functions are evaluated for each new connection, so renewed certificates take effect
+// without a restart.
 
 import { readFile } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
@@ -19,15 +19,19 @@ const optionNames = [
   "rejectUnauthorized",
 ];
 
-/** The options with every file read into them. Rejects with an error that names the file or option at fault. */
+/**
+ * Resolves a {@link TlsSource}, reading `caFile`, `certFile` and `keyFile` into `ca`, `cert` and `key`.
+ *
+ * @throws {InvalidArgumentError} Naming the file or option that is invalid.
+ */
 export async function readTls(source: TlsSource | undefined): Promise<TlsOptions | undefined> {
   const given = typeof source === "function" ? await source() : source;
   if (given === undefined) return undefined;
   const { caFile, certFile, keyFile, ...options } = given;
   const hasFiles = (caFile ?? certFile ?? keyFile) !== undefined;
-  // What was given once and for all was checked then.
+  // Static options were validated when the client was created.
   if (!hasFiles && given === source) return options;
-  // One after the other, so that of several that are missing the same one is always named.
+  // Read sequentially, so that the error is deterministic if several files are missing.
   const ca = await readPem("caFile", caFile);
   const cert = await readPem("certFile", certFile);
   const key = await readPem("keyFile", keyFile);
@@ -50,33 +54,35 @@ async function readPem(name: string, path: string | undefined): Promise<Uint8Arr
   }
 }
 
-/** Refuses what would only show as a handshake that fails. What is in files is looked at when they are read. */
+/**
+ * Rejects options that would otherwise surface as a failed handshake. File contents are validated when they are read.
+ */
 export function checkTls(options: TlsOptions): void {
   checkOptions(options, optionNames, "tls");
   for (const name of ["ca", "cert", "key"] as const) {
     if (options[name] !== undefined && options[`${name}File`] !== undefined) {
-      throw new InvalidArgumentError(`tls: \`${name}\` and \`${name}File\` exclude each other`);
+      throw new InvalidArgumentError(`invalid tls options: \`${name}\` and \`${name}File\` are mutually exclusive`);
     }
   }
   const hasCertificate = (options.cert ?? options.certFile) !== undefined;
   if (hasCertificate !== ((options.key ?? options.keyFile) !== undefined)) {
     const [there, missing] = hasCertificate ? ["certificate", "key"] : ["key", "certificate"];
-    throw new InvalidArgumentError(`tls: there is a client ${there} without its ${missing}; give both`);
+    throw new InvalidArgumentError(`invalid tls options: got a client ${there} without its ${missing}; set both`);
   }
   const authorities = [options.ca ?? []].flat();
   if (authorities.some((pem) => !Buffer.from(pem).includes("-----BEGIN "))) {
     throw new InvalidArgumentError(
-      "tls.ca: expected certificates in PEM, found something else; give a path as tls.caFile",
+      "invalid tls.ca: expected certificates in PEM format; to pass a path, use tls.caFile",
     );
   }
   try {
     createSecureContext(secureContextOptions(options));
   } catch (cause) {
-    throw new InvalidArgumentError(`tls: the certificates cannot be used: ${(cause as Error).message}`, { cause });
+    throw new InvalidArgumentError(`failed to load the TLS certificates: ${(cause as Error).message}`, { cause });
   }
 }
 
-/** The part of the options that certificates make up, as Node takes it. */
+/** Converts the options for Node's `createSecureContext`. */
 export function secureContextOptions({ ca, cert, key, passphrase }: TlsOptions) {
   return {
     // Every certificate in `ca` is a trust anchor, as in etcd's clients, even an intermediate CA.

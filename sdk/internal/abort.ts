@@ -1,20 +1,20 @@
-// Waiting that can be given up, on the monotonic clock, without keeping the process alive.
+// Helpers for abort signals, deferred promises and the monotonic clock.
 
 import { setMaxListeners } from "node:events";
 
 const unlimited = new WeakSet<AbortSignal>();
 
-/** Milliseconds on a clock that never goes back and ignores the wall clock. Every deadline of the SDK is on it. */
+/** The monotonic clock in milliseconds. All deadlines in the SDK use it. */
 export const monotonicMs = (): number => performance.now();
 
-/** A promise and its ends. */
+/** A promise with its `resolve` and `reject` functions. */
 export interface Deferred<T> {
   readonly promise: Promise<T>;
   resolve(value: T): void;
   reject(error: unknown): void;
 }
 
-/** A deferred whose rejection nobody has to listen to. */
+/** Creates a deferred whose rejection is never reported as unhandled. */
 export function createDeferred<T>(): Deferred<T> {
   let resolve!: (value: T) => void;
   let reject!: (error: unknown) => void;
@@ -26,10 +26,12 @@ export function createDeferred<T>(): Deferred<T> {
   return { promise, resolve, reject };
 }
 
-/** Calls `callback` when `signal` aborts, at once if it already has. Returns how to stop listening. */
+/**
+ * Calls `callback` when `signal` aborts, immediately if it already has. Returns a function that removes the listener.
+ */
 export function onAbort(signal: AbortSignal | undefined, callback: () => void): () => void {
   if (signal === undefined) return () => undefined;
-  // One signal for many concurrent calls is what signals are for; Node would warn of a leak from the eleventh on.
+  // Many concurrent calls may share one signal, so disable Node's listener leak warning.
   if (!unlimited.has(signal)) {
     unlimited.add(signal);
     setMaxListeners(0, signal);

@@ -8,7 +8,7 @@ const synonyms = new Map<string, readonly string[]>(
   Object.entries({
     attempts: ["maxAttempts"],
     auth: ["credentials"],
-    balance: ["loadBalancingPolicy"],
+    policy: ["loadBalancingPolicy"],
     bufferMax: ["maxBufferedEvents"],
     cacheFolder: ["cacheDir"],
     certChain: ["cert"],
@@ -30,7 +30,7 @@ const synonyms = new Map<string, readonly string[]>(
     prevKv: ["previous"],
     privateKey: ["key"],
     progressNotify: ["progress"],
-    refuse: ["reject"],
+    invalidate: ["reject"],
     requestTimeout: ["timeout"],
     rev: ["revision", "startRevision"],
     revision: ["startRevision"],

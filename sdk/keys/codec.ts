@@ -1,10 +1,10 @@
-// What a value means: bytes on the wire, something useful in the program. Codecs are passed per call or per view.
+// Codecs convert between stored bytes and application values.
 import { CodecError } from "../errors.ts";
 import { isWellFormed } from "../text.ts";
 
 /**
- * Turns values into bytes and back. `decode` may return a promise (schemas may validate asynchronously).
- * Both throw for what they cannot do; the SDK wraps that in a {@link CodecError} that names the key.
+ * Converts values to bytes and back. `decode` may return a promise, for asynchronous schemas. The SDK wraps errors from
+ * either method in a {@link CodecError} that names the key.
  */
 export interface Codec<Out, In = Out> {
   readonly name: string;
@@ -12,26 +12,29 @@ export interface Codec<Out, In = Out> {
   decode(bytes: Uint8Array): Out | PromiseLike<Out>;
 }
 
-/** What a codec's `decode` yields. */
+/** The type that a codec decodes to. */
 export type Decoded<C> = C extends Codec<infer Out, infer _In> ? Out : never;
 
 const encoder = new TextEncoder();
 const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Text as UTF-8; the default. Bytes that are not UTF-8 are an error rather than replaced: read those with `bytes`. */
+/**
+ * UTF-8 strings; the default codec. Invalid UTF-8 is an error instead of being replaced: use `bytes` for binary values.
+ */
 export const string: Codec<string> = {
   name: "string",
   encode: (value) => {
-    // What the compiler would refuse comes in from untyped code.
+    // JavaScript callers are not type-checked.
     if (typeof value !== "string") throw new TypeError("expected a string; pass another codec for other values");
-    // A lone surrogate would be stored as a replacement character and read back as something else.
-    if (!isWellFormed(value)) throw new TypeError("text with a lone surrogate has no UTF-8 form");
+    // A lone surrogate would be stored as U+FFFD and would not round-trip.
+    if (!isWellFormed(value))
+      throw new TypeError("the string contains a lone surrogate and cannot be encoded as UTF-8");
     return encoder.encode(value);
   },
   decode: (bytes) => strictDecoder.decode(bytes),
 };
 
-/** The bytes themselves, copied on the way in and out, so that no later change of a buffer reaches the other side. */
+/** Raw bytes. They are copied in both directions, so the caller may reuse its buffers. */
 export const bytes: Codec<Uint8Array> = {
   name: "bytes",
   encode: (value) => Uint8Array.from(value),
@@ -51,24 +54,27 @@ export interface StandardSchema<Input = unknown, Output = Input> {
   };
 }
 
+/** The result of a Standard Schema validation. */
 export type StandardResult<Output> =
   | { readonly value: Output; readonly issues?: undefined }
   | { readonly issues: readonly StandardIssue[] };
 
+/** One validation error of a Standard Schema. */
 export interface StandardIssue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/** Input and output type of a schema, as the schema itself declares them. */
+/** The input type of a Standard Schema. */
 export type SchemaInput<S> = S extends StandardSchema<infer Input, infer _Output> ? Input : never;
+/** The output type of a Standard Schema. */
 export type SchemaOutput<S> = S extends StandardSchema<infer _Input, infer Output> ? Output : never;
 
-/** A schema found a value wrong. `issues` says where and why. */
+/** A value failed schema validation. `issues` lists the paths and messages. */
 export class SchemaError extends CodecError {
   readonly issues: readonly StandardIssue[];
   constructor(issues: readonly StandardIssue[]) {
-    super(`does not fit the schema: ${issues.map(describeIssue).join("; ")}`);
+    super(`schema validation failed: ${issues.map(describeIssue).join("; ")}`);
     this.issues = issues;
   }
 }
@@ -78,16 +84,16 @@ function describeIssue(issue: StandardIssue): string {
   return path === "" ? issue.message : `${path}: ${issue.message}`;
 }
 
-/** JSON without a schema: what is read is `unknown` and has to be checked by whoever reads it. */
+/** JSON without validation. Values decode to `unknown`. */
 export function json(): Codec<unknown>;
-/** JSON that is validated by a Standard Schema each time it is read; the result has the schema's output type. */
+/** JSON that is validated with a Standard Schema on every read. Values decode to the schema's output type. */
 export function json<S extends StandardSchema>(schema: S): Codec<SchemaOutput<S>, SchemaInput<S>>;
 export function json(schema?: StandardSchema): Codec<unknown> {
   return {
     name: "json",
     encode: (value) => {
       const text = JSON.stringify(value);
-      if (text === undefined) throw new TypeError(`a value of type ${typeof value} has no JSON form`);
+      if (text === undefined) throw new TypeError(`a value of type ${typeof value} cannot be serialized as JSON`);
       return string.encode(text);
     },
     decode: (stored) => {
@@ -97,7 +103,11 @@ export function json(schema?: StandardSchema): Codec<unknown> {
   };
 }
 
-/** Validates with a Standard Schema: the output, or a {@link SchemaError} thrown (rejected where the schema is asynchronous). */
+/**
+ * Validates a value with a Standard Schema and returns its output, as a promise if the schema is asynchronous.
+ *
+ * @throws {SchemaError} If the value is invalid.
+ */
 export function validate<Output>(schema: StandardSchema<unknown, Output>, value: unknown): Output | Promise<Output> {
   const result = schema["~standard"].validate(value);
   return result instanceof Promise ? result.then(outputOf) : outputOf(result);
@@ -108,7 +118,7 @@ function outputOf<Output>(result: StandardResult<Output>): Output {
   return result.value;
 }
 
-/** Messages of a generated protobuf type (ts-proto's `encode(...).finish()` and `decode`). */
+/** Protobuf messages of a type generated by ts-proto. */
 export function protobuf<Message>(type: {
   encode(message: Message): { finish(): Uint8Array };
   decode(bytes: Uint8Array): Message;
@@ -120,21 +130,24 @@ export function protobuf<Message>(type: {
   };
 }
 
-/** Encodes for the wire; a failure becomes a {@link CodecError} that names the key. */
+/** Encodes a value. Throws a {@link CodecError} that names `key` on failure. */
 export function encodeValue<In>(codec: Codec<unknown, In>, value: In, key: string): Uint8Array {
   try {
     const encoded: unknown = codec.encode(value);
     if (encoded instanceof Uint8Array) return encoded;
-    throw new TypeError(`expected bytes of the codec, found a value of type ${typeof encoded}`);
+    throw new TypeError(`expected the codec to return a Uint8Array, got ${typeof encoded}`);
   } catch (cause) {
-    throw new CodecError(`value for ${key}: ${refusalOf(codec, cause)}`, { cause, key });
+    throw new CodecError(`failed to encode the value of ${key}: ${describeCodecError(codec, cause)}`, { cause, key });
   }
 }
 
-/** Decodes what was stored. Stays synchronous where the codec is, so that long lists cost no promise per entry. */
+/**
+ * Decodes a stored value. Throws a {@link CodecError} that names `key` on failure. Returns a promise only if the codec
+ * does, which avoids one promise per key in large lists.
+ */
 export function decodeValue<Out>(codec: Codec<Out, never>, stored: Uint8Array, key: string): Out | Promise<Out> {
   const failed = (cause: unknown): never => {
-    throw new CodecError(`value of ${key}: ${refusalOf(codec, cause)}`, { cause, key });
+    throw new CodecError(`failed to decode the value of ${key}: ${describeCodecError(codec, cause)}`, { cause, key });
   };
   try {
     const value = codec.decode(stored);
@@ -148,8 +161,10 @@ export function isPromiseLike<T>(value: T | PromiseLike<T>): value is PromiseLik
   return typeof value === "object" && value !== null && "then" in value && typeof value.then === "function";
 }
 
-/** Some schemas have functions of the same names as codecs, which do something else: untyped code gets as far as here. */
-const refusalOf = (codec: { readonly name: string }, cause: unknown): string =>
-  "~standard" in codec ? "a schema is no codec; write `codec: json(schema)`" : `${codec.name}: ${messageOf(cause)}`;
+/** Some schemas have `encode` and `decode` methods too, so JavaScript callers may pass one as a codec by mistake. */
+const describeCodecError = (codec: { readonly name: string }, cause: unknown): string =>
+  "~standard" in codec
+    ? "got a schema instead of a codec; use `codec: json(schema)`"
+    : `${codec.name}: ${messageOf(cause)}`;
 
 const messageOf = (cause: unknown): string => (cause instanceof Error ? cause.message : String(cause));

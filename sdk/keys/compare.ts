@@ -8,6 +8,7 @@ import { type Codec, encodeValue, string } from "./codec.ts";
 import { copyOfKeys, isRange, type KeyOrRange, keyBytes, keyText, toWireRange } from "./keys.ts";
 import type { OpContext } from "./op.ts";
 
+/** The comparison operators that etcd supports. */
 export type CompareOperator = "==" | "!=" | "<" | ">";
 
 const results = {
@@ -17,7 +18,7 @@ const results = {
   ">": Compare_CompareResult.GREATER,
 } as const;
 
-/** One condition, made by {@link compare}. For a range it must hold for every key in it. */
+/** A txn condition, created by {@link compare}. On a range it must hold for every key. */
 export class Compare {
   /** @internal */
   readonly toWire: (context: OpContext) => WireCompare;
@@ -28,9 +29,9 @@ export class Compare {
   }
 }
 
-/** What about a key can be compared. */
+/** The comparison targets of a key or range. */
 export interface CompareBuilder {
-  /** Compares the value in byte order. A key that does not exist has no value: this is then false, even for `!=`. */
+  /** Compares the value bytewise. False for a missing key, even with `!=`. */
   value(operator: CompareOperator, value: string): Compare;
   value<In>(operator: CompareOperator, value: NoInfer<In>, options: { readonly codec: Codec<unknown, In> }): Compare;
   /** Compares the number of puts since creation; 0 for a key that does not exist. */
@@ -39,7 +40,7 @@ export interface CompareBuilder {
   createRevision(operator: CompareOperator, revision: bigint): Compare;
   /** Compares the revision of the last put; 0 for a key that does not exist. */
   modRevision(operator: CompareOperator, revision: bigint): Compare;
-  /** Compares the lease that the key is attached to; 0 for none. */
+  /** Compares the ID of the attached lease; 0 if there is none. */
   leaseId(operator: CompareOperator, leaseId: bigint): Compare;
   /** The key exists. */
   exists(): Compare;

@@ -1,14 +1,14 @@
-// Stored keys as the SDK shows them, and how they are made from what the wire carries.
+// The public types of stored keys, and their conversion from protobuf messages.
 import type { ResponseHeader } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { type Codec, decodeValue, isPromiseLike } from "./codec.ts";
 import { keyText } from "./keys.ts";
 
-/** Who answered, and at which revision of the store. */
+/** etcd's `ResponseHeader`: the responding member and the store revision. */
 export interface Header {
   readonly clusterId: bigint;
   readonly memberId: bigint;
-  /** Revision of the store when the request was handled; for a write, the write's own. */
+  /** The store revision when the request was served. For a write, the revision of that write. */
   readonly revision: bigint;
   readonly raftTerm: bigint;
 }
@@ -18,13 +18,13 @@ export interface Header {
  * these reads. Use `get`, `list` or `scan` to obtain {@link KeyValue.leaseId}.
  */
 export interface KeyInfo {
-  /** The key as text, without the client's namespace. Bytes that are not UTF-8 show as U+FFFD: see `keyBytes`. */
+  /** The key as a string, without the namespace. Invalid UTF-8 appears as U+FFFD; see `keyBytes`. */
   readonly key: string;
-  /** The key exactly. */
+  /** The key as bytes, without the namespace. */
   readonly keyBytes: Uint8Array;
-  /** Revision of the put that created the key; it changes when the key is deleted and made anew. */
+  /** The revision at which the key was created. It changes if the key is deleted and created again. */
   readonly createRevision: bigint;
-  /** Revision of the put that made this version. */
+  /** The revision of the key's last modification. */
   readonly modRevision: bigint;
   /** Number of puts since the key was created, 1 for a new one. */
   readonly version: bigint;
@@ -37,7 +37,7 @@ export interface KeyValue<T = string> extends KeyInfo {
   readonly leaseId: bigint;
 }
 
-/** How answers are read: which codec, and how much of each key is the namespace. */
+/** The codec for values, and the length of the namespace prefix to strip from keys. */
 export interface ReadContext<T> {
   readonly codec: Codec<T, never>;
   readonly namespaceLength: number;
@@ -58,7 +58,7 @@ export function toKeyInfo(wire: WireKeyValue, namespaceLength: number): KeyInfo 
   };
 }
 
-/** Decodes one key. A promise only where the codec makes one. */
+/** Decodes one key-value pair. Returns a promise only if the codec does. */
 export function toKeyValue<T>(wire: WireKeyValue, context: ReadContext<T>): KeyValue<T> | Promise<KeyValue<T>> {
   const info = toKeyInfo(wire, context.namespaceLength);
   const value = decodeValue(context.codec, wire.value, info.key);
@@ -73,7 +73,7 @@ export function toKeyValues<T>(
   return items.some(isPromiseLike) ? Promise.all(items) : (items as readonly KeyValue<T>[]);
 }
 
-/** `then` for a value that may be a promise; stays synchronous where it can. */
+/** Maps a value or a promise, synchronously if possible. */
 export function mapMaybe<A, B>(value: A | Promise<A>, map: (value: A) => B): B | Promise<B> {
   return isPromiseLike(value) ? (value as Promise<A>).then(map) : map(value);
 }

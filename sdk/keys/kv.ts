@@ -1,8 +1,8 @@
-// Reading and writing keys.
+// The KV service: reading and writing keys.
 
 import { kvMethods } from "../call/methods.ts";
 import { abortError } from "../call/server-errors.ts";
-import type { Caller } from "../call/unary-invoker.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { timeoutMsOf } from "../call/unary-invoker.ts";
 import { CompactedError, ContentionError, DeadlineError, InvalidArgumentError } from "../errors.ts";
 import { monotonicMs } from "../internal/abort.ts";
@@ -37,43 +37,49 @@ import {
 import { pagesOf } from "./scan.ts";
 import { Txn } from "./txn.ts";
 
-/** How fresh a read must be. */
+/** The consistency level of a read. */
 export interface ConsistencyOptions {
   /**
-   * `true`: any member may answer from what it has, without asking the others. Faster, and the answer may be old, but
-   * never older than what this client has already seen: such an answer is refused and the read asked again properly.
-   * Default `false`: the newest state.
+   * With `true`, the member serves the read from its local state, without a quorum. This is faster but may return stale
+   * data. A result older than a revision this client has seen is discarded, and the read is repeated as linearizable.
+   * Default `false` (linearizable).
    */
   readonly serializable?: boolean;
 }
 
+/** Options of {@link Kv.get}. */
 export type ReadOptions<T> = GetOptions<T> & ConsistencyOptions & CallOptions;
+/** Options of {@link Kv.list}. */
 export type RangeOptions<T> = ListOptions<T> & ConsistencyOptions & CallOptions;
 
+/** The result of {@link Kv.create}. If the key already exists, `existing` is its current version. */
 export type CreateResult<T> =
   | { readonly created: true; readonly header: Header; readonly revision: bigint }
   | { readonly created: false; readonly header: Header; readonly revision: bigint; readonly existing: KeyValue<T> };
 
+/** Options of {@link Kv.update}. `timeout` limits all attempts together. */
 export interface UpdateOptions extends CallOptions {
-  /** Times it tries before it fails with `ContentionError`. Default 16. */
+  /** Number of attempts before the call fails with `ContentionError`. Default 16. */
   readonly maxAttempts?: number;
-  /** Lease for the key. Default: the one it has. */
+  /** The lease to attach. Default: keep the current lease. */
   readonly leaseId?: bigint;
 }
 
+/** The result of {@link Kv.update}. */
 export interface UpdateResult<In> {
-  /** False when the function chose to leave the key as it is. */
+  /** False if `change` returned `undefined`. */
   readonly updated: boolean;
-  /** Revision that the update made; without one, the revision that was read. */
+  /** The revision of the write. If nothing was written, the highest revision that the client has seen. */
   readonly revision: bigint;
-  /** What was written. */
+  /** The value that was written. */
   readonly value: In | undefined;
-  /** Times the function was called. */
+  /** How often `change` was called. */
   readonly attempts: number;
 }
 
+/** Options of {@link Kv.scan}. `timeout` applies to each page. */
 export interface ScanOptions<T> extends WithCodec<T>, CallOptions {
-  /** Read the keys as they were at this revision. Default: now, pinned by the first page. */
+  /** The revision to read at. Default: the current revision at the time of the first page. */
   readonly revision?: bigint;
 }
 
@@ -84,7 +90,7 @@ const updateBackoff = { initialMs: 5, maxMs: 500 };
 const updateAttempts = 16;
 
 /**
- * The keys of a client, or of one of its namespaces. Reads are linearizable unless they say otherwise.
+ * Key-value operations of a client or namespace. Reads are linearizable by default.
  *
  * @example
  * await client.kv.put("greeting", "hello");
@@ -95,29 +101,29 @@ const updateAttempts = 16;
  * await client.kv.put("port", 8080, { codec: port });
  */
 export class Kv {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
   readonly #context: OpContext;
 
   /** @internal */
-  constructor(caller: Caller, context: OpContext) {
-    this.#caller = caller;
+  constructor(invoker: UnaryInvoker, context: OpContext) {
+    this.#invoker = invoker;
     this.#context = context;
   }
 
-  /** Reads one key; `undefined` when there is none. */
+  /** Reads one key. Returns `undefined` if it does not exist. */
   async get<T = string>(key: Key, options: ReadOptions<T> = {}): Promise<KeyValue<T> | undefined> {
     const response = await this.#range(key, options, getOptionNames, {});
     const first = response.kvs[0];
     return first === undefined ? undefined : toKeyValue(first, readContext(options.codec, this.#context));
   }
 
-  /** Reads a range of keys in one answer. For ranges that may be large use {@link scan}. */
+  /** Reads a range of keys in one response. For large ranges use {@link scan}. */
   async list<T = string>(keys: KeyOrRange, options: RangeOptions<T> = {}): Promise<ListResult<T>> {
     const { header, kvs, count, more } = await this.#range(keys, options, listOptionNames, {});
-    const answer = toHeader(header);
+    const result = toHeader(header);
     const items = await toKeyValues(kvs, readContext(options.codec, this.#context));
-    const revision = options.revision ?? answer.revision;
-    return { header: answer, revision, items, count: Number(count), more };
+    const revision = options.revision ?? result.revision;
+    return { header: result, revision, items, count: Number(count), more };
   }
 
   /** Reads the keys of a range without their values or lease IDs. See {@link KeyInfo}. */
@@ -133,8 +139,8 @@ export class Kv {
   }
 
   /**
-   * Reads a range of any size, key by key, in key order. It is read in pages, all at one revision, so what comes out is
-   * the state of one moment however long it takes. Fails with `CompactedError` if that revision is compacted meanwhile.
+   * Iterates over a range of any size in key order. All pages are read at one revision, so the result is a
+   * consistent snapshot. Throws `CompactedError` if that revision is compacted before the last page.
    *
    * @example
    * for await (const { key, value } of client.kv.scan({ prefix: "users/" })) console.log(key, value);
@@ -142,12 +148,12 @@ export class Kv {
   async *scan<T = string>(keys: KeyRange, options: ScanOptions<T> = {}): AsyncGenerator<KeyValue<T>, void, undefined> {
     checkCallOptions(options, opOptionNames.get);
     const context = readContext(options.codec, this.#context);
-    for await (const page of pagesOf(this.#caller, keys, this.#context, options)) {
+    for await (const page of pagesOf(this.#invoker, keys, this.#context, options)) {
       yield* await toKeyValues(page.kvs, context);
     }
   }
 
-  /** Writes one key. Without `leaseId` the key is detached from any lease that it had. */
+  /** Writes one key. Without `leaseId` or `keepLease`, the key is detached from its lease. */
   put(key: Key, value: string, options?: PutFlags & CallOptions): Promise<PutResult<string>>;
   put<Out, In>(key: Key, value: NoInfer<In>, options: PutOptions<Out, In> & CallOptions): Promise<PutResult<Out>>;
   async put<Out, In>(
@@ -164,7 +170,7 @@ export class Kv {
     );
   }
 
-  /** Writes a key's lease and nothing else: attaches the key to `leaseId`, or detaches it (`0n`). The key must exist. */
+  /** Attaches an existing key to `leaseId`, or detaches it with `0n`, and keeps its value. */
   async setLease(key: Key, leaseId: bigint, options: CallOptions = {}): Promise<PutResult<string>> {
     return this.#put(putRequest(key, undefined, { leaseId }, this.#context), string, options);
   }
@@ -174,14 +180,14 @@ export class Kv {
     codec: Codec<Out, never>,
     options: CallOptions,
   ): Promise<PutResult<Out>> {
-    const response = await this.#caller.unary(kvMethods.put, request, options, { isLinearizable: true });
+    const response = await this.#invoker.unary(kvMethods.put, request, options, { isLinearizable: true });
     return toPutResult(response.prevKv, codec, toHeader(response.header), this.#context);
   }
 
-  /** Deletes one key or a range of them, in one revision. */
+  /** Deletes a key or a range atomically. */
   async delete<T = string>(keys: KeyOrRange, options: DeleteOptions<T> & CallOptions = {}): Promise<DeleteResult<T>> {
     const request = deleteRequest(keys, options, this.#context);
-    const response = await this.#caller.unary(
+    const response = await this.#invoker.unary(
       kvMethods.deleteRange,
       request,
       checkCallOptions(options, opOptionNames.delete),
@@ -193,7 +199,7 @@ export class Kv {
   }
 
   /**
-   * Writes a key only if it does not exist. That it does exist is an answer, not an error.
+   * Creates a key if it does not exist. Otherwise returns `created: false` and the existing version.
    *
    * @example
    * const result = await client.kv.create("owner", "me");
@@ -212,24 +218,22 @@ export class Kv {
   ): Promise<CreateResult<Out>> {
     const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
     const call = checkCallOptions(options, ["codec", "leaseId"]);
-    const result = await new Txn(this.#caller, this.#context)
+    const result = await new Txn(this.#invoker, this.#context)
       .if(compare(key).missing())
       .then(op.put(key, value, { leaseId: options.leaseId ?? 0n, codec }))
       .else(op.get(key, { codec }))
       .commit(call);
     const { header, revision } = result;
     if (result.succeeded) return { created: true, header, revision };
-    // The condition failed, so in the same revision the key was there.
+    // The condition failed, so the key exists at this revision.
     return { created: false, header, revision, existing: result.responses[0]! };
   }
 
   /**
-   * Changes a key by compare-and-set: reads it, calls `change` with what is there (`undefined` for nothing), writes what
-   * it returns only if the key has not changed since, and starts over if it has, with growing pauses. `change` may be
-   * called several times; it returns `undefined` to leave the key alone.
-   *
-   * Fails with `ContentionError` after `attempts` tries. When the answer to a write is lost it fails with
-   * `IndeterminateError` and does not try again: the change may have happened.
+   * Updates a key with compare-and-swap. Reads the key, calls `change` with its current version (`undefined` if it
+   * does not exist), and writes the result unless the key was modified meanwhile. Conflicts are retried with
+   * backoff, so `change` may run several times. It can return `undefined` to write nothing. Throws `ContentionError`
+   * after `maxAttempts` conflicts, and `IndeterminateError`, without retrying, if the response to a write is lost.
    *
    * @example
    * await client.kv.update("visits", (current) => String(Number(current?.value ?? 0) + 1));
@@ -252,40 +256,38 @@ export class Kv {
     checkCallOptions(options, ["codec", "leaseId", "maxAttempts"]);
     const own = copyOfKeys(key);
     const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
-    const { signal, maxAttempts: attemptsMax = updateAttempts, leaseId } = options;
-    if (!(attemptsMax >= 1)) throw new InvalidArgumentError(`maxAttempts: expected at least 1, found ${attemptsMax}`);
+    const { signal, maxAttempts = updateAttempts, leaseId } = options;
+    if (!(maxAttempts >= 1))
+      throw new InvalidArgumentError(`invalid maxAttempts: expected at least 1, got ${maxAttempts}`);
     const endMs = monotonicMs() + timeoutMsOf(options.timeout, Number.POSITIVE_INFINITY);
     const callOptions = (): CallOptions => {
       const leftMs = endMs - monotonicMs();
-      if (leftMs <= 0) throw new DeadlineError("the deadline passed between two tries of an update");
+      if (leftMs <= 0) throw new DeadlineError("update timed out between attempts");
       return { signal, timeout: Number.isFinite(leftMs) ? leftMs : undefined };
     };
     for (let attempts = 1; ; attempts++) {
-      const { generation } = this.#caller.guards;
+      const { generation } = this.#invoker.guard;
       const current = await this.get(own, { codec, ...callOptions() });
       const value = await change(current);
-      if (value === undefined) return { updated: false, revision: this.#caller.guards.revision, value, attempts };
-      // What was read of the old store says nothing of the new one, though the revisions may be the same.
-      this.#caller.guards.checkGeneration(generation, "notApplied");
+      if (value === undefined) return { updated: false, revision: this.#invoker.guard.revision, value, attempts };
+      // The read must not be used for a write to a replaced store, where the same revision may mean other data.
+      this.#invoker.guard.checkGeneration(generation, "notApplied");
       const keepLease = leaseId === undefined && current !== undefined;
       const flags: PutFlags = leaseId === undefined ? { keepLease } : { leaseId };
-      const result = await new Txn(this.#caller, this.#context)
+      const result = await new Txn(this.#invoker, this.#context)
         .if(compare(own).modRevision("==", current?.modRevision ?? 0n))
         .then(op.put(own, value, { ...flags, codec }))
         .commit(callOptions());
       if (result.succeeded) return { updated: true, revision: result.revision, value, attempts };
-      if (attempts >= attemptsMax) {
-        throw new ContentionError(`${attempts} tries to update a key were all beaten by other writers`, attempts);
+      if (attempts >= maxAttempts) {
+        throw new ContentionError(`failed to update the key: conflicting writes in all ${attempts} attempts`, attempts);
       }
       await sleep(Math.min(backoffMs(updateBackoff, attempts), endMs - monotonicMs()), signal, { ref: false });
       if (signal?.aborted) throw abortError(signal, "notApplied");
     }
   }
 
-  /**
-   * The versions of a key, newest first, as far back as they are retained: until the put that created it, or until
-   * versions older than the compaction.
-   */
+  /** Yields the versions of a key, newest first, back to its creation or to the last compaction. */
   async *history<T = string>(
     key: Key,
     options: WithCodec<T> & CallOptions = {},
@@ -312,14 +314,17 @@ export class Kv {
   }
 
   /**
-   * Forgets the versions that were superseded at or before `revision`. `physical` waits until they are gone from disk.
+   * Discards the versions that were superseded at or before `revision`. With `physical`, waits until they are removed
+   * from disk.
+   *
+   * @throws {ClientError} `COMPACTED` if `revision` is already compacted; `FUTURE_REVISION` if it does not exist yet.
    */
   async compact(
     revision: bigint,
     options: { readonly physical?: boolean } & CallOptions = {},
   ): Promise<{ readonly header: Header }> {
     const request = { revision, physical: options.physical ?? false };
-    const response = await this.#caller.unary(kvMethods.compact, request, checkCallOptions(options, ["physical"]));
+    const response = await this.#invoker.unary(kvMethods.compact, request, checkCallOptions(options, ["physical"]));
     return { header: toHeader(response.header) };
   }
 
@@ -327,12 +332,12 @@ export class Kv {
     const call = checkCallOptions(options, names);
     const { serializable = false } = options;
     const request = rangeRequest(keys, options, { ...flags, serializable }, this.#context);
-    const revisionMin = this.#caller.guards.revision;
-    if (!serializable) return this.#caller.unary(kvMethods.range, request, call, { isLinearizable: true });
-    const response = await this.#caller.unary(kvMethods.range, request, call);
+    const revisionMin = this.#invoker.guard.revision;
+    if (!serializable) return this.#invoker.unary(kvMethods.range, request, call, { isLinearizable: true });
+    const response = await this.#invoker.unary(kvMethods.range, request, call);
     if ((response.header?.revision ?? 0n) >= revisionMin) return response;
-    // That member lags behind what this client has seen: going back in time would surprise, asking properly does not.
+    // The member is behind a revision that this client has seen. Repeat as linearizable to keep reads monotonic.
     const fresh = { ...request, serializable: false };
-    return this.#caller.unary(kvMethods.range, fresh, call, { isLinearizable: true });
+    return this.#invoker.unary(kvMethods.range, fresh, call, { isLinearizable: true });
   }
 }

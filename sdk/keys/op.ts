@@ -1,5 +1,4 @@
-// Single operations on keys: what `kv` sends on its own and what a txn combines. Each knows its request and how to read
-// its answer, with the types that follow from its arguments.
+// Operations on keys, shared by `kv` and transactions. Each builds its request and decodes its response.
 
 import {
   type DeleteRangeRequest,
@@ -17,91 +16,97 @@ import { type Codec, encodeValue, string } from "./codec.ts";
 import { type Header, type KeyInfo, type KeyValue, mapMaybe, toKeyInfo, toKeyValue, toKeyValues } from "./key-value.ts";
 import { copyOfKeys, type Key, type KeyOrRange, type KeyRange, keyBytes, keyText, toWireRange } from "./keys.ts";
 
-/** How to read values. */
+/** The codec option of reads. */
 export interface WithCodec<T> {
-  /** How stored bytes become values. Default: text. */
+  /** Decodes the values. Default: UTF-8 strings. */
   readonly codec?: Codec<T, never>;
 }
 
+/** Options for reading one key. */
 export interface GetOptions<T> extends WithCodec<T> {
-  /** Read the key as it was at this revision. Default: now. */
+  /** The revision to read at. Default: the current one. */
   readonly revision?: bigint;
 }
 
-/** What to sort a listing by, and in which direction. */
+/** The sort target and order of a range. The default order is ascending. */
 export interface Sort {
   readonly by: "key" | "version" | "createRevision" | "modRevision" | "value";
   readonly order?: "ascending" | "descending";
 }
 
+/** Options for reading a range. */
 export interface ListOptions<T> extends GetOptions<T> {
-  /** At most this many keys. Default: all of them, in one answer; see `kv.scan` for many. */
+  /** Maximum number of keys. Default: no limit. For large ranges use `kv.scan`. */
   readonly limit?: number;
+  /** Default: by key, ascending. */
   readonly sort?: Sort;
+  /** Returns only keys whose mod revision is within these inclusive bounds. */
   readonly modRevision?: { readonly min?: bigint; readonly max?: bigint };
+  /** Returns only keys whose create revision is within these inclusive bounds. */
   readonly createRevision?: { readonly min?: bigint; readonly max?: bigint };
 }
 
+/** The result of reading a range. */
 export interface ListResult<T> {
   readonly header: Header;
-  /** Revision that the listing shows. A watch from the one after it misses nothing. */
+  /** The revision of the result. A watch from `revision + 1n` misses no change. */
   readonly revision: bigint;
   readonly items: readonly KeyValue<T>[];
-  /** Number of keys in the range, whatever the limit. */
+  /** Number of keys in the range, ignoring `limit`. */
   readonly count: number;
-  /** True when the limit left keys out. */
+  /** True if `limit` truncated the result. */
   readonly more: boolean;
 }
 
-/** How a put behaves, apart from how its value is coded. */
+/** The options of a put other than the codec. */
 export interface PutFlags {
-  /** Lease that the key is attached to; without it the key is detached from any. */
+  /** The lease to attach. Default: none, which detaches the key from its current lease. */
   readonly leaseId?: bigint;
-  /** Keep the lease that the key has; the key must exist. */
+  /** Keeps the current lease (etcd's `ignore_lease`). The key must exist. */
   readonly keepLease?: boolean;
-  /** Return the version that was replaced. */
+  /** Returns the previous version (etcd's `prev_kv`). */
   readonly previous?: boolean;
 }
 
-/** A put of text takes no codec; a put of anything else needs one. */
+/** The options of a put whose value is not a string. */
 export interface PutOptions<Out, In> extends PutFlags {
-  /** How the value becomes bytes, and how the previous one is read. */
+  /** Encodes the value and decodes the previous one. */
   readonly codec: Codec<Out, In>;
 }
 
+/** The result of a put. */
 export interface PutResult<T> {
   readonly header: Header;
-  /** Revision that the put made. */
+  /** The revision of the put. */
   readonly revision: bigint;
-  /** The version that was replaced: only when asked for, and when there was one. */
+  /** The previous version, if the `previous` option was set and the key existed. */
   readonly previous: KeyValue<T> | undefined;
 }
 
+/** Options of a delete. */
 export interface DeleteOptions<T> extends WithCodec<T> {
-  /** Return the versions that were deleted. */
+  /** Returns the deleted versions (etcd's `prev_kv`). */
   readonly previous?: boolean;
 }
 
+/** The result of a delete. */
 export interface DeleteResult<T> {
   readonly header: Header;
   readonly revision: bigint;
   /** Number of keys deleted. */
   readonly deleted: number;
-  /** What was deleted: only when asked for. */
+  /** The deleted versions, if the `previous` option was set. */
   readonly previous: readonly KeyValue<T>[];
 }
 
-/** What an operation needs to know of the client it runs on. */
+/** The namespace in which an operation runs. */
 export interface OpContext {
   readonly namespace: Uint8Array;
 }
 
-/**
- * One operation, made by the functions of `op` and run by a txn. `Result` is what it yields there.
- * It holds no connection and may be used any number of times.
- */
+/** A txn operation, created by {@link op}. `Result` is the type of its response. It is immutable and can be reused. */
 export class Op<Result> {
-  /** True when it changes nothing, so that repeating it does no harm. */
+  /** True if the operation does not modify the store and is therefore safe to retry. */
   readonly isReadOnly: boolean;
   /** @internal */
   readonly toWire: (context: OpContext) => RequestOp;
@@ -133,13 +138,13 @@ const noValue = new Uint8Array(0);
 type Case = NonNullable<ResponseOp["response"]>["$case"];
 type ValueOf<C extends Case> = Extract<NonNullable<ResponseOp["response"]>, { $case: C }>["value"];
 
-/** The answer of the expected kind; the server pairs answers with requests by position. */
-export function answerOf<C extends Case>(response: ResponseOp, expected: C): ValueOf<C> {
-  const answer = response.response;
-  if (answer?.$case !== expected) {
-    throw new ClientError("INTERNAL", `expected an answer of kind ${expected}, found ${answer?.$case ?? "none"}`);
+/** Unwraps a txn response of the expected type. Responses match requests by position. */
+export function unwrapResponse<C extends Case>(response: ResponseOp, expected: C): ValueOf<C> {
+  const result = response.response;
+  if (result?.$case !== expected) {
+    throw new ClientError("INTERNAL", `invalid txn response: expected ${expected}, got ${result?.$case ?? "none"}`);
   }
-  return answer.value as ValueOf<C>;
+  return result.value as ValueOf<C>;
 }
 
 export const readContext = <T>(codec: Codec<T, never> | undefined, context: OpContext) => ({
@@ -161,7 +166,6 @@ export interface RangeFlags {
   readonly countOnly?: boolean;
 }
 
-/** The request for a read. */
 export function rangeRequest(
   keys: KeyOrRange,
   options: ListOptions<unknown>,
@@ -170,7 +174,7 @@ export function rangeRequest(
 ): RangeRequest {
   const { sort, limit = 0 } = options;
   if (!Number.isSafeInteger(limit) || limit < 0) {
-    throw new InvalidArgumentError(`limit: expected a whole number of keys, found ${limit}`);
+    throw new InvalidArgumentError(`invalid limit: expected a non-negative integer, got ${limit}`);
   }
   const order = sort?.order === "descending" ? RangeRequest_SortOrder.DESCEND : RangeRequest_SortOrder.ASCEND;
   return {
@@ -189,7 +193,7 @@ export function rangeRequest(
   };
 }
 
-/** The request for a put; `value: undefined` keeps the stored one. */
+/** Builds a put request. An undefined `value` keeps the stored value. */
 export function putRequest(key: Key, value: Uint8Array | undefined, options: PutFlags, context: OpContext): PutRequest {
   return {
     key: toWireRange(key, context.namespace).key,
@@ -215,18 +219,18 @@ function putOp<Out, In>(key: Key, value: In, options: Partial<PutOptions<Out, In
   checkOptions(options, opOptionNames.put);
   const codec = options.codec ?? (string as Codec<unknown> as Codec<Out, In>);
   const own = copyOfKeys(key);
-  // Encoded now, so that a wrong value fails where it was given, and a later change of it does not count.
+  // Encode now, so that an invalid value throws here and later mutations have no effect.
   const encoded = encodeValue(codec, value, keyText(keyBytes(key)));
   return new Op(
     false,
     (context) => ({ request: { $case: "requestPut", value: putRequest(own, encoded, options, context) } }),
-    (response, header, context) => toPutResult(answerOf(response, "responsePut").prevKv, codec, header, context),
+    (response, header, context) => toPutResult(unwrapResponse(response, "responsePut").prevKv, codec, header, context),
   );
 }
 
-/** Builds operations for a txn. The same names and options as on `kv`. */
+/** Builds txn operations. Names and options match the methods of `kv`. */
 export const op = {
-  /** Reads one key; yields `undefined` when there is none. */
+  /** Reads one key. The result is `undefined` if it does not exist. */
   get<T = string>(key: Key, options: GetOptions<T> = {}): Op<KeyValue<T> | undefined> {
     checkOptions(options, opOptionNames.get);
     const own = copyOfKeys(key);
@@ -234,7 +238,7 @@ export const op = {
       true,
       (context) => ({ request: { $case: "requestRange", value: rangeRequest(own, options, {}, context) } }),
       (response, _header, context) => {
-        const first = answerOf(response, "responseRange").kvs[0];
+        const first = unwrapResponse(response, "responseRange").kvs[0];
         return first === undefined ? undefined : toKeyValue(first, readContext(options.codec, context));
       },
     );
@@ -248,7 +252,7 @@ export const op = {
       true,
       (context) => ({ request: { $case: "requestRange", value: rangeRequest(own, options, {}, context) } }),
       (response, header, context) => {
-        const { kvs, count, more } = answerOf(response, "responseRange");
+        const { kvs, count, more } = unwrapResponse(response, "responseRange");
         const items = toKeyValues(kvs, readContext(options.codec, context));
         const revision = options.revision ?? header.revision;
         return mapMaybe(items, (list) => ({ header, revision, items: list, count: Number(count), more }));
@@ -266,7 +270,7 @@ export const op = {
         request: { $case: "requestRange", value: rangeRequest(own, options, { keysOnly: true }, context) },
       }),
       (response, _header, context) =>
-        answerOf(response, "responseRange").kvs.map((kv) => toKeyInfo(kv, context.namespace.length)),
+        unwrapResponse(response, "responseRange").kvs.map((kv) => toKeyInfo(kv, context.namespace.length)),
     );
   },
 
@@ -278,7 +282,7 @@ export const op = {
       (context) => ({
         request: { $case: "requestRange", value: rangeRequest(own, {}, { countOnly: true }, context) },
       }),
-      (response) => Number(answerOf(response, "responseRange").count),
+      (response) => Number(unwrapResponse(response, "responseRange").count),
     );
   },
 
@@ -293,7 +297,7 @@ export const op = {
       false,
       (context) => ({ request: { $case: "requestDeleteRange", value: deleteRequest(own, options, context) } }),
       (response, header, context) => {
-        const { deleted, prevKvs } = answerOf(response, "responseDeleteRange");
+        const { deleted, prevKvs } = unwrapResponse(response, "responseDeleteRange");
         const previous = toKeyValues(prevKvs, readContext(options.codec, context));
         return mapMaybe(previous, (list) => ({
           header,
@@ -306,7 +310,7 @@ export const op = {
   },
 } as const;
 
-/** A put's answer. The codec that wrote the value also reads the previous one. */
+/** Builds the result of a put, decoding the previous value with the same codec. */
 export function toPutResult<Out>(
   previous: WireKeyValue | undefined,
   codec: Codec<Out, never>,

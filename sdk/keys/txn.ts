@@ -1,5 +1,4 @@
-// Transactions: conditions, what to do when they all hold, what to do when they do not. Answers come back as tuples
-// with the types that follow from the operations given.
+// The transaction builder. Responses are tuples whose types follow from the operations.
 import type {
   RequestOp,
   ResponseOp,
@@ -8,21 +7,21 @@ import type {
   Compare as WireCompare,
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { kvMethods } from "../call/methods.ts";
-import type { Caller } from "../call/unary-invoker.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import { ClientError, InvalidArgumentError } from "../errors.ts";
 import type { CallOptions } from "../options.ts";
 import type { Compare } from "./compare.ts";
 import { type Header, toHeader } from "./key-value.ts";
-import { answerOf, Op, type OpContext, rangeRequest } from "./op.ts";
+import { Op, type OpContext, rangeRequest, unwrapResponse } from "./op.ts";
 
 type Ops = readonly Op<unknown>[];
 
-/** What each operation of a list yields, in the same order. */
+/** The result types of a list of operations, in order. */
 export type OpResults<List extends Ops> = {
   readonly [Index in keyof List]: List[Index] extends Op<infer Result> ? Result : never;
 };
 
-/** What a txn did: `succeeded` tells which of the two lists ran, and with it the type of `responses`. */
+/** The result of a txn. `succeeded` shows which branch ran and narrows the type of `responses`. */
 export type TxnResult<Then extends Ops, Else extends Ops> =
   | {
       readonly succeeded: true;
@@ -44,8 +43,8 @@ interface Parts {
 }
 
 /**
- * A transaction being put together. Each step returns a new one; nothing is sent before `commit()`.
- * It cannot be awaited: `await` would take its `then` for a promise's, so it says to call `commit()` instead.
+ * An immutable transaction builder. Each method returns a new builder, and nothing is sent before `commit()`.
+ * Although it has a `then` method it is not a promise, and awaiting it throws.
  *
  * @example
  * const result = await client
@@ -58,47 +57,47 @@ interface Parts {
  * else console.log("now it is", result.responses[0]?.value);
  */
 export class Txn<Then extends Ops = [], Else extends Ops = []> {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
   readonly #context: OpContext;
   readonly #parts: Parts;
 
   /** @internal */
-  constructor(caller: Caller, context: OpContext, parts: Parts = { compares: [], success: [], failure: [] }) {
-    this.#caller = caller;
+  constructor(invoker: UnaryInvoker, context: OpContext, parts: Parts = { compares: [], success: [], failure: [] }) {
+    this.#invoker = invoker;
     this.#context = context;
     this.#parts = parts;
   }
 
-  /** Adds conditions. All of a txn's conditions must hold; with none it always succeeds. */
+  /** Adds conditions. The txn succeeds if all of them hold, or if there are none. */
   if(...compares: readonly Compare[]): Txn<Then, Else> {
-    return new Txn(this.#caller, this.#context, { ...this.#parts, compares: [...this.#parts.compares, ...compares] });
+    return new Txn(this.#invoker, this.#context, { ...this.#parts, compares: [...this.#parts.compares, ...compares] });
   }
 
   /** Adds operations to run when every condition holds. They run in order and see each other's writes. */
-  // biome-ignore lint/suspicious/noThenProperty: the word of etcd's API; awaiting is refused below and by the compiler.
+  // biome-ignore lint/suspicious/noThenProperty: matches etcd's API. Awaiting the builder is rejected below.
   then<const Added extends Ops>(...ops: Added): Txn<[...Then, ...Added], Else> {
     const [resolve, reject] = ops as readonly unknown[];
     if (typeof resolve === "function" && typeof reject === "function") {
-      reject(new InvalidArgumentError("a txn was awaited: call commit() on it"));
+      reject(new InvalidArgumentError("a txn cannot be awaited; call commit() on it"));
       return undefined as never;
     }
-    return new Txn(this.#caller, this.#context, { ...this.#parts, success: [...this.#parts.success, ...ops] });
+    return new Txn(this.#invoker, this.#context, { ...this.#parts, success: [...this.#parts.success, ...ops] });
   }
 
-  /** Adds operations to run when some condition does not hold. */
+  /** Adds operations to run if any condition fails. */
   else<const Added extends Ops>(...ops: Added): Txn<Then, [...Else, ...Added]> {
-    return new Txn(this.#caller, this.#context, { ...this.#parts, failure: [...this.#parts.failure, ...ops] });
+    return new Txn(this.#invoker, this.#context, { ...this.#parts, failure: [...this.#parts.failure, ...ops] });
   }
 
   /**
-   * Sends it: all in one revision, or nothing. A txn that writes is never repeated once it was sent; see
+   * Executes the txn atomically, in one revision. A txn that writes is never retried once it has been sent; see
    * {@link IndeterminateError}.
    */
   async commit(options: CallOptions = {}): Promise<TxnResult<Then, Else>> {
     const request = this.#toRequest(this.#context);
     const isConditionsOnly = request.success.length === 0 && request.failure.length === 0;
     const sent = isConditionsOnly ? { ...request, success: [freshRead(request.compare[0])] } : request;
-    const response = await this.#caller.unary(kvMethods.txn, sent, options, {
+    const response = await this.#invoker.unary(kvMethods.txn, sent, options, {
       isLinearizable: true,
       kind: this.#isReadOnly ? "read" : "write",
     });
@@ -106,12 +105,13 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
     return this.#toResult(asked, toHeader(response.header), this.#context);
   }
 
-  /** This txn as one operation of another. Its conditions are judged before any of the outer one's writes. */
+  /** Converts this txn to an operation for nesting. Its conditions are evaluated before any write of the outer txn. */
   asOp(): Op<TxnResult<Then, Else>> {
     return new Op(
       this.#isReadOnly,
       (context): RequestOp => ({ request: { $case: "requestTxn", value: this.#toRequest(context) } }),
-      (response: ResponseOp, header, context) => this.#toResult(answerOf(response, "responseTxn"), header, context),
+      (response: ResponseOp, header, context) =>
+        this.#toResult(unwrapResponse(response, "responseTxn"), header, context),
     );
   }
 
@@ -131,7 +131,7 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
     const { succeeded } = response;
     const ops = succeeded ? this.#parts.success : this.#parts.failure;
     if (ops.length !== response.responses.length) {
-      const found = `expected ${ops.length} answers in a txn, found ${response.responses.length}`;
+      const found = `invalid txn response: expected ${ops.length} results, got ${response.responses.length}`;
       throw new ClientError("INTERNAL", found, { outcome: this.#isReadOnly ? "notApplied" : "applied" });
     }
     const responses = await Promise.all(
@@ -142,9 +142,9 @@ export class Txn<Then extends Ops = [], Else extends Ops = []> {
 }
 
 /**
- * Added to a txn of conditions alone. A member judges such a txn by what it has, without asking the others, and one that
- * is cut off would answer from the past. A read that must be fresh makes it ask first. The read is of a key that the
- * conditions name, so it takes no right that they do not take; without any, an empty txn does the same through the log.
+ * Returns an operation that makes a txn with only conditions linearizable. The server evaluates such a txn locally, so
+ * a partitioned member would use stale data. The operation reads a key of the conditions, so it needs no extra
+ * permission. Without conditions, an empty nested txn goes through the log instead.
  */
 function freshRead(condition: WireCompare | undefined): RequestOp {
   if (condition === undefined) {

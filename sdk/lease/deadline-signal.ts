@@ -1,20 +1,24 @@
-// An AbortSignal that is honest about the clock: reading `aborted` first looks whether it is time. After a stall of the
-// event loop the timer that would abort it still waits for its turn, and code that runs before must not see "fine".
+// An AbortSignal that checks its deadline whenever it is read. After an event loop stall, other code can run before the
+// timer that would abort the signal, and must not see it as still valid.
 import { setMaxListeners } from "node:events";
 
 const prototype = AbortSignal.prototype;
 const readAborted = Object.getOwnPropertyDescriptor(prototype, "aborted")?.get as (this: AbortSignal) => boolean;
 
+/** A signal from {@link createDeadlineSignal}, and the function that aborts it. */
 export interface DeadlineSignal {
   readonly signal: AbortSignal;
   abort(reason: Error): void;
 }
 
-/** For what is held for a time: `check` runs before each reading of the signal and calls `abort` if it is time. */
+/**
+ * Creates a signal that runs `check` on each read of `aborted` and each `throwIfAborted()`. `check` should call `abort`
+ * if the deadline has passed.
+ */
 export function createDeadlineSignal(check: () => void): DeadlineSignal {
   const controller = new AbortController();
   const { signal } = controller;
-  // Whatever depends on a lease, a session or a lock listens to it; many listeners are no leak here.
+  // Everything that depends on a lease, session or lock listens to this signal, so many listeners are expected.
   setMaxListeners(0, signal);
   Object.defineProperties(signal, {
     aborted: {

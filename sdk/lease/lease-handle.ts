@@ -1,6 +1,6 @@
-// One lease that is kept alive, as its holder sees it. Its clock is honest: it counts from when the last answered
-// keepalive was SENT, on the monotonic clock, and ends a margin before the server's can. The server's own count starts
-// when it receives the keepalive, which is later, so whoever stops at this deadline stops before the server lets go.
+// The holder's view of a lease. Its deadline is the send time of the last acknowledged keepalive plus the TTL minus a
+// margin, on the monotonic clock. The server counts from the later receive time, so a holder that stops at this
+// deadline stops before the lease expires.
 
 import { leaseChannel } from "../diagnostics.ts";
 import { LeaseLostError, type LeaseLostReason } from "../errors.ts";
@@ -9,38 +9,35 @@ import type { CallOptions } from "../options.ts";
 import { createDeadlineSignal, type DeadlineSignal } from "./deadline-signal.ts";
 
 /**
- * - `held`: the last keepalive was answered in time;
- * - `suspended`: keepalives go unanswered, but the lease cannot have expired yet;
- * - `lost`: it is gone, or may be from now on. Final.
+ * The state of a lease. `held`: the last keepalive was acknowledged in time. `suspended`: keepalives are failing, but
+ * the lease cannot have expired yet. `lost`: it has expired or may have; final.
  */
 export type LeaseState = "held" | "suspended" | "lost";
 
 export interface LeaseTimes {
   readonly ttlMs: number;
-  /** When the request whose answer granted `ttlMs` was sent, on the monotonic clock. */
+  /** Send time of the request that granted or renewed the lease, on the monotonic clock. */
   readonly sentMs: number;
 }
 
-/** What a handle needs of the one who keeps it alive. */
+/** The keepalive operations that a handle uses. */
 export interface LeaseKeeper {
   remove(lease: LeaseHandle): void;
-  /** Asks for a keepalive now. */
+  /** Schedules an immediate keepalive. */
   renewSoon(lease: LeaseHandle): void;
   revoke(id: bigint, options: CallOptions): Promise<void>;
 }
 
-/** The margin is this share of the TTL, or more where asked for. */
+/** The minimum margin, as a fraction of the TTL. */
 const marginShare = 0.25;
 
 /**
- * A lease that this client keeps alive. Everything that must end with the lease listens to `signal`.
+ * A lease that this client keeps alive. Pass its `signal` to any work that must stop when the lease is lost.
  *
- * @example
- * await using lease = await client.lease.open({ ttl: "10s" });
- * await client.kv.put("workers/7", "here", { leaseId: lease.id });
- * await work({ signal: lease.signal }); // stops before anybody else can believe that we are gone
+ * @example await using lease = await client.lease.open({ ttl: "10s" });
  */
 export class LeaseHandle implements AsyncDisposable {
+  /** The lease ID, for the `leaseId` option of a put. */
   readonly id: bigint;
   readonly #keeper: LeaseKeeper;
   readonly #held: DeadlineSignal;
@@ -51,7 +48,7 @@ export class LeaseHandle implements AsyncDisposable {
   #lost: LeaseLostError | undefined;
   #reported: LeaseState = "held";
   #revoking: Promise<void> | undefined;
-  /** Wall clock minus monotonic clock at the last renewal: it jumps when the machine was suspended. */
+  /** Wall clock minus monotonic clock at the last renewal. It jumps if the machine is suspended. */
   #wallOffsetMs: number;
 
   /** @internal */
@@ -64,21 +61,22 @@ export class LeaseHandle implements AsyncDisposable {
     this.#wallOffsetMs = Date.now() - monotonicMs();
   }
 
-  /** Time to live as the server granted it, in milliseconds; it may differ from what was asked for. */
+  /** The granted TTL in milliseconds, which may exceed the requested one. */
   get ttlMs(): number {
     return this.#times.ttlMs;
   }
 
-  /** How long before the server's earliest expiry the lease counts as lost here: a quarter of the TTL at least. */
+  /** How long before its earliest server-side expiry the lease is considered lost. At least a quarter of the TTL. */
   get marginMs(): number {
     return Math.max(this.#times.ttlMs * marginShare, this.#marginMinMs);
   }
 
-  /** When the lease must be taken for lost unless it is renewed before, on the monotonic clock (`performance.now()`). */
+  /** When the lease is considered lost unless it is renewed, on the monotonic clock (`performance.now()`). */
   get deadlineMs(): number {
     return this.#times.sentMs + this.#times.ttlMs - this.marginMs;
   }
 
+  /** The current state. Reading it checks the deadline first. */
   get state(): LeaseState {
     this.check();
     if (this.#lost !== undefined) return "lost";
@@ -86,20 +84,20 @@ export class LeaseHandle implements AsyncDisposable {
   }
 
   /**
-   * Aborts when the lease is lost, with a {@link LeaseLostError}: at the validity deadline at the latest, which is before
-   * the server can expire it. Reading `aborted` looks at the clock first.
+   * Aborts with a {@link LeaseLostError} when the lease is lost: at the latest at `deadlineMs`, before the server can
+   * expire it. Reading `aborted` checks the clock first.
    */
   get signal(): AbortSignal {
     return this.#held.signal;
   }
 
-  /** Why the lease is lost, once it is. */
+  /** The reason for the loss, or `undefined` while the lease is valid. */
   get lost(): LeaseLostError | undefined {
     this.check();
     return this.#lost;
   }
 
-  /** Milliseconds that the lease can still be relied on; 0 once it is lost. */
+  /** Milliseconds until the deadline; 0 once the lease is lost. */
   remainingMs(): number {
     this.check();
     return this.#lost === undefined ? Math.max(0, this.deadlineMs - monotonicMs()) : 0;
@@ -111,42 +109,44 @@ export class LeaseHandle implements AsyncDisposable {
     if (this.#lost !== undefined) throw this.#lost;
   }
 
-  /** Calls `listener` at each change of state. Returns how to stop that. */
+  /** Calls `listener` on each state change. Returns a function that removes it. */
   onStateChange(listener: (state: LeaseState) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
   /**
-   * Revokes the lease: the server deletes its keys at once. Lost or already revoked leases are fine. From the call on the
-   * handle counts as lost.
+   * Revokes the lease, which deletes its keys. The handle is considered lost from the start of the call. It is not an
+   * error if the lease has already expired or been revoked.
    */
   revoke(options: CallOptions = {}): Promise<void> {
     const mayExist = this.#lost === undefined || this.#lost.reason === "deadline";
-    this.markLost("released", "the lease was revoked by its holder");
+    this.markLost("released", "it was revoked by its holder");
     if (mayExist) this.#revoking ??= this.#keeper.revoke(this.id, options);
     return this.#revoking ?? Promise.resolve();
   }
 
-  /** Stops keeping the lease alive without revoking it: it runs out on the server. The handle counts as lost. */
+  /**
+   * Stops the keepalives without revoking the lease, so that it expires on the server. The handle is considered lost.
+   */
   detach(): void {
-    this.markLost("released", "the lease was given up by its holder");
+    this.markLost("released", "it was detached by its holder");
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.revoke();
   }
 
-  /** @internal Looks at the clocks; the first to notice that the deadline has passed declares the loss. */
+  /** @internal Marks the lease as lost if its deadline has passed. */
   check(now: number = monotonicMs()): void {
     if (this.#lost !== undefined) return;
     if (now >= this.deadlineMs) {
       const overdueMs = Math.round(now - this.#times.sentMs);
-      this.markLost("deadline", `no keepalive that was sent in the last ${overdueMs} ms has been answered`);
+      this.markLost("deadline", `no keepalive sent in the last ${overdueMs} ms was acknowledged`);
       return;
     }
-    // The monotonic clock stands still while a machine sleeps; the wall clock does not. A jump proves nothing, since
-    // somebody may have set the clock, but it is reason to ask the server before believing in the lease again.
+    // The monotonic clock stops while the machine is suspended, but the wall clock does not. A jump may also be a clock
+    // adjustment, so the lease is only suspended until the server confirms it.
     if (Date.now() - now - this.#wallOffsetMs > this.marginMs) {
       this.#wallOffsetMs = Date.now() - now;
       this.markLate();
@@ -154,10 +154,10 @@ export class LeaseHandle implements AsyncDisposable {
     }
   }
 
-  /** @internal An answer arrived to the keepalive sent at `times.sentMs`. */
+  /** @internal Records the response to the keepalive sent at `times.sentMs`. */
   renewed(times: LeaseTimes): void {
     if (this.#lost !== undefined) return;
-    // Answers may overtake each other across streams: the deadline never moves back.
+    // Responses on different streams may be reordered. The deadline never moves backward.
     if (times.sentMs > this.#times.sentMs) this.#times = times;
     this.#isLate = false;
     this.#wallOffsetMs = Date.now() - monotonicMs();
@@ -175,7 +175,7 @@ export class LeaseHandle implements AsyncDisposable {
     this.#report();
   }
 
-  /** @internal Final. The signal aborts before anything else is told. */
+  /** @internal Marks the lease as permanently lost. The signal aborts before any state listener runs. */
   markLost(reason: LeaseLostReason, message: string, cause?: unknown): void {
     if (this.#lost !== undefined) return;
     const text = `lease ${formatLeaseId(this.id)} is lost: ${message}`;
@@ -194,5 +194,5 @@ export class LeaseHandle implements AsyncDisposable {
   }
 }
 
-/** A lease id as etcdctl shows it and as keys made from it contain it: hexadecimal. */
+/** Formats a lease ID in hexadecimal without padding, as used in lock and election keys. */
 export const formatLeaseId = (id: bigint): string => id.toString(16);

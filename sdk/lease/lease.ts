@@ -1,9 +1,9 @@
-// Leases: what the server knows of them, and handles that keep them alive.
+// The Lease service, and handles that keep leases alive.
 
 import { randomBytes } from "node:crypto";
 import { leaseMethods } from "../call/methods.ts";
 import { toClientError } from "../call/server-errors.ts";
-import { type Caller, timeoutMsOf } from "../call/unary-invoker.ts";
+import { timeoutMsOf, type UnaryInvoker } from "../call/unary-invoker.ts";
 import { CallFailure } from "../connection/grpc-status.ts";
 import { leaseChannel } from "../diagnostics.ts";
 import { type Duration, type DurationString, toMs } from "../duration.ts";
@@ -18,70 +18,79 @@ import type { CallOptions } from "../options.ts";
 import { KeepAlive, renewOnce } from "./keep-alive.ts";
 import { LeaseHandle, type LeaseKeeper, type LeaseTimes } from "./lease-handle.ts";
 
+/** Options of {@link Leases.grant}. */
 export interface GrantOptions extends CallOptions {
-  /** Time to live asked for; rounded up to whole seconds. The server may grant more. */
+  /** Requested TTL, such as `"15s"`, rounded up to whole seconds. A unit is required. The server may grant more. */
   readonly ttl: DurationString;
-  /** Id to use. Default: one drawn at random. */
+  /** The lease ID. Default: random. */
   readonly id?: bigint;
 }
 
+/** Options of {@link Leases.open}. */
 export interface OpenLeaseOptions extends GrantOptions {
-  /** How long before the server's earliest expiry the lease counts as lost. Default, and least: a quarter of the TTL. */
+  /**
+   * How long before its earliest server-side expiry the lease is considered lost. Default and minimum: a quarter of the
+   * TTL.
+   */
   readonly margin?: Duration;
 }
 
+/** The result of {@link Leases.grant}. */
 export interface LeaseGrant {
   readonly header: Header;
   readonly id: bigint;
-  /** Time to live as granted, in milliseconds. */
+  /** The granted TTL in milliseconds. */
   readonly ttlMs: number;
 }
 
+/** The result of {@link Leases.timeToLive}. */
 export interface LeaseInfo {
   readonly header: Header;
   readonly id: bigint;
-  /** What is left of it, in milliseconds, as the server counts. */
+  /** The remaining TTL in milliseconds, which the server reports in whole seconds. */
   readonly remainingMs: number;
   readonly grantedTtlMs: number;
-  /** Keys attached to it, in full (leases know no namespaces); only when asked for. */
+  /** The attached keys, including any namespace prefix. Empty unless the `keys` option was set. */
   readonly keys: readonly string[];
 }
 
-/** A grant that took less than this share of the TTL is counted from when it was asked for. */
+/** If a grant takes less than this fraction of the TTL, the lease is timed from the start of the grant. */
 const freshShare = 0.1;
 
 /**
- * The leases of a client. `open` is what services want: a lease that is kept alive and says when it is lost. `grant`,
- * `revoke` and the others are the plain calls.
+ * Lease operations, available as `client.lease`. Most programs use `open`, which keeps the lease alive and reports its
+ * loss. The other methods map to etcd's RPCs.
  */
 export class Leases {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
   readonly #keepAlive: KeepAlive;
   readonly #ttlMinMs: number;
   readonly #deadlineMs: number;
   readonly #keeper: LeaseKeeper;
 
   /** @internal */
-  constructor(caller: Caller, logger: Logger, options: { electionTimeoutMs: number; deadlineMs: number }) {
-    this.#caller = caller;
-    this.#keepAlive = new KeepAlive(caller, logger);
+  constructor(invoker: UnaryInvoker, logger: Logger, options: { electionTimeoutMs: number; deadlineMs: number }) {
+    this.#invoker = invoker;
+    this.#keepAlive = new KeepAlive(invoker, logger);
     this.#ttlMinMs = 4 * options.electionTimeoutMs;
     this.#deadlineMs = options.deadlineMs;
     this.#keeper = {
       remove: (lease) => this.#keepAlive.remove(lease),
       renewSoon: (lease) => this.#keepAlive.renewSoon(lease),
-      revoke: (id, callOptions) => this.#revokeIfThere(id, callOptions),
+      revoke: (id, callOptions) => this.#revokeIfExists(id, callOptions),
     };
   }
 
-  /** Leases that are being kept alive, oldest first. */
+  /** The leases that this client keeps alive, oldest first. */
   get handles(): readonly LeaseHandle[] {
     return this.#keepAlive.leases;
   }
 
   /**
-   * Grants a lease and keeps it alive until it is revoked, given up or lost. Refuses a TTL below four election timeouts
-   * of the cluster: such a lease could expire during an ordinary election.
+   * Grants a lease and keeps it alive until it is revoked, detached or lost.
+   *
+   * @throws {InvalidArgumentError} If the TTL is below four election timeouts, because the lease could then expire
+   *   during a normal election.
    */
   async open(options: OpenLeaseOptions): Promise<LeaseHandle> {
     checkCallOptions(options, ["ttl", "id", "margin"]);
@@ -89,26 +98,30 @@ export class Leases {
     const ttlMs = ttlSeconds(options.ttl) * 1000;
     if (ttlMs < this.#ttlMinMs) {
       throw new InvalidArgumentError(
-        `ttl: expected at least ${this.#ttlMinMs} ms, four election timeouts, found ${ttlMs} ms`,
+        `invalid ttl: expected at least ${this.#ttlMinMs} ms (four election timeouts), got ${ttlMs} ms`,
       );
     }
     const marginMs = marginOf(options, ttlMs);
     for (;;) {
-      const askedMs = monotonicMs();
+      const requestedMs = monotonicMs();
       const { id, ttlMs: grantedMs } = await this.grant(grantOptions);
-      const isFresh = monotonicMs() - askedMs < grantedMs * freshShare;
-      if (isFresh) return this.#keep(id, { ttlMs: grantedMs, sentMs: askedMs }, marginMs);
-      // The grant may have waited for a connection, which is no time of the lease's: a renewal tells when it was sent.
+      const isFresh = monotonicMs() - requestedMs < grantedMs * freshShare;
+      if (isFresh) return this.#keep(id, { ttlMs: grantedMs, sentMs: requestedMs }, marginMs);
+      // The grant may have waited for a connection. Renew the lease to get an accurate start time.
       try {
         return this.#keep(id, await this.#renew(id, options), marginMs);
       } catch (error) {
-        // The answer took so long that the lease is over: another one.
+        // The response took so long that the lease has expired. Grant another.
         if (!(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;
       }
     }
   }
 
-  /** Keeps a lease alive that exists already, granted here or by somebody else. */
+  /**
+   * Keeps an existing lease alive, which may have been granted by another client.
+   *
+   * @throws {ClientError} `LEASE_NOT_FOUND` if the lease does not exist.
+   */
   async adopt(id: bigint, options: { readonly margin?: Duration } & CallOptions = {}): Promise<LeaseHandle> {
     checkCallOptions(options, ["margin"]);
     const { ttlMs, sentMs } = await this.#renew(id, options);
@@ -123,43 +136,50 @@ export class Leases {
   }
 
   /**
-   * Grants a lease. Its id is drawn here rather than by the server: when the answer is lost, the same grant is asked
-   * again, and that the id is taken then proves that the first one worked. So a lease is never leaked unnoticed.
+   * Grants a lease without keeping it alive. The client chooses the ID, which makes the grant safe to retry after a
+   * lost response: "lease already exists" then proves that the first attempt succeeded.
+   *
+   * @throws {ClientError} `LEASE_EXISTS` if the given `id` is taken.
    */
   async grant(options: GrantOptions): Promise<LeaseGrant> {
     checkCallOptions(options, ["ttl", "id"]);
     const request = { TTL: BigInt(ttlSeconds(options.ttl)), ID: options.id ?? randomLeaseId() };
     const endMs = monotonicMs() + timeoutMsOf(options.timeout, this.#deadlineMs);
     const left = (): CallOptions => ({ signal: options.signal, timeout: Math.max(1, endMs - monotonicMs()) });
-    let isRepeated = false;
+    let isRetry = false;
     for (;;) {
       try {
-        const response = await this.#caller.unary(leaseMethods.grant, request, left());
+        const response = await this.#invoker.unary(leaseMethods.grant, request, left());
         return { header: toHeader(response.header), id: response.ID, ttlMs: Number(response.TTL) * 1000 };
       } catch (error) {
         if (!(error instanceof ClientError)) throw error;
-        if (isRepeated && error.code === "LEASE_EXISTS") return this.#granted(request.ID, left());
-        // Given up or out of time: the outcome stays unknown, and the error says so.
+        if (isRetry && error.code === "LEASE_EXISTS") return this.#granted(request.ID, left());
+        // After an abort or a timeout the outcome stays unknown, as the error reports.
         if (error.outcome !== "unknown" || error.code !== "INDETERMINATE") throw error;
-        isRepeated = true;
+        isRetry = true;
       }
     }
   }
 
-  /** The grant of a lease whose answer was lost but which exists. */
+  /** Reconstructs the result of a grant whose response was lost. */
   async #granted(id: bigint, options: CallOptions): Promise<LeaseGrant> {
     const info = await this.timeToLive(id, options);
-    if (info === undefined) throw new ClientError("LEASE_NOT_FOUND", `lease ${id.toString(16)} expired at once`);
+    if (info === undefined)
+      throw new ClientError("LEASE_NOT_FOUND", `lease ${id.toString(16)} expired before its grant was confirmed`);
     return { header: info.header, id, ttlMs: info.grantedTtlMs };
   }
 
-  /** Revokes a lease and deletes its keys, in one revision. Fails with code `LEASE_NOT_FOUND` where there is none. */
+  /**
+   * Revokes a lease and deletes its keys atomically.
+   *
+   * @throws {ClientError} `LEASE_NOT_FOUND` if the lease does not exist.
+   */
   async revoke(id: bigint, options: CallOptions = {}): Promise<{ readonly header: Header }> {
-    const response = await this.#caller.unary(leaseMethods.revoke, { ID: id }, options);
+    const response = await this.#invoker.unary(leaseMethods.revoke, { ID: id }, options);
     return { header: toHeader(response.header) };
   }
 
-  async #revokeIfThere(id: bigint, options: CallOptions): Promise<void> {
+  async #revokeIfExists(id: bigint, options: CallOptions): Promise<void> {
     try {
       await this.revoke(id, options);
     } catch (error) {
@@ -167,7 +187,11 @@ export class Leases {
     }
   }
 
-  /** Renews a lease once: its new time to live. Fails with code `LEASE_NOT_FOUND` where there is none. */
+  /**
+   * Renews a lease once and returns its TTL in milliseconds.
+   *
+   * @throws {ClientError} `LEASE_NOT_FOUND` if the lease does not exist.
+   */
   async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<{ readonly ttlMs: number }> {
     const { ttlMs } = await this.#renew(id, checkCallOptions(options, []));
     return { ttlMs };
@@ -175,10 +199,11 @@ export class Leases {
 
   async #renew(id: bigint, options: CallOptions): Promise<LeaseTimes> {
     const timeoutMs = timeoutMsOf(options.timeout, this.#deadlineMs);
-    if (BigInt.asIntN(64, id) !== id) throw new InvalidArgumentError(`lease id: ${id} has more than 64 bits`);
+    if (BigInt.asIntN(64, id) !== id)
+      throw new InvalidArgumentError(`invalid lease ID: expected a signed 64-bit integer, got ${id}`);
     try {
-      const renewal = renewOnce(this.#caller, id, timeoutMs, options.signal);
-      const { response, sentMs } = await this.#caller.hold.during(renewal);
+      const renewal = renewOnce(this.#invoker, id, timeoutMs, options.signal);
+      const { response, sentMs } = await this.#invoker.processRef.during(renewal);
       if (response.TTL > 0n) return { ttlMs: Number(response.TTL) * 1000, sentMs };
     } catch (error) {
       throw error instanceof CallFailure ? toClientError(error, "read", undefined) : error;
@@ -186,13 +211,13 @@ export class Leases {
     throw new ClientError("LEASE_NOT_FOUND", `lease ${id.toString(16)} does not exist`);
   }
 
-  /** What the server knows of a lease; `undefined` where there is none. */
+  /** Returns the remaining and granted TTL of a lease, or `undefined` if it does not exist. */
   async timeToLive(
     id: bigint,
     options: { readonly keys?: boolean } & CallOptions = {},
   ): Promise<LeaseInfo | undefined> {
     const request = { ID: id, keys: options.keys ?? false };
-    const { header, TTL, grantedTTL, keys } = await this.#caller.unary(
+    const { header, TTL, grantedTTL, keys } = await this.#invoker.unary(
       leaseMethods.timeToLive,
       request,
       checkCallOptions(options, ["keys"]),
@@ -207,13 +232,13 @@ export class Leases {
     };
   }
 
-  /** Ids of the leases that exist. */
+  /** Lists the IDs of all leases in the cluster. */
   async list(options: CallOptions = {}): Promise<readonly bigint[]> {
-    const { leases } = await this.#caller.unary(leaseMethods.leases, {}, options);
+    const { leases } = await this.#invoker.unary(leaseMethods.leases, {}, options);
     return leases.map(({ ID }) => ID);
   }
 
-  /** @internal The store that they belong to is gone. */
+  /** @internal Marks all leases as lost because the store was replaced. */
   loseAll(reason: StoreMismatchError): void {
     this.#keepAlive.loseAll(reason);
   }
@@ -228,14 +253,14 @@ export class Leases {
 /** etcd counts TTLs in whole seconds. Rounds up, so that a lease is never shorter than requested. */
 export const ttlSeconds = (ttl: DurationString): number => Math.ceil(ttlToMs(ttl) / 1000);
 
-/** The margin asked for; it must leave something of the lease. */
+/** Returns the requested margin, which must be less than the TTL. */
 function marginOf(options: { readonly margin?: Duration }, ttlMs: number): number {
   const marginMs = toMs(options.margin ?? 0, "margin");
   if (marginMs < ttlMs) return marginMs;
-  throw new InvalidArgumentError(`margin: ${marginMs} ms leave nothing of a lease of ${ttlMs} ms`);
+  throw new InvalidArgumentError(`invalid margin: expected less than the TTL of ${ttlMs} ms, got ${marginMs} ms`);
 }
 
-/** Positive and 63 bits long, as etcd's own. */
+/** Returns a positive 63-bit ID. */
 function randomLeaseId(): bigint {
   // Always 16 hexadecimal digits, so that the recipes can recognize a lock key by its name.
   return (randomBytes(8).readBigUInt64BE() >> 1n) | (1n << 62n);

@@ -1,19 +1,19 @@
-// When to look at what, for thousands of items on one timer. Each item has one time; a new one replaces the old, which is
-// merely skipped when it comes. Items that share a time share an entry, so planning costs next to nothing.
+// Schedules thousands of items on one timer. Each item has one due time. Rescheduling leaves a stale entry, which is
+// skipped later. Items with the same time share a bucket, which keeps scheduling cheap.
 
-export class Agenda<Item> {
-  /** Times that have an entry, ascending. Few, as long as many items share each. */
+export class TimerQueue<Item> {
+  /** The times that have a bucket, ascending. */
   readonly #times: number[] = [];
   readonly #items = new Map<number, Item[]>();
   readonly #planned = new Map<Item, number>();
 
-  /** The next time at which something is planned, perhaps only for items that were planned anew since. */
+  /** The time of the earliest bucket, which may hold only stale entries. */
   get nextMs(): number {
     return this.#times[0] ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Plans `item` for `atMs` and for no other time. */
-  plan(item: Item, atMs: number): void {
+  /** Schedules `item` for `atMs`, replacing its previous time. */
+  schedule(item: Item, atMs: number): void {
     if (this.#planned.get(item) === atMs) return;
     this.#planned.set(item, atMs);
     const items = this.#items.get(atMs);
@@ -29,7 +29,7 @@ export class Agenda<Item> {
     this.#planned.delete(item);
   }
 
-  /** Takes out what was planned for `nowMs` or before. */
+  /** Removes and returns the items that are due at or before `nowMs`. */
   take(nowMs: number): readonly Item[] {
     const due: Item[] = [];
     while (this.nextMs <= nowMs) {
@@ -50,7 +50,7 @@ export class Agenda<Item> {
     this.#planned.clear();
   }
 
-  /** Where `atMs` belongs among the times. */
+  /** Returns the insertion index of `atMs`. */
   #indexOf(atMs: number): number {
     let low = 0;
     let high = this.#times.length;

@@ -1,38 +1,39 @@
-// A live view of a range: what is there now, kept up to date by a watch, readable like a map without waiting.
+// A local cache of a key range, kept up to date by a watch.
 import { EventEmitter } from "node:events";
-import type { Hold } from "../call/process-ref.ts";
+import type { ProcessRef } from "../call/process-ref.ts";
 import { closedError } from "../call/server-errors.ts";
 import type { ClientError, CodecError } from "../errors.ts";
 import type { KeyValue } from "../keys/key-value.ts";
 import type { Watch } from "./watch.ts";
 import type { WatchBatch } from "./watch-event.ts";
 
-/** One key that a change touched, with its versions before and after; `undefined` for none. */
+/** A changed key with its old and new version. `undefined` means that the key does not exist. */
 export interface CollectionDifference<T> {
   readonly key: string;
   readonly before: KeyValue<T> | undefined;
   readonly after: KeyValue<T> | undefined;
 }
 
-/** What one batch changed, applied as a whole before anybody is told. */
+/** The changes of one batch. They are applied together before the event is emitted. */
 export interface CollectionChange<T> {
   readonly kind: "snapshot" | "delta" | "resync";
   readonly revision: bigint;
   readonly differences: readonly CollectionDifference<T>[];
 }
 
+/** The events of a {@link Collection}. */
 export interface CollectionEvents<T> {
-  /** The view has changed. */
+  /** The collection has changed. */
   change: [change: CollectionChange<T>];
-  /** A value came that the codec does not accept; the last good one stays. */
+  /** The codec rejected a value. The last valid value is kept. */
   invalid: [key: string, error: CodecError];
-  /** The view is not kept up to date any more: closed (`undefined`) or failed. */
+  /** The collection has stopped updating because it was closed (`undefined`) or failed. */
   end: [error: ClientError | undefined];
 }
 
 /**
- * A read-only map of a range that follows the store. Reads never wait; `ready` says when the first state is there.
- * When the connection is lost the view keeps what it has, and {@link staleForMs} says since when.
+ * A read-only map of a key range, kept up to date by a watch. Reads are synchronous; await `ready` for the initial
+ * state. While disconnected it keeps its entries, and {@link staleForMs} reports for how long.
  *
  * @example
  * await using users = client.collection({ prefix: "users/" }, { codec: json(userSchema) });
@@ -42,7 +43,7 @@ export interface CollectionEvents<T> {
  */
 export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> implements AsyncDisposable {
   readonly #ready: Promise<void>;
-  readonly #hold: Hold;
+  readonly #processRef: ProcessRef;
   readonly #watch: Watch<T>;
   readonly #items = new Map<string, KeyValue<T>>();
   readonly #invalid = new Map<string, CodecError>();
@@ -50,10 +51,10 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
   #failure: ClientError | undefined;
 
   /** @internal Takes a watch that starts with a snapshot. */
-  constructor(watch: Watch<T>, hold: Hold) {
+  constructor(watch: Watch<T>, processRef: ProcessRef) {
     super();
     this.#watch = watch;
-    this.#hold = hold;
+    this.#processRef = processRef;
     this.#ready = new Promise((resolve, reject) => {
       void this.#follow(resolve).then(() => reject(this.#failure ?? closedError("the collection")));
     });
@@ -61,48 +62,54 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
   }
 
   /**
-   * Resolves when the view shows a first whole state. Rejects when it ends before. Whoever asks for it is taken to wait
-   * for it, which keeps the process alive; following the range does not.
+   * Resolves when the initial snapshot has loaded, and rejects if the collection ends first. Reading this property
+   * keeps the process alive until then.
    */
   get ready(): Promise<void> {
-    return this.#hold.during(this.#ready);
+    return this.#processRef.during(this.#ready);
   }
 
-  /** Revision that the view shows. */
+  /** The revision of the cached state. */
   get revision(): bigint {
     return this.#revision;
   }
 
+  /** The number of cached keys. */
   get size(): number {
     return this.#items.size;
   }
 
-  /** Why the view ended, if it failed. */
+  /** The error that ended the collection, if any. */
   get failure(): ClientError | undefined {
     return this.#failure;
   }
 
-  /** Keys whose newest value the codec refused, with the reason; their last good value, if any, is still shown. */
+  /** Keys whose latest value the codec rejected, with the errors. Their last valid value, if any, is still returned. */
   get invalid(): ReadonlyMap<string, CodecError> {
     return this.#invalid;
   }
 
+  /** Returns the cached version of a key, or `undefined`. */
   get(key: string): KeyValue<T> | undefined {
     return this.#items.get(key);
   }
 
+  /** Whether the key is cached. */
   has(key: string): boolean {
     return this.#items.has(key);
   }
 
+  /** Iterates over the keys in insertion order. */
   keys(): IterableIterator<string> {
     return this.#items.keys();
   }
 
+  /** Iterates over the cached versions in insertion order. */
   values(): IterableIterator<KeyValue<T>> {
     return this.#items.values();
   }
 
+  /** Iterates over `[key, version]` pairs in insertion order. */
   entries(): IterableIterator<[string, KeyValue<T>]> {
     return this.#items.entries();
   }
@@ -111,12 +118,12 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
     return this.#items.entries();
   }
 
-  /** Milliseconds since the view was last known to be up to date; 0 while it is. */
+  /** Milliseconds since the watch was disconnected; 0 while it is connected. */
   staleForMs(): number {
     return this.#watch.staleForMs();
   }
 
-  /** Stops following. The view keeps what it has. */
+  /** Stops watching. The cached entries remain readable. */
   async close(): Promise<void> {
     await this.#watch.close();
   }
@@ -148,18 +155,18 @@ export class Collection<T = string> extends EventEmitter<CollectionEvents<T>> im
       const kept = new Set(batch.events.map((event) => event.key));
       for (const key of [...this.#items.keys()]) if (!kept.has(key)) change(key, undefined);
     }
-    const refused: [string, CodecError][] = [];
+    const rejected: [string, CodecError][] = [];
     for (const event of batch.events) {
       this.#invalid.delete(event.key);
       if (event.type === "put") change(event.key, event.kv);
       else if (event.type === "delete") change(event.key, undefined);
       else {
         this.#invalid.set(event.key, event.error);
-        refused.push([event.key, event.error]);
+        rejected.push([event.key, event.error]);
       }
     }
     this.#revision = batch.revision;
-    for (const [key, error] of refused) this.emit("invalid", key, error);
+    for (const [key, error] of rejected) this.emit("invalid", key, error);
     if (batch.kind === "progress" || (before.size === 0 && batch.kind === "delta")) return;
     const differences = [...before].map(([key, item]) => ({ key, before: item, after: this.#items.get(key) }));
     this.emit("change", { kind: batch.kind, revision: batch.revision, differences });

@@ -1,42 +1,42 @@
-// What a watch has received and its reader has not yet taken. Bounded; what happens at the bound is watch.ts's choice.
+// Buffers the batches that a watch has received but not yet delivered. watch.ts handles overflow.
 import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
 import type { Header } from "../keys/key-value.ts";
 import { keyIdentity } from "../keys/keys.ts";
 
-/** What a batch is; see `WatchBatch`. */
+/** The kind of a {@link WatchBatch}. */
 export type BatchKind = "snapshot" | "delta" | "resync" | "progress";
 
-/** A batch as received: events still in wire form, decoded only when they are read. */
+/** A batch whose values are not yet decoded. */
 export interface RawBatch {
   readonly kind: BatchKind;
   readonly revision: bigint;
   readonly events: readonly Event[];
   readonly isFullState: boolean;
-  /** What the member put above the newest of the events; undefined where they were read, not watched. */
+  /** Header of the response with the newest event; undefined if the batch came from a range read. */
   readonly header: Header | undefined;
 }
 
-/** Bytes that a buffer holds at most, whatever its limit in events: values may be large. */
-const bytesMax = 16 * 1024 * 1024;
+/** A limit in bytes in addition to the limit in events, because values may be large. */
+const maxBytes = 16 * 1024 * 1024;
 
 export class WatchBuffer {
-  readonly #eventsMax: number;
+  readonly #maxEvents: number;
   #batches: RawBatch[] = [];
   #events = 0;
   #bytes = 0;
 
-  constructor(eventsMax: number) {
-    this.#eventsMax = eventsMax;
+  constructor(maxEvents: number) {
+    this.#maxEvents = maxEvents;
   }
 
-  /** True when nothing more should be received for now. One batch always fits, however large it is. */
+  /** True when receiving should pause. A batch is always accepted whole, even if it exceeds the limits. */
   get isFull(): boolean {
-    return this.#events >= this.#eventsMax || this.#bytes >= bytesMax;
+    return this.#events >= this.#maxEvents || this.#bytes >= maxBytes;
   }
 
-  /** True when there is room again for enough that asking for more is worth it. */
+  /** True when the buffer is at most half full, so receiving may resume. */
   get isLow(): boolean {
-    return this.#events <= this.#eventsMax / 2 && this.#bytes <= bytesMax / 2;
+    return this.#events <= this.#maxEvents / 2 && this.#bytes <= maxBytes / 2;
   }
 
   get events(): number {
@@ -58,10 +58,7 @@ export class WatchBuffer {
     return batch;
   }
 
-  /**
-   * Joins the batches into one that holds, for each key, its newest event only: the state at the newest revision,
-   * without the steps that led there. A snapshot or resync keeps its kind, since what it says still holds.
-   */
+  /** Merges the batches into one with only the newest event of each key. A snapshot or resync keeps its kind. */
   coalesce(): void {
     if (this.#batches.length < 2) return;
     const newest = new Map<string, Event>();
@@ -75,12 +72,12 @@ export class WatchBuffer {
       }
       for (const event of batch.events) {
         const id = keyIdentity(event.kv!.key);
-        newest.delete(id); // So that the map's order is the order of the newest events.
+        newest.delete(id); // Keeps the map in the order of the newest events.
         newest.set(id, event);
       }
     }
     const { revision, header } = this.#batches.at(-1)!;
-    // What is the whole state has no deletes: a key that is not in it is gone.
+    // A full state has no deletes: a key that is absent does not exist.
     const events = [...newest.values()].filter((event) => !isFullState || event.type === Event_EventType.PUT);
     this.#batches = [];
     this.#events = 0;

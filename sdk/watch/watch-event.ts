@@ -1,4 +1,4 @@
-// What a watch yields, and how it is made from what the wire carries.
+// The public types of watch events, and their conversion from protobuf messages.
 import { type Event, Event_EventType, type KeyValue as WireKeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { CodecError } from "../errors.ts";
 import { bytes, type Codec } from "../keys/codec.ts";
@@ -7,30 +7,30 @@ import { keyText } from "../keys/keys.ts";
 import type { BatchKind, RawBatch } from "./watch-buffer.ts";
 
 /**
- * A group of events that belong together: whole revisions, in ascending order. What a txn changed is never split over
- * batches.
- * - `snapshot`: the state of the range at `revision`, as puts; the first batch of a watch with `snapshot`;
- * - `delta`: what happened, event by event;
- * - `resync`: the watch was interrupted and the server has forgotten what happened meanwhile. The events lead from the
- *   state last reported to the state at `revision`; steps in between are left out, and deletes carry `revision`.
- *   After a snapshot restore, a put can have a lower `modRevision` than the version that it replaces;
- * - `progress`: nothing happened up to `revision`; only with the option of that name.
+ * Events of complete revisions in ascending order. The changes of one txn are never split across batches.
+ *
+ * A `snapshot` has the state of the range at `revision` as puts; it is the first batch with the `snapshot` option. A
+ * `delta` has individual changes. A `progress` batch reports that nothing changed up to `revision`, and requires the
+ * `progress` option.
+ *
+ * A `resync` follows a compaction of events that the watch missed. It has the difference between the last reported
+ * state and the state at `revision`, without intermediate versions; its deletes carry `revision`. After a snapshot
+ * restore, a put can have a lower `modRevision` than the version that it replaces.
  */
 export interface WatchBatch<T> {
   readonly kind: BatchKind;
   /**
-   * Every event up to and including this revision is in this batch or an earlier one. Never goes back, unless the client
-   * follows when the store is replaced (`onStoreReplaced`): the new one begins with a whole resync.
+   * All events up to and including this revision are in this or an earlier batch. It decreases only after a store
+   * replacement with `onStoreReplaced: "follow"`, which starts with a full resync.
    */
   readonly revision: bigint;
   readonly events: readonly WatchEvent<T>[];
   /**
-   * True when the puts are the whole state of the range: any other key that is believed to exist is gone. Always so for
-   * a snapshot; for a resync only when the watch had no base to compare with: its own start was compacted, or the store is
-   * another one.
+   * True if the puts are the complete state of the range, so any other key no longer exists. Always true for a
+   * snapshot. True for a resync only if the start revision of the watch was compacted or the store was replaced.
    */
   readonly isFullState: boolean;
-  /** What the member put above the newest of the events; `undefined` for a snapshot or resync, which is read. */
+  /** Header of the response with the newest event; `undefined` for a snapshot or resync. */
   readonly header: Header | undefined;
 }
 
@@ -47,23 +47,24 @@ export interface PutEvent<T> extends EventBase {
   readonly kv: KeyValue<T>;
   /** True when this put created the key. */
   readonly isCreate: boolean;
-  /** The version before: only with `previous`, and only where it is known. */
+  /** The previous version, if the `previous` option is set and the server still has it. */
   readonly previous: KeyValue<T> | undefined;
 }
 
-/** The key was deleted, or its lease ended. */
+/** The key was deleted, or its lease expired or was revoked. */
 export interface DeleteEvent<T> extends EventBase {
   readonly type: "delete";
   readonly previous: KeyValue<T> | undefined;
 }
 
-/** The key was written, with a value that the watch's codec does not accept. The watch goes on. */
+/** The key was written with a value that the codec rejects. The watch continues. */
 export interface InvalidEvent extends EventBase {
   readonly type: "invalid";
   readonly kv: KeyValue<Uint8Array>;
   readonly error: CodecError;
 }
 
+/** A change of one key. */
 export type WatchEvent<T> = PutEvent<T> | DeleteEvent<T> | InvalidEvent;
 
 export async function toWatchBatch<T>(
@@ -91,7 +92,7 @@ async function toWatchEvent<T>(event: Event, codec: Codec<T, never>, namespaceLe
   return { ...base, type: "put", kv, isCreate: wire.createRevision === wire.modRevision, previous: known };
 }
 
-/** The decoded version, or the codec's refusal as a value: one bad value must not end a watch. */
+/** Returns a codec error instead of throwing it, because one invalid value must not end the watch. */
 async function decoded<T>(
   wire: WireKeyValue,
   codec: Codec<T, never>,

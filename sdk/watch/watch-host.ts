@@ -1,11 +1,11 @@
-import type { Caller } from "../call/unary-invoker.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { OpContext } from "../keys/op.ts";
 import type { Logger } from "../logger.ts";
 import type { WatchMux } from "./watch-mux.ts";
 
-/** What a watch needs of its client. */
+/** The parts of the client that a watch uses. */
 export interface WatchHost<Watch> {
-  readonly caller: Caller;
+  readonly invoker: UnaryInvoker;
   readonly mux: WatchMux;
   readonly context: OpContext;
   readonly logger: Logger;

@@ -1,6 +1,5 @@
-// Every watch of a client on one gRPC stream. Keeps that stream up: when it breaks, or its member cannot serve, opens
-// another one wherever a member is to be had and lets each watch ask again from where it stands. Knows nothing of
-// buffers, values or history.
+// Multiplexes all watches of a client on one gRPC stream. If the stream fails or its member is unavailable, it opens a
+// new one and recreates each watch at its next revision.
 import {
   type WatchCreateRequest,
   WatchRequest,
@@ -9,8 +8,8 @@ import {
 } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Event } from "../../proto/gen/mvccpb/kv.ts";
 import { watchMethod } from "../call/methods.ts";
-import { isTokenRefused, isTransient, toClientError } from "../call/server-errors.ts";
-import type { Caller } from "../call/unary-invoker.ts";
+import { isTokenRejected, isTransient, toClientError } from "../call/server-errors.ts";
+import type { UnaryInvoker } from "../call/unary-invoker.ts";
 import type { Ready } from "../connection/endpoint-pool.ts";
 import { CallFailure, grpcStatus, streamEnded } from "../connection/grpc-status.ts";
 import type { StreamCall } from "../connection/stream-call.ts";
@@ -21,32 +20,32 @@ import { sleep } from "../internal/sleep.ts";
 import { type Header, toHeader } from "../keys/key-value.ts";
 import type { Logger } from "../logger.ts";
 
-/** A watch as the stream sees it. */
+/** The callbacks through which the multiplexer drives a watch. */
 export interface MuxWatcher {
-  /** What to ask for: from where the watch stands now. */
+  /** Returns the create request for the watch's current position. */
   createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment">;
-  /** The member watches from now on. `revision` is the store's there. */
+  /** The member has confirmed the watch. `revision` is the member's current revision. */
   onCreated(revision: bigint): void;
-  /** The stream broke. The watch stays attached and is asked for its position again when there is another one. */
+  /** The stream failed. The watch stays attached and is recreated on the next stream. */
   onInterrupted(): void;
-  /** Events of whole revisions, in the order received. */
+  /** Receives the events of complete revisions, in order. */
   onEvents(events: readonly Event[], header: Header): void;
   /** Every event up to and including the header's revision was received. */
   onProgress(header: Header): void;
-  /** The member has forgotten what the watch asks for. It is not attached any more. */
+  /** The requested revision has been compacted. The watch is now detached. */
   onCompacted(compactRevision: bigint): void;
-  /** The watch cannot go on. It is not attached any more. */
+  /** The watch failed permanently and is now detached. */
   onFailed(error: ClientError): void;
 }
 
 interface Attached {
   readonly watcher: MuxWatcher;
   isCreated: boolean;
-  /** First revision that it was asked for; 0 for whatever comes next. */
+  /** The requested start revision; 0 for the next revision. */
   startRevision: bigint;
-  /** When the present stream was asked for it. */
-  askedMs: number;
-  /** Events of a revision that comes in several responses, until its last one. */
+  /** When the create request was sent on the current stream. */
+  requestedMs: number;
+  /** Events of a fragmented response, collected until the last fragment. */
   fragments: Event[];
 }
 
@@ -54,16 +53,16 @@ interface OpenStream {
   readonly call: StreamCall;
   readonly ready: Ready;
   readonly token: string | undefined;
-  /** Its member was asked whether it lags or has another store. */
-  isProven: boolean;
+  /** The member has been checked for a store mismatch. */
+  isVerified: boolean;
 }
 
 const restartBackoff = { initialMs: 50, maxMs: 1000 };
-/** Broadcasts (answers to a progress request) carry this id. */
+/** The watch ID of responses to a progress request, which apply to all watches. */
 const everyWatch = -1n;
 
 export class WatchMux {
-  readonly #caller: Caller;
+  readonly #invoker: UnaryInvoker;
   readonly #logger: Logger;
   readonly #connectTimeoutMs: number;
   readonly #confirmMs: number;
@@ -76,33 +75,36 @@ export class WatchMux {
   #tokenRenewal: Promise<void> | undefined;
   #isRunning = false;
   #failures = 0;
-  /** Never reused, so that what is still under way for a cancelled watch cannot reach a new one. 0 would let the server choose. */
+  /**
+   * IDs are never reused, so that responses in flight for a canceled watch cannot reach a new one. 0 would let the
+   * server choose.
+   */
   #nextId = 1n;
 
-  constructor(caller: Caller, logger: Logger, times: { connectTimeoutMs: number; confirmMs: number }) {
-    this.#caller = caller;
+  constructor(invoker: UnaryInvoker, logger: Logger, times: { connectTimeoutMs: number; confirmMs: number }) {
+    this.#invoker = invoker;
     this.#logger = logger;
     this.#connectTimeoutMs = times.connectTimeoutMs;
     this.#confirmMs = times.confirmMs;
   }
 
-  /** URL of the member that the stream is on. */
+  /** URL of the endpoint that serves the stream. */
   get endpoint(): string | undefined {
     return this.#stream?.ready.endpoint.address.url;
   }
 
-  /** Starts receiving for `watcher`, from where it says it stands. */
+  /** Creates a server-side watch at the watcher's current position. */
   attach(watcher: MuxWatcher): void {
     if (this.#closing.signal.aborted || this.#ids.has(watcher)) return;
     const id = this.#nextId++;
     this.#ids.set(watcher, id);
-    const attached: Attached = { watcher, isCreated: false, startRevision: 0n, askedMs: 0, fragments: [] };
+    const attached: Attached = { watcher, isCreated: false, startRevision: 0n, requestedMs: 0, fragments: [] };
     this.#attached.set(id, attached);
     if (this.#stream !== undefined) this.#sendCreate(id, attached);
     else this.#run();
   }
 
-  /** Stops receiving for `watcher`. Nothing is delivered to it from here on. */
+  /** Cancels the server-side watch. The watcher receives no further callbacks. */
   detach(watcher: MuxWatcher): void {
     const id = this.#ids.get(watcher);
     if (id === undefined) return;
@@ -111,7 +113,7 @@ export class WatchMux {
     if (this.#attached.size === 0) this.#endStream();
   }
 
-  /** Asks the member how far the stream has come; the answer, if all its watches are up to date, is a progress. */
+  /** Requests a progress notification. The server sends one only if all watches on the stream are caught up. */
   requestProgress(): void {
     this.#send({ $case: "progressRequest", value: {} });
   }
@@ -140,16 +142,16 @@ export class WatchMux {
 
   #sendCreate(watchId: bigint, attached: Attached): void {
     attached.isCreated = false;
-    attached.askedMs = monotonicMs();
+    attached.requestedMs = monotonicMs();
     attached.fragments = [];
-    // Fragments keep one huge revision from exceeding the size of a message.
+    // Fragmentation keeps a very large revision within the message size limit.
     const value = { ...attached.watcher.createRequest(), watchId, fragment: true };
     attached.startRevision = value.startRevision;
     this.#send({ $case: "createRequest", value });
     this.#expectCreated();
   }
 
-  /** A member that takes watches and never confirms them looks alive and is not: it is left. */
+  /** Restarts the stream if a member passes health checks but does not confirm a watch in time. */
   #expectCreated(): void {
     if (this.#confirmTimer !== undefined) return;
     const stream = this.#stream;
@@ -157,16 +159,16 @@ export class WatchMux {
       this.#confirmTimer = undefined;
       const waiting = [...this.#attached.values()].filter((attached) => !attached.isCreated);
       if (waiting.length === 0 || this.#stream === undefined) return;
-      const oldestMs = monotonicMs() - Math.min(...waiting.map((attached) => attached.askedMs));
+      const oldestMs = monotonicMs() - Math.min(...waiting.map((attached) => attached.requestedMs));
       if (this.#stream !== stream || oldestMs < this.#confirmMs) return this.#expectCreated();
       const text = `a watch was not confirmed within ${Math.round(oldestMs)} ms`;
-      this.#tokenRenewal = this.#caller.renewToken(this.#stream.token);
+      this.#tokenRenewal = this.#invoker.renewToken(this.#stream.token);
       this.#restart(this.#stream, new CallFailure(grpcStatus.unavailable, text, "answered"));
     }, this.#confirmMs);
     this.#confirmTimer.unref();
   }
 
-  /** Opens the stream, unless that is under way. */
+  /** Opens the stream unless it is already being opened. */
   #run(): void {
     if (this.#isRunning) return;
     this.#isRunning = true;
@@ -182,10 +184,10 @@ export class WatchMux {
     if (this.#failures > 0) await sleep(backoffMs(restartBackoff, this.#failures), signal, { ref: false });
     if (this.#attached.size === 0 || signal.aborted) return;
     try {
-      const ready = this.#caller.pool.ready ?? (await this.#caller.pool.acquire(this.#connectTimeoutMs, signal));
-      const { metadata, token } = await this.#caller.metadata({ signal });
+      const ready = this.#invoker.pool.ready ?? (await this.#invoker.pool.acquire(this.#connectTimeoutMs, signal));
+      const { metadata, token } = await this.#invoker.metadata({ signal });
       if (this.#attached.size === 0 || signal.aborted) return;
-      // A member that is cut off from the others must say so instead of being silent for ever.
+      // `hasleader` makes a partitioned member fail the stream instead of staying silent.
       const call = ready.connection.stream(
         watchMethod.path,
         { ...metadata, hasleader: "true" },
@@ -194,7 +196,7 @@ export class WatchMux {
           onEnd: (failure) => this.#onEnd(failure ?? streamEnded(), stream),
         },
       );
-      const stream: OpenStream = { call, ready, token, isProven: false };
+      const stream: OpenStream = { call, ready, token, isVerified: false };
       this.#stream = stream;
       for (const [id, attached] of this.#attached) this.#sendCreate(id, attached);
     } catch (error) {
@@ -206,7 +208,7 @@ export class WatchMux {
     if (this.#closing.signal.aborted) return;
     this.#failures += 1;
     if (error instanceof CallFailure) return;
-    // No token to be had, or no member of the right cluster: waiting would hide it.
+    // Retrying would hide an authentication failure or a store mismatch.
     const isFinal = error instanceof StoreMismatchError || (error instanceof ClientError && !error.retryable);
     if (isFinal) this.#failAll(error as ClientError);
     else if (!(error instanceof ClientError)) throw error;
@@ -219,18 +221,15 @@ export class WatchMux {
     this.#interrupted();
     this.#failures += 1;
     const endpoint = stream.ready.endpoint;
-    this.#logger.info(
-      { endpoint: endpoint.address.url, reason: failure.message },
-      "watch stream ended, opening another",
-    );
-    if (this.#isTokenOld(failure)) this.#caller.refuseToken(stream.token);
+    this.#logger.info({ endpoint: endpoint.address.url, reason: failure.message }, "watch stream ended; reconnecting");
+    if (this.#isTokenStale(failure)) this.#invoker.invalidateToken(stream.token);
     else if (failure.progress === "answered") {
       const error = toClientError(failure, "read", endpoint.address.url);
       if (!error.retryable && failure.status !== grpcStatus.canceled && failure.status !== grpcStatus.unknown) {
         this.#failAll(error);
         return;
       }
-      if (endpoint.connection !== undefined) this.#caller.pool.fail(endpoint, failure);
+      if (endpoint.connection !== undefined) this.#invoker.pool.fail(endpoint, failure);
     }
     this.#run();
   }
@@ -252,10 +251,10 @@ export class WatchMux {
     const response = WatchResponse.decode(message);
     const { endpoint } = stream.ready;
     try {
-      this.#caller.guards.check(response.header, endpoint.address.url, "notApplied");
+      this.#invoker.guard.check(response.header, endpoint.address.url, "notApplied");
     } catch (error) {
       if (!(error instanceof StoreMismatchError)) throw error;
-      this.#refuse(stream, error);
+      this.#rejectMember(stream, error);
       return;
     }
     if (response.watchId === everyWatch && !response.created && !response.canceled) {
@@ -263,7 +262,7 @@ export class WatchMux {
       return;
     }
     const attached = this.#attached.get(response.watchId);
-    // Cancelled by us meanwhile, or refused at creation, which etcd answers under the broadcast id.
+    // Either the watch was canceled locally, or its creation was rejected, which etcd reports with watch ID -1.
     if (attached === undefined) this.#onUnknown(response, stream);
     else if (response.canceled) this.#onCanceled(response.watchId, attached, response, stream);
     else if (response.created) this.#onCreated(attached, response, stream);
@@ -273,26 +272,26 @@ export class WatchMux {
 
   #onCreated(attached: Attached, response: WatchResponse, stream: OpenStream): void {
     attached.isCreated = true;
-    this.#caller.pool.succeed(stream.ready.endpoint);
+    this.#invoker.pool.succeed(stream.ready.endpoint);
     this.#failures = 0;
     const revision = response.header?.revision ?? 0n;
     attached.watcher.onCreated(revision);
-    // A member that is behind where a watch stands catches up, or has another store and never tells.
-    if (revision < attached.startRevision - 1n && !stream.isProven) void this.#prove(stream);
+    // A member behind the watch's position is either lagging or has a different store, which it would never report.
+    if (revision < attached.startRevision - 1n && !stream.isVerified) void this.#verifyRevision(stream);
   }
 
-  async #prove(stream: OpenStream): Promise<void> {
-    stream.isProven = true;
-    const refusal = await this.#caller.prove(stream.ready.connection, this.#caller.guards.revision);
-    if (refusal !== undefined && this.#stream === stream) this.#refuse(stream, refusal);
+  async #verifyRevision(stream: OpenStream): Promise<void> {
+    stream.isVerified = true;
+    const mismatch = await this.#invoker.verifyRevision(stream.ready.connection, this.#invoker.guard.revision);
+    if (mismatch !== undefined && this.#stream === stream) this.#rejectMember(stream, mismatch);
   }
 
-  /** Its member is not ours any more: it is left, and the pool says whether there is another. */
-  #refuse({ ready }: OpenStream, refusal: StoreMismatchError): void {
+  /** Abandons a member that has a different store, and reconnects through the pool. */
+  #rejectMember({ ready }: OpenStream, mismatch: StoreMismatchError): void {
     this.#endStream();
     this.#interrupted();
     this.#failures += 1;
-    this.#caller.pool.fail(ready.endpoint, refusal);
+    this.#invoker.pool.fail(ready.endpoint, mismatch);
     this.#run();
   }
 
@@ -311,14 +310,14 @@ export class WatchMux {
   #onCanceled(id: bigint, attached: Attached, response: WatchResponse, stream: OpenStream): void {
     const { watcher } = attached;
     if (response.compactRevision > 0n) {
-      // The member keeps the id, and tells nobody on this stream how far it is, until it is cancelled.
+      // Until the watch is canceled, the member keeps its ID and sends no progress notifications on this stream.
       this.#send({ $case: "cancelRequest", value: { watchId: id } });
       this.#forget(id, watcher);
       watcher.onCompacted(response.compactRevision);
       return;
     }
     const failure = failureOf(response.cancelReason);
-    if (this.#isTokenOld(failure) || isTransient(failure)) {
+    if (this.#isTokenStale(failure) || isTransient(failure)) {
       this.#restart(stream, failure);
       return;
     }
@@ -326,12 +325,15 @@ export class WatchMux {
     watcher.onFailed(toClientError(failure, "read", stream.ready.endpoint.address.url));
   }
 
-  /** Another token may help. Without one to be had, the refusal is final. */
-  #isTokenOld(failure: CallFailure): boolean {
-    return isTokenRefused(failure) && this.#caller.canRenewToken;
+  /** Whether the token was rejected and can be replaced. The rejection of a fixed token is final. */
+  #isTokenStale(failure: CallFailure): boolean {
+    return isTokenRejected(failure) && this.#invoker.canRenewToken;
   }
 
-  /** A creation that failed is answered without saying which; creations are answered in order, so it is the oldest. */
+  /**
+   * A rejected create request carries no watch ID. Responses are in order, so it belongs to the oldest unconfirmed
+   * watch.
+   */
   #onUnknown(response: WatchResponse, stream: OpenStream): void {
     if (!(response.created && response.canceled)) return;
     for (const [id, attached] of this.#attached) {
@@ -347,14 +349,10 @@ export class WatchMux {
   }
 }
 
-/** etcd puts a gRPC error as text into the reason: `rpc error: code = PermissionDenied desc = …`. */
+/** Parses a cancel reason, in which etcd formats a gRPC error: `rpc error: code = PermissionDenied desc = …`. */
 function failureOf(reason: string): CallFailure {
   const text = /desc = (.*)$/s.exec(reason)?.[1] ?? reason;
   const code = /code = (\w+)/.exec(reason)?.[1] ?? "";
   const status = grpcStatus[(code.charAt(0).toLowerCase() + code.slice(1)) as keyof typeof grpcStatus];
-  return new CallFailure(
-    status ?? grpcStatus.unknown,
-    text === "" ? "the member cancelled the watch" : text,
-    "answered",
-  );
+  return new CallFailure(status ?? grpcStatus.unknown, text === "" ? "watch canceled by the server" : text, "answered");
 }

@@ -1,46 +1,44 @@
-// What a watch may be told, and the defaults.
+// Watch options and their validation.
 
 import { InvalidArgumentError } from "../errors.ts";
 import { checkChoice, checkOptions } from "../internal/options.ts";
 import type { Codec } from "../keys/codec.ts";
 
+/** Options of a {@link Watch}. */
 export interface WatchOptions<T> {
-  /** How stored bytes become values. Default: text. */
+  /** Decodes the values. Default: UTF-8 strings. */
   readonly codec?: Codec<T, never>;
-  /** `true`: the first batch is a `snapshot` of everything in the range; the watch goes on from there. */
+  /** Starts with a `snapshot` batch of all keys in the range. Default `false`. */
   readonly snapshot?: boolean;
-  /** First revision to report. Default: the next one. Not together with `snapshot`. */
+  /** The first revision to report. Default: the next one. Cannot be combined with `snapshot`. */
   readonly startRevision?: bigint;
   /** Only puts, or only deletes. Default: both. */
   readonly only?: "put" | "delete";
-  /** Give each event the version before it, as far as the server still has it. Default `false`. */
+  /** Includes the previous version in each event, if the server still has it. Default `false`. */
   readonly previous?: boolean;
-  /** Also yield `progress` batches, which say how far the watch has come although nothing happened. Default `false`. */
+  /** Also yields `progress` batches, which report the current revision when nothing has changed. Default `false`. */
   readonly progress?: boolean;
   /**
-   * What to do when the watch was interrupted for so long that the server has forgotten (compacted) the events it missed.
-   * - `diff` (default): read the range anew and yield the difference as one batch of kind `resync`. For this the watch
-   *   remembers which keys exist: one small entry per key of the range.
-   * - `error`: end with `CompactedError`; nothing is remembered.
+   * What to do if events that the watch missed have been compacted. `diff` (default) lists the range again and yields
+   * the difference as a `resync` batch; for this the watch keeps one small entry per key in memory. `error` fails with
+   * `CompactedError` and tracks no keys.
    */
   readonly resync?: "diff" | "error";
   /**
-   * What to do when the reader is slower than the events and the buffer is full.
-   * - `block` (default): stop receiving; when there is room, go on where it stopped. Nothing is lost.
-   * - `latest`: keep only the newest event of each key; then as `block`.
-   * - `error`: end with `WatchOverflowError`.
+   * What to do when the buffer is full. `block` (default) pauses the watch and resumes it without losing events.
+   * `latest` first drops all but the newest event of each key. `error` fails with `WatchOverflowError`.
    */
   readonly overflow?: "block" | "latest" | "error";
-  /** Events that the buffer holds. Default 4096. One batch is accepted whole, whatever its size. */
+  /** Capacity of the buffer in events. Default 4096. A batch is always accepted whole, even if it exceeds this. */
   readonly maxBufferedEvents?: number;
   /**
-   * @internal For ranges in which most is somebody else's, together with `snapshot`: only keys with a value for which it returns
-   * `true` are remembered and reported. One that had such a value is reported once more when it gets another.
+   * @internal Tracks and reports only keys whose value matches. Requires `snapshot`. A key is reported one last time
+   *   when its value stops matching.
    */
   readonly select?: (value: Uint8Array) => boolean;
-  /** Ends the watch: reading it then rejects with `AbortError`. */
+  /** Aborts the watch. Reading then rejects with `AbortError`. */
   readonly signal?: AbortSignal | undefined;
-  /** `false`: waiting for the next batch does not keep the process alive. Default `true`. */
+  /** Whether waiting for the next batch keeps the process alive. Default `true`. */
   readonly ref?: boolean;
 }
 

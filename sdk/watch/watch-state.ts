@@ -1,18 +1,18 @@
-// What a watch knows of its range: which keys exist where it stands, and since which revision. With it a gap that the
-// server can no longer fill (compaction) becomes a difference between two states instead of a loss.
+// Tracks the keys in a watched range and their mod revisions, so that a gap caused by compaction can be reported as a
+// diff.
 import { type Event, Event_EventType, type KeyValue } from "../../proto/gen/mvccpb/kv.ts";
 import { keyIdentity } from "../keys/keys.ts";
 
 const noBytes = new Uint8Array(0);
 
-/** Memory: one map entry per existing key of the range. Values are not kept. */
+/** Uses one map entry per key in the range. Values are not stored. */
 export class WatchState {
   readonly #keys = new Map<string, bigint>();
-  /** Keys that events spoke of while the base was still being read: they know better than the base. */
+  /** Keys changed by events while the initial keys were being listed. The events take precedence. */
   #touched: Set<string> | undefined = new Set();
   #isBaseKnown = false;
 
-  /** True once the keys at the watch's start are known; before that a difference can only be the whole state. */
+  /** True once the keys at the start revision are known. Until then a resync reports the full state. */
   get isBaseKnown(): boolean {
     return this.#isBaseKnown;
   }
@@ -21,14 +21,14 @@ export class WatchState {
     return this.#keys.size;
   }
 
-  /** Nothing is known any more: the store is another one. */
+  /** Discards all state because the store was replaced. */
   forget(): void {
     this.#keys.clear();
     this.#touched = new Set();
     this.#isBaseKnown = false;
   }
 
-  /** The keys at the watch's start; they may arrive after its first events. */
+  /** Sets the keys at the start revision. They may arrive after the first events. */
   setBase(kvs: Iterable<KeyValue>): void {
     for (const kv of kvs) {
       const id = keyIdentity(kv.key);
@@ -52,8 +52,8 @@ export class WatchState {
   }
 
   /**
-   * Moves to a later state, `kvs` at `revision`, and returns the events that lead there: puts in the order in which they
-   * happened, then deletes, which carry `revision` since their own is not known any more.
+   * Replaces the state with `kvs` at `revision` and returns the diff as events: puts in revision order, then deletes.
+   * Deletes carry `revision`, because their real revision is unknown.
    */
   advance(kvs: readonly KeyValue[], revision: bigint): Event[] {
     const puts: KeyValue[] = [];

@@ -1,6 +1,7 @@
-// One watch: where it stands, what it has buffered, and how it goes on after a broken stream, a slow reader or a
-// compaction. The position is the only truth: everything up to `#next - 1` was delivered or is in the buffer, nothing
-// from `#next` on was. Every resumption asks for exactly `#next`, so nothing is doubled, skipped or out of order.
+// One watch: its position, its buffer, and its recovery from stream failures, slow readers and compaction.
+//
+// Invariant: every event before revision `#next` has been delivered or buffered, and none from `#next` on. The watch
+// always resumes at `#next`, so events are never duplicated, skipped or reordered.
 import type { WatchCreateRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { WatchCreateRequest_FilterType } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { type Event, Event_EventType } from "../../proto/gen/mvccpb/kv.ts";
@@ -21,17 +22,16 @@ import type { MuxWatcher } from "./watch-mux.ts";
 import { checkWatchOptions, defaultMaxBufferedEvents, type WatchOptions } from "./watch-options.ts";
 import { byModRevision, putEvent, WatchState } from "./watch-state.ts";
 
-/** Made once: an error for each watch that ends would cost more than ending it. */
+/** Shared, because creating an error would dominate the cost of closing a watch. */
 const ended = new Error("the watch has ended");
 const closed = closedError("the watch");
 
 const listBackoff = { initialMs: 50, maxMs: 1000 };
 
 /**
- * A running watch, read with `for await`. It starts with the call that made it and ends with `close()`, `return` from the
- * loop, its `signal`, an error, or its client.
- *
- * It survives broken connections, member changes and restarts by asking again for exactly what it has not seen yet.
+ * A watch, read with `for await`. It starts when it is created, and ends on `close()`, on leaving the loop, on
+ * abort, on a permanent error, or when the client closes. After a disconnect or failover it resumes at the first
+ * revision that it has not received.
  *
  * @example
  * for await (const batch of client.watch({ prefix: "config/" }, { snapshot: true })) {
@@ -49,30 +49,30 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   readonly #options: WatchOptions<T>;
   readonly #codec: Codec<T, never>;
   readonly #buffer: WatchBuffer;
-  /** Undefined with `resync: "error"`, which never computes a difference. */
+  /** Undefined with `resync: "error"`, which never computes a diff. */
   readonly #state: WatchState | undefined;
   readonly #ending = new AbortController();
   readonly #watcher: MuxWatcher;
   readonly #stopListening: () => void;
-  /** First revision that is neither delivered nor buffered. 0: whatever comes next, not yet known. */
+  /** The first revision that is neither delivered nor buffered; 0 until it is known. */
   #next = 0n;
-  /** Events below it are taken into the state but not delivered: the reader asked for a later start. */
+  /** Earlier events update the state but are not delivered, because `startRevision` is later. */
   #deliverFrom = 0n;
-  /** Counts the lists of the range that were begun: what an earlier one still brings is not used. */
+  /** Incremented for each listing of the range, so that the results of superseded listings are ignored. */
   #listing = 0;
-  /** A list of the range is being read; the watch is not attached meanwhile. */
+  /** The range is being listed. The watch is detached meanwhile. */
   #isListing = false;
   #isPaused = false;
-  /** Since when no member watches for it; undefined while one does. */
+  /** When the watch was disconnected; undefined while it is connected. */
   #staleSinceMs: number | undefined = monotonicMs();
   #isRef: boolean;
   #failure: ClientError | undefined;
   #isEnded = false;
   #arrival: Deferred<void> | undefined;
-  /** Reads one after the other, also when `next()` is called again before the last one came. */
+  /** Serializes concurrent calls of `next()`. */
   #reads: Promise<unknown> = Promise.resolve();
   #delivered = 0n;
-  /** A batch is neither in the buffer any more nor with the reader. */
+  /** A batch has left the buffer but has not been delivered yet. */
   #isDecoding = false;
 
   /** @internal */
@@ -101,21 +101,20 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   /**
-   * Resolves when a member has confirmed the watch for the first time: every change made after that is reported.
-   * Rejects when the watch ends before. Whoever asks for it is taken to wait for it, which keeps the process alive.
+   * Resolves when a member first confirms the watch; every later change is reported. Rejects if the watch ends first.
+   * Reading this property keeps the process alive until then.
    */
   get ready(): Promise<void> {
-    return this.#host.caller.hold.during(this.#ready.promise);
+    return this.#host.invoker.processRef.during(this.#ready.promise);
   }
 
-  /** Every event up to and including this revision has been handed to the reader. `0n` before the first batch. */
+  /** All events up to and including this revision have been delivered. `0n` before the first batch. */
   get revision(): bigint {
     return this.#delivered;
   }
 
   /**
-   * @internal As {@link revision}, but also where nothing was reported because nobody here is concerned: the reader has all that there
-   * is up to it.
+   * @internal Like {@link revision}, but also advanced by progress notifications and by events that were filtered out.
    */
   get horizon(): bigint {
     const hasAll = this.#delivered > 0n && this.#buffer.events === 0 && !this.#isDecoding;
@@ -123,19 +122,19 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   }
 
   /**
-   * Milliseconds since the watch was last connected to a member that watches for it; 0 while it is. A member that has
-   * fallen silent is noticed within the client's `liveness.deadAfter`.
+   * Milliseconds since the watch was disconnected or paused; 0 while it is connected. An unresponsive member is
+   * detected within `liveness.deadAfter`.
    */
   staleForMs(): number {
     return this.#staleSinceMs === undefined ? 0 : monotonicMs() - this.#staleSinceMs;
   }
 
-  /** True once no more will be received. What was received before may still be read. */
+  /** True once the watch has ended. After a failure, buffered batches can still be read. */
   get isEnded(): boolean {
     return this.#isEnded;
   }
 
-  /** Asks the member how far the watch has come. Where the watch has `progress`, the answer comes as such a batch. */
+  /** Requests a progress notification. With the `progress` option it is delivered as a `progress` batch. */
   requestProgress(): void {
     this.#host.mux.requestProgress();
   }
@@ -152,20 +151,20 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     return this;
   }
 
-  /** The next batch; `done` once the watch was closed. Rejects once it has ended for another reason. */
+  /** Returns the next batch, or `done` after the watch was closed. Rejects if the watch has failed. */
   next(): Promise<IteratorResult<WatchBatch<T>, undefined>> {
     const read = this.#reads.then(() => this.#read());
     this.#reads = read.catch(() => undefined);
-    return this.#isRef ? this.#host.caller.hold.during(read) : read;
+    return this.#isRef ? this.#host.invoker.processRef.during(read) : read;
   }
 
-  /** Ends the watch; what is buffered is dropped. */
+  /** Closes the watch and discards buffered batches. */
   async return(): Promise<IteratorResult<WatchBatch<T>, undefined>> {
     this.#end(undefined);
     return { done: true, value: undefined };
   }
 
-  /** Ends the watch. Closing twice is fine. */
+  /** Closes the watch and discards buffered batches. Idempotent. */
   async close(): Promise<void> {
     this.#end(undefined);
   }
@@ -178,7 +177,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#end(undefined);
   }
 
-  /** Where it stands, for `client.inspect()`. */
+  /** Returns the position and buffer state, for `client.inspect()`. */
   inspect() {
     const state = this.#isListing ? "listing" : this.#isPaused ? "paused" : "watching";
     return {
@@ -206,7 +205,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     else this.#startNow(this.#state);
   }
 
-  /** From now on: the keys that exist now are the base, and the watch starts right after them. */
+  /** Lists the current keys as the initial state and watches from the next revision. */
   #startNow(state: WatchState): void {
     this.#list({ keysOnly: true }, (kvs, revision) => {
       state.setBase(kvs);
@@ -215,7 +214,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     });
   }
 
-  /** From a given revision: the base is what existed just before it. It is read beside the watch, not before it. */
+  /** Watches from `startRevision`. The keys just before that revision are listed concurrently. */
   #startAt(startRevision: bigint, state: WatchState): void {
     if (startRevision === 1n) {
       state.setBase([]);
@@ -228,8 +227,8 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   async #readBase(startRevision: bigint, state: WatchState): Promise<void> {
     const listing = ++this.#listing;
     const attached = (): void => this.#host.mux.attach(this.#watcher);
-    // Attached at once unless the start lies in the future, which only the read can tell.
-    if (startRevision <= this.#host.caller.guards.revision + 1n) attached();
+    // Attach now unless the start may be a future revision, which only the listing can determine.
+    if (startRevision <= this.#host.invoker.guard.revision + 1n) attached();
     try {
       const { kvs } = await this.#listOnce({ keysOnly: true, revision: startRevision - 1n });
       if (listing !== this.#listing) return;
@@ -239,10 +238,10 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
       if (this.#isEnded || listing !== this.#listing) return;
       const code = (error as ClientError).code;
       if (code === "FUTURE_REVISION") {
-        // The base is what exists now, kept up to date by the events until the start, which are not delivered.
+        // Use the current keys as the initial state. Events before the start update it without being delivered.
         this.#startNow(state);
       } else {
-        // Without a base the watch works as well; only a resync will have to tell the whole state.
+        // The watch works without the initial keys, but a resync will then report the full state.
         attached();
       }
     }
@@ -251,7 +250,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment"> {
     const { only, previous = false } = this.#options;
     const filters: WatchCreateRequest["filters"] = [];
-    // The state needs every event, so the server filters only for watches without one.
+    // The state needs every event, so server-side filters are used only without it.
     if (only === "put" && this.#state === undefined) filters.push(WatchCreateRequest_FilterType.NODELETE);
     if (only === "delete" && this.#state === undefined) filters.push(WatchCreateRequest_FilterType.NOPUT);
     return {
@@ -274,7 +273,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     else this.#staleSinceMs ??= monotonicMs();
   }
 
-  // --- what the stream brings ---
+  // --- stream callbacks ---
 
   #onEvents(events: readonly Event[], header: Header): void {
     const fresh = events.filter((event) => event.kv !== undefined && event.kv.modRevision >= this.#next);
@@ -282,12 +281,12 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     if (last === undefined) return;
     const taken = fresh.filter((event) => this.#take(event));
     this.#next = last + 1n;
-    this.#host.caller.guards.see(last);
+    this.#host.invoker.guard.see(last);
     const wanted = taken.filter((event) => event.kv!.modRevision >= this.#deliverFrom && this.#isWanted(event));
     if (wanted.length > 0) this.#push({ kind: "delta", revision: last, events: wanted, isFullState: false, header });
   }
 
-  /** Takes an event into the state. False for one that concerns nobody here. */
+  /** Applies an event to the state. Returns false if `select` filters it out. */
   #take(event: Event): boolean {
     const { select } = this.#options;
     const { key, value } = event.kv!;
@@ -305,7 +304,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #onProgress(header: Header): void {
     const { revision } = header;
     if (this.#next === 0n || revision < this.#next) {
-      // Nothing new about the position, but whoever asked for progress gets an answer.
+      // A notification that does not advance the position is still delivered, because it may have been requested.
       if (this.#next === 0n || revision !== this.#next - 1n) return;
     } else {
       this.#next = revision + 1n;
@@ -318,17 +317,20 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
   #onCompacted(compactRevision: bigint): void {
     this.#setLive(false);
     if (this.#options.resync === "error") {
-      const text = `the events from revision ${this.#next} on have been compacted, up to ${compactRevision}`;
+      const text = `failed to watch from revision ${this.#next}: the history has been compacted up to revision ${compactRevision}`;
       this.#end(new CompactedError(text, compactRevision));
       return;
     }
-    this.#host.logger.warn({ keys: this.#name, compactRevision, next: this.#next }, "watch fell behind, reading anew");
+    this.#host.logger.warn(
+      { keys: this.#name, compactRevision, next: this.#next },
+      "watch revision was compacted; listing the range again",
+    );
     this.#relist("resync");
   }
 
   // --- reading the range ---
 
-  /** Reads the whole range and goes on from there. */
+  /** Lists the range and resumes watching after the revision of the listing. */
   #relist(kind: "snapshot" | "resync"): void {
     const state = this.#state;
     const keysOnly = kind === "resync" && this.#options.only === "delete";
@@ -344,8 +346,8 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     });
   }
 
-  /** @internal The client goes on with another store, where the watch's position means nothing: the whole is told anew. */
-  startOver(reason: StoreMismatchError): void {
+  /** @internal Restarts with a full resync after the store was replaced. */
+  restart(reason: StoreMismatchError): void {
     const { snapshot, resync, only } = this.#options;
     if (resync === "error") {
       this.#end(reason);
@@ -356,12 +358,12 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#host.mux.detach(this.#watcher);
     this.#next = 0n;
     this.#deliverFrom = 0n;
-    // Deletes are told by what the new store lacks of the old one.
+    // A delete-only watch keeps its state, to report the keys that the new store lacks.
     if (only !== "delete") this.#state?.forget();
     this.#relist(hasBegun ? "resync" : "snapshot");
   }
 
-  /** Lists the range, again and again until it works or the watch ends, and hands the result over. */
+  /** Lists the range, retrying transient errors until the watch ends, and calls `onListed`. */
   #list(options: { keysOnly: boolean }, onListed: (kvs: Page["kvs"], revision: bigint) => void): void {
     this.#isListing = true;
     const listing = ++this.#listing;
@@ -377,7 +379,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
         } catch (error) {
           if (isOver()) return;
           const { retryable, code } = error as ClientError;
-          // Compacted in the middle of a long listing: the next one starts at a newer revision.
+          // After a compaction during a long listing, the next attempt reads a newer revision.
           const mayWork = retryable || code === "COMPACTED";
           if (!mayWork) this.#end(error as ClientError);
           else await sleep(backoffMs(listBackoff, attempt), this.#ending.signal, { ref: false });
@@ -391,7 +393,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     let revision = 0n;
     const signal = this.#ending.signal;
     const { select } = this.#options;
-    for await (const page of pagesOf(this.#host.caller, this.#keys, this.#host.context, { ...options, signal })) {
+    for await (const page of pagesOf(this.#host.invoker, this.#keys, this.#host.context, { ...options, signal })) {
       for (const kv of page.kvs) if (select === undefined || select(kv.value)) kvs.push(kv);
       revision = page.revision;
     }
@@ -410,10 +412,10 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   #onFull(): void {
     if (this.#options.overflow === "error") {
-      this.#end(new WatchOverflowError(`the reader is ${this.#buffer.events} events behind`));
+      this.#end(new WatchOverflowError(`watch buffer overflow: the reader is ${this.#buffer.events} events behind`));
       return;
     }
-    // The server keeps the history; asking again later costs less than buffering without bound.
+    // The server keeps the history, so the watch can resume later instead of buffering without bound.
     this.#isPaused = true;
     this.#setLive(false);
     this.#host.mux.detach(this.#watcher);
@@ -422,7 +424,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
 
   async #read(): Promise<IteratorResult<WatchBatch<T>, undefined>> {
     for (;;) {
-      // What was received before a failure is still delivered; a close drops it.
+      // Buffered batches are still delivered after a failure, but not after `close()`.
       const batch = this.#isEnded && this.#failure === undefined ? undefined : this.#buffer.shift();
       if (batch !== undefined) {
         if (this.#isPaused && this.#buffer.isLow) this.#resume();
@@ -463,7 +465,7 @@ export class Watch<T = string> implements AsyncIterableIterator<WatchBatch<T>>, 
     this.#arrival = undefined;
   }
 
-  /** @internal Ends it because its client closes. */
+  /** @internal Ends the watch because the client is closing. */
   endWith(failure: ClientError | undefined): void {
     this.#end(failure);
   }

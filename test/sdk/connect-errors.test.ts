@@ -29,15 +29,18 @@ const failing = async (
 
 test("what is no endpoint, or no certificate, is refused at once, in words", async () => {
   const wrong: readonly [unknown, RegExp][] = [
-    [undefined, /expected endpoints, such as "http:.*found undefined/],
-    [2379, /expected endpoints.*found 2379/],
-    [{}, /endpoints: expected texts.*found undefined/],
-    [[undefined], /endpoints: expected texts.*a list with undefined/],
+    [undefined, /invalid endpoints: expected a URL such as "http:.*got undefined/],
+    [2379, /invalid endpoints.*got 2379/],
+    [{}, /endpoints: expected URLs.*got undefined/],
+    [[undefined], /endpoints: expected URLs.*a list with undefined/],
     [[], /expected at least one/],
     [{ endpoints: "https://a", tls: { ca: "ca.pem" } }, /tls\.ca: expected certificates in PEM/],
     [{ endpoints: "https://a", tls: { cert: testCertificate } }, /certificate without its key/],
-    [{ endpoints: "https://a", tls: { cert: testCertificate, key: "x" } }, /the certificates cannot be used/],
-    [{ endpoints: "https://a", tls: { ca: testCertificate, caFile: "ca.pem" } }, /`ca` and `caFile` exclude/],
+    [{ endpoints: "https://a", tls: { cert: testCertificate, key: "x" } }, /failed to load the TLS certificates/],
+    [
+      { endpoints: "https://a", tls: { ca: testCertificate, caFile: "ca.pem" } },
+      /`ca` and `caFile` are mutually exclusive/,
+    ],
   ];
   for (const [options, text] of wrong) {
     const error = await rejection(connect(options as ClientOptions));

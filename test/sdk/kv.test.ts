@@ -130,7 +130,10 @@ eachTarget((world) => {
     await kv.put(key, "{}");
     await assert.rejects(kv.get(key, { codec: schema }), /write `codec: json\(schema\)`/);
     const careless = { ...json(), encode: () => undefined as unknown as Uint8Array };
-    await assert.rejects(kv.put(key, 1, { codec: careless }), /expected bytes of the codec, found .* undefined/);
+    await assert.rejects(
+      kv.put(key, 1, { codec: careless }),
+      /expected the codec to return a Uint8Array, got .* undefined/,
+    );
   });
 
   test("ranges: prefix, from-to, open end, limit, sort, count and keys only", async () => {

@@ -13,7 +13,7 @@ import { backoffMs } from "../../sdk/internal/backoff.ts";
 import { keyAfter, keyIdentity, prefixEnd, toWireRange } from "../../sdk/keys/keys.ts";
 import { nextDueMs } from "../../sdk/lease/keep-alive-interval.ts";
 import { ttlSeconds } from "../../sdk/lease/lease.ts";
-import { Agenda } from "../../sdk/lease/timer-queue.ts";
+import { TimerQueue } from "../../sdk/lease/timer-queue.ts";
 import { RetryBudget } from "../../sdk/retry.ts";
 import { repositoryRoot } from "../support/paths.ts";
 
@@ -25,7 +25,7 @@ test("durations are milliseconds or carry their unit, and nothing else is taken"
   for (const wrong of [-1, Number.NaN, "15", "s", "-3s", "1 s", ""]) {
     assert.throws(
       () => toMs(wrong as "1s", "ttl"),
-      (error) => error instanceof InvalidArgumentError && /^ttl:/.test(error.message),
+      (error) => error instanceof InvalidArgumentError && /^invalid ttl:/.test(error.message),
     );
   }
   assert.deepEqual([ttlSeconds("1ms"), ttlSeconds("1s"), ttlSeconds("1001ms")], [1, 1, 2]);
@@ -71,9 +71,9 @@ test("addresses: what is accepted, what it becomes, what is refused", () => {
   }
 });
 
-test("an agenda gives each item once, at its newest time", () => {
-  const agenda = new Agenda<string>();
-  assert.equal(agenda.nextMs, Number.POSITIVE_INFINITY);
+test("a timer queue gives each item once, at its newest time", () => {
+  const queue = new TimerQueue<string>();
+  assert.equal(queue.nextMs, Number.POSITIVE_INFINITY);
   for (const [item, atMs] of [
     ["a", 5],
     ["b", 3],
@@ -82,14 +82,14 @@ test("an agenda gives each item once, at its newest time", () => {
     ["a", 7],
     ["e", 1],
   ] as const)
-    agenda.plan(item, atMs);
-  agenda.remove("e");
-  assert.equal(agenda.nextMs, 1);
-  assert.deepEqual(agenda.take(5), ["b", "c"]);
-  agenda.plan("b", 7);
-  assert.deepEqual([agenda.take(6), agenda.nextMs], [[], 7]);
-  assert.deepEqual(agenda.take(100), ["a", "b", "d"]);
-  assert.deepEqual([agenda.take(100), agenda.nextMs], [[], Number.POSITIVE_INFINITY]);
+    queue.schedule(item, atMs);
+  queue.remove("e");
+  assert.equal(queue.nextMs, 1);
+  assert.deepEqual(queue.take(5), ["b", "c"]);
+  queue.schedule("b", 7);
+  assert.deepEqual([queue.take(6), queue.nextMs], [[], 7]);
+  assert.deepEqual(queue.take(100), ["a", "b", "d"]);
+  assert.deepEqual([queue.take(100), queue.nextMs], [[], Number.POSITIVE_INFINITY]);
 });
 
 test("ranges on the wire", () => {

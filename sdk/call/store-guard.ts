@@ -1,8 +1,8 @@
-// Refuses answers that cannot be right: from another cluster, or from a store that is older than what this client has
-// already seen. Both happen when a member is wiped, restored or its address reused, and both would otherwise look fine.
+// Rejects responses from another cluster, or from a store older than one this client has already seen. Both happen when
+// a member is wiped or restored, or its address is reused.
 //
-// An older revision alone proves nothing, since a member may lag behind the others: it is asked what its cluster agrees
-// on. Only a member that has that from its cluster, and still is behind, has another store.
+// A lower revision alone proves nothing, because the member may be lagging. A mismatch is reported only if a request
+// that goes through Raft also returns the lower revision.
 import { type ResponseHeader, TxnRequest, TxnResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Connection, UnaryOptions } from "../connection/connection.ts";
 import { CallFailure, grpcStatus } from "../connection/grpc-status.ts";
@@ -13,53 +13,53 @@ import { kvMethods } from "./methods.ts";
 import { isTransient, isUnprocessed } from "./server-errors.ts";
 
 /**
- * An empty txn in a txn. It goes through the log, so the revision in its answer is not older than anything that was seen
- * before; it changes nothing and takes no right to any key.
+ * An empty nested txn. It goes through the Raft log, so its response has the cluster's current revision. It changes
+ * nothing and needs no key permissions.
  */
-const question = TxnRequest.encode({
+const emptyTxn = TxnRequest.encode({
   compare: [],
   success: [{ request: { $case: "requestTxn", value: { compare: [], success: [], failure: [] } } }],
   failure: [],
 }).finish();
 
-export class Guards {
+export class StoreGuard {
   #clusterId: bigint | undefined;
   #revision = 0n;
   #generation = 0;
-  #replacedBecause: StoreMismatchError | undefined;
+  #lastMismatch: StoreMismatchError | undefined;
 
-  /** The cluster that this client talks to: the one that answered first. */
+  /** The cluster ID of the first response. */
   get clusterId(): bigint | undefined {
     return this.#clusterId;
   }
 
-  /** Highest store revision that any answer or event has carried. */
+  /** The highest revision seen in any response or event. */
   get revision(): bigint {
     return this.#revision;
   }
 
   /**
-   * Counts the stores that this client has gone on with. What was asked of one of them, or read from it, must not meet
-   * the next.
+   * Incremented each time the client switches to a replaced store. Requests and results of one generation must not be
+   * used in the next.
    */
   get generation(): number {
     return this.#generation;
   }
 
-  /** Goes on with the store that `refusal` speaks of. Nothing that was learned of the last one holds. */
-  follow(refusal: StoreMismatchError): void {
+  /** Switches to the store described by `mismatch`, and discards what was known about the previous one. */
+  follow(mismatch: StoreMismatchError): void {
     this.#generation += 1;
-    this.#replacedBecause = refusal;
-    // Not left open: a member that still has the old store must not be the first to answer.
-    this.#clusterId = refusal.found.clusterId;
-    this.#revision = refusal.found.revision;
+    this.#lastMismatch = mismatch;
+    // Set now, so that a member that still has the old store cannot define the cluster ID by responding first.
+    this.#clusterId = mismatch.found.clusterId;
+    this.#revision = mismatch.found.revision;
   }
 
-  /** Throws {@link StoreMismatchError} when the store was replaced since `generation`. */
+  /** Throws {@link StoreMismatchError} if the store has been replaced since `generation`. */
   checkGeneration(generation: number, outcome: Outcome): void {
     if (generation === this.#generation) return;
-    const { code, message, found, endpoint } = this.#replacedBecause!;
-    const text = `the store was replaced meanwhile: ${message}`;
+    const { code, message, found, endpoint } = this.#lastMismatch!;
+    const text = `the store was replaced during the request: ${message}`;
     throw new StoreMismatchError(code as "CLUSTER_MISMATCH", text, found, {
       outcome,
       endpoint,
@@ -67,9 +67,9 @@ export class Guards {
     });
   }
 
-  /** Checks the header of an answer and learns from it. Throws {@link StoreMismatchError} for another cluster. */
+  /** Records the revision of a response header. Throws {@link StoreMismatchError} if the cluster ID differs. */
   check(header: ResponseHeader | undefined, endpoint: string, outcome: Outcome): void {
-    // Some answers (Defragment, MoveLeader) carry no header.
+    // Some responses (Defragment, MoveLeader) have no header.
     if (header === undefined) return;
     if (header.clusterId !== 0n) {
       this.#clusterId ??= header.clusterId;
@@ -85,22 +85,22 @@ export class Guards {
     this.see(header.revision);
   }
 
-  /** Learns a revision from an event. */
+  /** Raises the highest seen revision. */
   see(revision: bigint): void {
     if (revision > this.#revision) this.#revision = revision;
   }
 
   /**
-   * Asks a member that is behind `revisionSeen` whether its store is another one: the {@link StoreMismatchError} if it proves to
-   * be. `undefined` for one that merely lags, and for one that cannot tell now.
+   * Checks whether a member that is behind `revisionSeen` has a different store, and returns the error if so. Returns
+   * `undefined` if the member is only lagging or the check is inconclusive.
    */
-  async prove(
+  async verifyRevision(
     connection: Connection,
     revisionSeen: bigint,
     outcome: Outcome,
     options: UnaryOptions,
   ): Promise<StoreMismatchError | undefined> {
-    const header = await agreedHeader(connection, options);
+    const header = await linearizableHeader(connection, options);
     if (header === undefined || header.revision >= revisionSeen) return undefined;
     const { url: endpoint } = connection.address;
     return new StoreMismatchError(
@@ -112,27 +112,30 @@ export class Guards {
   }
 }
 
-/** True for an answer that speaks of the store as it was before `revisionSeen`. Some do not speak of the store. */
+/** Whether the response predates `revisionSeen`. Responses without a revision never do. */
 export const isBehind = (header: ResponseHeader | undefined, revisionSeen: bigint): boolean =>
   header !== undefined && header.revision !== 0n && header.revision < revisionSeen;
 
-/** What the member's cluster agrees on; `undefined` where it cannot say. */
-export async function agreedHeader(connection: Connection, options: UnaryOptions): Promise<ResponseHeader | undefined> {
+/** Returns the header of a request that went through Raft, or `undefined` if the member cannot complete one in time. */
+export async function linearizableHeader(
+  connection: Connection,
+  options: UnaryOptions,
+): Promise<ResponseHeader | undefined> {
   const endMs = monotonicMs() + options.timeoutMs;
-  for (let patienceMs = firstPatienceMs; ; patienceMs *= 2) {
-    const timeoutMs = Math.min(patienceMs, endMs - monotonicMs());
+  for (let attemptTimeoutMs = firstAttemptTimeoutMs; ; attemptTimeoutMs *= 2) {
+    const timeoutMs = Math.min(attemptTimeoutMs, endMs - monotonicMs());
     if (timeoutMs <= 0) return undefined;
     try {
-      return TxnResponse.decode(await connection.unary(kvMethods.txn.path, question, { ...options, timeoutMs })).header;
+      return TxnResponse.decode(await connection.unary(kvMethods.txn.path, emptyTxn, { ...options, timeoutMs })).header;
     } catch (error) {
       if (!(error instanceof CallFailure)) throw error;
-      // A member that has just started may lose the question while a leader is elected, and answer the next one at once.
+      // A member that has just started may drop the request during an election and serve the next one immediately.
       const mayAnswer = error.status === grpcStatus.deadlineExceeded || isTransient(error);
       if (!mayAnswer || isUnprocessed(error) || !connection.isUsable) return undefined;
-      await sleep(pauseMs, options.signal, { ref: false });
+      await sleep(retryDelayMs, options.signal, { ref: false });
     }
   }
 }
 
-const firstPatienceMs = 500;
-const pauseMs = 50;
+const firstAttemptTimeoutMs = 500;
+const retryDelayMs = 50;
