@@ -176,15 +176,15 @@ async function buildMember(
   const onOpened = (close: () => Promise<void> | void): void => parts.add(close);
   const dirs = await env.openDirs(config, { onLost: onFailed, onOpened });
   const { dir } = dirs;
-  const peerTls = certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
+  const peerTls = await certificatesOf(config.peerTls, dir, "peer", config.listenPeerUrls, clock);
   const callTls = peerTls === undefined ? {} : { tls: () => peerClientTls(peerTls) };
   const ask = (urls: readonly string[]) =>
     fetchCluster(urls, { clock, logger: logger.child("peers/fetch-cluster"), ...callTls });
   const identity = await loadIdentity(disk, dir, config, ask);
 
-  const openTls = (certificates: TlsConfig | undefined): { readonly tls?: TlsContext } => {
+  const openTls = async (certificates: TlsConfig | undefined): Promise<{ readonly tls?: TlsContext }> => {
     if (certificates === undefined) return {};
-    const tls = new TlsContext(certificates, clock, logger);
+    const tls = await TlsContext.open(certificates, clock, logger);
     parts.add(() => tls.close());
     return { tls };
   };
@@ -260,7 +260,7 @@ async function buildMember(
     logger: logger.child("bootstrap/defragmentation"),
   });
   const connections = connectionLimits({ max: descriptorsMax(), inUse: descriptorsInUse() });
-  const listenerTls = openTls(peerTls);
+  const listenerTls = await openTls(peerTls);
   if (peerTls?.crlFile !== undefined) listenerTls.tls?.onChange(() => transport?.reconnect());
   const listener = await openPeerListener(config, identity, core, {
     connectionsMax: connections.peers,
@@ -352,7 +352,7 @@ async function buildMember(
   describeMember(metrics, config, identity, replica, backend, hub);
 
   const listenUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls, ...config.listenMetricsUrls];
-  const clientTls = openTls(certificatesOf(config.clientTls, dir, "client", listenUrls, clock));
+  const clientTls = await openTls(await certificatesOf(config.clientTls, dir, "client", listenUrls, clock));
   const { reusePort } = config;
   const clientDoor = new ConnectionMux({
     grpc,

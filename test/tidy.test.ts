@@ -49,6 +49,17 @@ const rules: readonly Rule[] = [
     prefix: "server/backup/",
     may: ["server/replica/", "server/state/", "server/storage/", "server/bbolt/", "server/lib/", "node:"],
   },
+  {
+    prefix: "server/transport/tls/",
+    may: [
+      "server/transport/",
+      "server/lib/",
+      "node:",
+      "package:@peculiar/x509",
+      "package:reflect-metadata",
+      "package:ipaddr.js",
+    ],
+  },
   { prefix: "server/transport/", may: ["server/lib/", "node:", "package:nice-grpc-common", "package:nice-grpc"] },
   { prefix: "server/services/debug/pprof-format.ts", may: ["node:", "package:pprof-format"] },
   { prefix: "server/services/metrics.ts", may: ["server/lib/", "node:", "package:prom-client"] },

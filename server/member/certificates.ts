@@ -8,17 +8,17 @@ import { parseListenUrl } from "../transport/listen-url.ts";
 import { loadOrCreateSelfSigned } from "../transport/tls/self-signed.ts";
 
 /** @throws StartError if the self-signed certificate cannot be created or read. */
-export function certificatesOf(
+export async function certificatesOf(
   tls: TlsConfig | AutoTls | undefined,
   dir: string,
   side: "client" | "peer",
   listenUrls: readonly string[],
   clock: Clock,
-): TlsConfig | undefined {
+): Promise<TlsConfig | undefined> {
   if (tls === undefined || "certFile" in tls) return tls;
   const { validYears, ...versions } = tls;
   try {
-    const files = loadOrCreateSelfSigned(join(dir, `${side}-certificate`), {
+    const files = await loadOrCreateSelfSigned(join(dir, `${side}-certificate`), {
       hosts: hostsOf(listenUrls),
       validYears,
       nowMs: clock.wallMs(),

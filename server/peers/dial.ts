@@ -11,7 +11,7 @@ import type { PeerClientTls } from "./peer-tls.ts";
 export interface DialOptions {
   readonly clock: Clock;
   /** TLS options for `https` and `unixs` URLs. Called for each connection, because certificates can be rotated. */
-  readonly tls?: () => PeerClientTls;
+  readonly tls?: () => Promise<PeerClientTls>;
   readonly timeoutMs: number;
 }
 
@@ -24,7 +24,8 @@ export interface Dialled {
 
 /** @throws PeerProtocolError if the connection fails, or the response is missing or invalid. */
 export async function dial(url: string, hello: Hello, options: DialOptions): Promise<Dialled> {
-  const socket = open(url, options);
+  const tls = parseListenUrl(url).isTls ? await options.tls?.() : undefined;
+  const socket = open(url, tls);
   // `readLine` handles errors only while it waits, and an `error` event without a listener would throw.
   socket.on("error", () => undefined);
   try {
@@ -37,14 +38,14 @@ export async function dial(url: string, hello: Hello, options: DialOptions): Pro
   }
 }
 
-function open(url: string, options: DialOptions): Socket {
+function open(url: string, tlsOptions: PeerClientTls | undefined): Socket {
   const { isTls, target } = parseListenUrl(url);
   const address = target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port };
   const common = { ...address, noDelay: true, keepAlive: true } as const;
   if (!isTls) return connectTcp(common);
-  if (options.tls === undefined) throw new PeerProtocolError(`${url} requires TLS, but peer TLS is not configured`);
+  if (tlsOptions === undefined) throw new PeerProtocolError(`${url} requires TLS, but peer TLS is not configured`);
   const serverName = target.kind === "tcp" && !/^[\d.:]+$/.test(target.host) ? { servername: target.host } : {};
-  const { verify, ...tls } = options.tls();
+  const { verify, ...tls } = tlsOptions;
   const socket = connectTls({ ...common, ...serverName, ...tls });
   return socket.once("secureConnect", () => {
     const fault = verify?.(socket);

@@ -13,7 +13,7 @@ const timeoutMs = 2000;
 /** Returns the first response, or undefined if no member responds within several rounds. */
 export async function fetchCluster(
   peerUrls: readonly string[],
-  options: { readonly clock: Clock; readonly logger: Logger; readonly tls?: () => PeerClientTls },
+  options: { readonly clock: Clock; readonly logger: Logger; readonly tls?: () => Promise<PeerClientTls> },
 ): Promise<
   { readonly clusterId: bigint; readonly members: readonly Member[]; readonly featureVersion: number } | undefined
 > {

@@ -13,7 +13,9 @@ export interface PeerClientTls extends ConnectionOptions {
 }
 
 /** Builds the TLS options for one connection. Reads the files each time, so that rotated certificates take effect. */
-export function peerClientTls(config: TlsConfig): PeerClientTls {
+export async function peerClientTls(config: TlsConfig): Promise<PeerClientTls> {
+  // Rejects if the CRL file is half written. The connection is then retried.
+  const revocations = await readRevocations(config);
   const { clientCertFile, clientKeyFile, certFile, keyFile, trustedCaFile, minVersion, maxVersion } = config;
   const hasOwn = clientCertFile !== undefined && clientKeyFile !== undefined;
   const version = (text: string): "TLSv1.2" | "TLSv1.3" => (text === "TLS1.3" ? "TLSv1.3" : "TLSv1.2");
@@ -24,33 +26,33 @@ export function peerClientTls(config: TlsConfig): PeerClientTls {
     minVersion: version(minVersion ?? "TLS1.2"),
     ...(maxVersion === undefined ? {} : { maxVersion: version(maxVersion) }),
     // Not `checkServerIdentity`: the chain that it receives is linked by name, which lets a peer hide a revoked CA.
-    ...(config.isSelfSigned === true ? {} : { verify: (socket: TLSSocket) => faultOfMember(socket, config) }),
+    ...(config.isSelfSigned === true
+      ? {}
+      : { verify: (socket: TLSSocket) => faultOfMember(socket, config, revocations) }),
     // As in etcd, auto-generated certificates provide encryption but no authentication.
     rejectUnauthorized: config.isSelfSigned !== true,
   };
 }
 
 /** Checks revocation, and applies the same allowed names to outgoing connections as to incoming ones. */
-function faultOfMember(socket: TLSSocket, config: TlsConfig): Error | undefined {
+function faultOfMember(socket: TLSSocket, config: TlsConfig, revocations: Revocations | undefined): Error | undefined {
   const { allowedCommonNames = [], allowedHostnames = [] } = config;
   try {
     const chain = presentedCertificates(socket);
     const [leaf] = chain;
     if (leaf === undefined) throw new Error("no certificate presented");
-    const { commonName } = certificateNames(leaf.raw);
+    const { commonName } = certificateNames(leaf);
     const fault =
-      readRevocations(config)?.check(chain) ??
-      checkAllowedNames(leaf, commonName, { allowedCommonNames, allowedHostnames });
+      revocations?.check(chain) ?? checkAllowedNames(leaf, commonName, { allowedCommonNames, allowedHostnames });
     return fault === undefined
       ? undefined
       : new Error(certificateRejection(fault).reason.replace("client", "member's"));
   } catch (cause) {
-    // The CRL file may be half written; the connection is retried.
     return new Error(`failed to verify the member's certificate: ${(cause as Error).message}`, { cause });
   }
 }
 
-function readRevocations({ crlFile, trustedCaFile }: TlsConfig): Revocations | undefined {
+async function readRevocations({ crlFile, trustedCaFile }: TlsConfig): Promise<Revocations | undefined> {
   if (crlFile === undefined) return undefined;
-  return new Revocations(readFileSync(crlFile), trustedCaFile === undefined ? undefined : readFileSync(trustedCaFile));
+  return Revocations.load(readFileSync(crlFile), trustedCaFile === undefined ? undefined : readFileSync(trustedCaFile));
 }

@@ -21,7 +21,7 @@ export interface PeerTransportOptions {
   readonly logger: Logger;
   readonly metrics: Metrics;
   /** TLS options for `https` peer URLs. */
-  readonly tls?: () => PeerClientTls;
+  readonly tls?: () => Promise<PeerClientTls>;
   /** This member's peer URLs, sent in each handshake. */
   readonly ownPeerUrls: () => readonly string[];
   readonly peerVerifier: PeerVerifier;

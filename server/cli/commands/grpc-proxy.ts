@@ -109,7 +109,7 @@ async function run(context: CommandContext): Promise<void> {
       });
       client.ref();
       const stopSyncing = keepEndpoints(client, flags.durationMs("endpoints-auto-sync-interval"));
-      const tls = openListenerTls(flags, logger);
+      const tls = await openListenerTls(flags, logger);
       const metricsUrl = flags.string("metrics-addr");
       const proxy = await GrpcProxy.start({
         client,
@@ -165,7 +165,7 @@ function rejectUnsupportedFlags(flags: FlagValues): void {
 function rejectNamedCertificate(flags: FlagValues, logger: Logger): void {
   const file = flags.string("cert");
   if (file === "") return;
-  const { commonName } = certificateNames(new X509Certificate(readFileSync(file)).raw);
+  const { commonName } = certificateNames(new X509Certificate(readFileSync(file)));
   if (commonName === "") return;
   logger.child("cli/grpc-proxy").log("fatal", "cert has non empty Common Name", { "common-name": commonName, file });
   throw new CommandError(
@@ -200,7 +200,7 @@ function keepEndpoints(client: Client, intervalMs: number): () => void {
   return () => timer.cancel();
 }
 
-function openListenerTls(flags: FlagValues, logger: Logger): TlsContext | undefined {
+async function openListenerTls(flags: FlagValues, logger: Logger): Promise<TlsContext | undefined> {
   const [certFile, keyFile] = [flags.string("cert-file"), flags.string("key-file")];
   if ((certFile === "") !== (keyFile === "")) throw badArguments("--cert-file and --key-file must be set together");
   const [trustedCaFile, crlFile, maxVersion] = ["trusted-ca-file", "client-crl-file", "tls-max-version"].map((name) =>
@@ -220,12 +220,12 @@ function openListenerTls(flags: FlagValues, logger: Logger): TlsContext | undefi
   } else if (crlFile !== "" && trustedCaFile === "") {
     warn("--client-crl-file: not enforced, because client certificates are not required. Set --trusted-ca-file");
   }
-  if (certFile !== "") return new TlsContext({ certFile, keyFile, ...rules }, systemClock, logger);
+  if (certFile !== "") return TlsContext.open({ certFile, keyFile, ...rules }, systemClock, logger);
   if (!flags.boolean("auto-tls")) return undefined;
   const dir = flags.string("data-dir");
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   const validYears = Math.max(1, Number(flags.integer("self-signed-cert-validity")));
   const url = `https://${flags.string("listen-addr")}`;
-  const files = certificatesOf({ validYears, ...rules }, dir, "client", [url], systemClock);
-  return files === undefined ? undefined : new TlsContext(files, systemClock, logger);
+  const files = await certificatesOf({ validYears, ...rules }, dir, "client", [url], systemClock);
+  return files === undefined ? undefined : TlsContext.open(files, systemClock, logger);
 }

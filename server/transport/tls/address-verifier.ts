@@ -3,6 +3,7 @@
 import { lookup, reverse } from "node:dns/promises";
 import type { TLSSocket } from "node:tls";
 import type { ClientCertificate } from "../call-context.ts";
+import { normalizeAddress } from "./certificate.ts";
 import { certificateRejection, type Rejection } from "./rejection.ts";
 
 /** DNS lookups, injectable for tests. */
@@ -27,8 +28,8 @@ export async function verifyAddress(
   if (dnsNames.length === 0 && ipAddresses.length === 0) return undefined;
   // Unix sockets have no remote address.
   if (remoteAddress === "") return undefined;
-  const address = remoteAddress.replace(/^::ffff:(?=\d+\.)/, "");
-  if (ipAddresses.some((candidate) => isSameAddress(candidate, address))) return undefined;
+  const address = normalizeAddress(remoteAddress);
+  if (ipAddresses.some((candidate) => normalizeAddress(candidate) === address)) return undefined;
   if (dnsNames.length > 0 && (await isNamed(address, dnsNames, names))) return undefined;
   return certificateRejection({ kind: "address", address, names: [...ipAddresses, ...dnsNames] });
 }
@@ -42,13 +43,4 @@ async function isNamed(address: string, dnsNames: readonly string[], names: Reso
     } else if (found.includes(name) || (await names.addresses(name).catch(none)).includes(address)) return true;
   }
   return false;
-}
-
-/** IPv6 addresses have many spellings, and URLs one. */
-function isSameAddress(a: string, b: string): boolean {
-  const canonical = (address: string): string => {
-    if (!address.includes(":")) return address;
-    return URL.canParse(`http://[${address}]`) ? new URL(`http://[${address}]`).hostname : address;
-  };
-  return canonical(a) === canonical(b);
 }

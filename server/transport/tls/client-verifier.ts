@@ -36,7 +36,7 @@ export function verifyClient(socket: TLSSocket, rules: ClientRules): ClientVerif
   if (leaf === undefined) return rejected({ kind: "missing" });
   if (!socket.authorized) return rejected({ kind: "untrusted", code: String(socket.authorizationError) });
   try {
-    const { commonName, dnsNames, ipAddresses } = certificateNames(leaf.raw);
+    const { commonName, dnsNames, ipAddresses } = certificateNames(leaf);
     const fault = rules.revocations?.check(chain) ?? checkAllowedNames(leaf, commonName, rules);
     if (fault !== undefined) return rejected(fault);
     return { kind: "accepted", certificate: { commonName, dnsNames, ipAddresses }, chain };

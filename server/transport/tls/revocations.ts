@@ -1,22 +1,28 @@
 // The certificates that a CRL file revokes, directly or through the CA that issued them.
 import { X509Certificate } from "node:crypto";
-import { certificateNames, pemBlocks, revocationKey, revokedCertificates } from "./certificate.ts";
+import { startThread } from "../../lib/system-thread.ts";
+import { issuerKey, normalizeSerial, pemBlocks } from "./certificate.ts";
+import type { CrlResult, ParsedCrl } from "./crl-worker.ts";
 import type { CertificateProblem } from "./rejection.ts";
 
 export class Revocations {
-  readonly #listed: ReadonlySet<string>;
+  readonly #lists: readonly ParsedCrl[];
   /** Revoked certificates of the CA file. A client need not send these, so its chain alone does not show them. */
   readonly #authorities = new Set<X509Certificate>();
 
   /**
    * @param crl One CRL in DER, or any number in PEM.
    * @param ca The trusted CA certificates in PEM.
-   * @throws Error if `crl` holds no CRL, or either is malformed.
+   * @throws Error if `crl` contains no CRL, or either argument is malformed.
    */
-  constructor(crl: Buffer, ca: Buffer | undefined) {
-    const lists = pemBlocks(crl, "X509 CRL");
-    if (lists.length === 0) throw new Error("the CRL file holds no revocation list");
-    this.#listed = new Set(lists.flatMap((list) => [...revokedCertificates(list)]));
+  static async load(crl: Buffer, ca: Buffer | undefined): Promise<Revocations> {
+    const result = await parseCrl(crl);
+    if ("error" in result) throw new Error(`failed to parse the CRL file: ${result.error}`);
+    return new Revocations(result.lists, ca);
+  }
+
+  private constructor(lists: readonly ParsedCrl[], ca: Buffer | undefined) {
+    this.#lists = lists;
     const trusted = ca === undefined ? [] : pemBlocks(ca, "(?:TRUSTED )?CERTIFICATE");
     const authorities = trusted.map((der) => new X509Certificate(der));
     for (const authority of authorities) if (this.#isListed(authority)) this.#authorities.add(authority);
@@ -26,20 +32,45 @@ export class Revocations {
     }
   }
 
-  /** Returns the fault if any certificate of `chain` is revoked, or was issued by a revoked CA of the CA file. */
+  /** Returns a problem if any certificate of `chain` is revoked, or was issued by a revoked CA of the CA file. */
   check(chain: readonly X509Certificate[]): CertificateProblem | undefined {
     const authorities = [...this.#authorities];
     const revoked =
       chain.find((certificate) => this.#isListed(certificate)) ??
       authorities.find((authority) => chain.some((certificate) => isIssuedBy(certificate, authority)));
-    return revoked === undefined ? undefined : { kind: "revoked", serial: certificateNames(revoked.raw).serial };
+    return revoked === undefined ? undefined : { kind: "revoked", serial: normalizeSerial(revoked.serialNumber) };
   }
 
   #isListed(certificate: X509Certificate): boolean {
-    const { issuer, serial } = certificateNames(certificate.raw);
-    return this.#listed.has(revocationKey(issuer, serial));
+    const serial = normalizeSerial(certificate.serialNumber);
+    return this.#lists.some(({ issuer, serials }) => {
+      if (!serials.has(serial)) return false;
+      const name = certificate.toLegacyObject().issuer;
+      // Fail closed: if either name cannot be decoded, the serial number alone decides.
+      return issuer === undefined || name === undefined || issuer === issuerKey(Object.values(name).flat() as string[]);
+    });
   }
 }
 
 const isIssuedBy = (certificate: X509Certificate, authority: X509Certificate): boolean =>
   certificate.checkIssued(authority) && certificate.verify(authority.publicKey);
+
+/** Recently parsed files, newest first. Every outgoing peer connection loads the CRL file, which rarely changes. */
+let cache: readonly { readonly file: Buffer; readonly result: Promise<CrlResult> }[] = [];
+const maxCachedFiles = 4;
+
+function parseCrl(file: Buffer): Promise<CrlResult> {
+  const cached = cache.find((entry) => entry.file.equals(file));
+  if (cached !== undefined) return cached.result;
+  const result = new Promise<CrlResult>((resolve, reject) => {
+    startThread(import.meta.url, "crl-worker", { workerData: file })
+      .once("message", resolve)
+      .once("error", reject);
+  });
+  cache = [{ file, result }, ...cache].slice(0, maxCachedFiles);
+  // A worker failure may be transient, unlike a parse error.
+  result.catch(() => {
+    cache = cache.filter((entry) => entry.result !== result);
+  });
+  return result;
+}

@@ -2,7 +2,6 @@
 // connections. If the new files are invalid, the error is logged and the previous state is kept, because files are
 // often half-written during rotation.
 import { constants } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { createSecureContext, type SecureContextOptions } from "node:tls";
 import type { Clock, Timer } from "../../lib/clock.ts";
@@ -56,20 +55,18 @@ export class TlsContext {
   #stamp = "";
   #isClosed = false;
 
-  /** Reads the files. Throws where they, or the options, cannot be used. */
-  constructor(options: TlsOptions, clock: Clock, logger: Logger) {
+  /** Loads the files and starts polling them. Rejects if the options or the files are invalid. */
+  static async open(options: TlsOptions, clock: Clock, logger: Logger): Promise<TlsContext> {
     checkOptions(options);
+    return new TlsContext(options, await load(options), clock, logger);
+  }
+
+  private constructor(options: TlsOptions, loaded: Loaded, clock: Clock, logger: Logger) {
     this.#options = options;
     this.#clock = clock;
     this.#logger = logger.child("transport/tls-context");
-    const files: Files = {
-      cert: readFileSync(options.certFile),
-      key: readFileSync(options.keyFile),
-      ca: options.trustedCaFile === undefined ? undefined : readFileSync(options.trustedCaFile),
-      crl: options.crlFile === undefined ? undefined : readFileSync(options.crlFile),
-    };
-    this.#secureOptions = secureOptionsOf(options, files);
-    this.#rules = rulesOf(options, files);
+    this.#secureOptions = loaded.secureOptions;
+    this.#rules = loaded.rules;
     this.#watch();
   }
 
@@ -115,21 +112,31 @@ export class TlsContext {
     });
     const stamp = (await Promise.all(stamps)).join(" ");
     if (stamp === this.#stamp) return;
-    const isFirstLook = this.#stamp === "";
-    const files: Files = {
-      cert: await readFile(certFile),
-      key: await readFile(keyFile),
-      ca: trustedCaFile === undefined ? undefined : await readFile(trustedCaFile),
-      crl: crlFile === undefined ? undefined : await readFile(crlFile),
-    };
-    const secureOptions = secureOptionsOf(this.#options, files);
-    this.#rules = rulesOf(this.#options, files);
+    const isFirstPoll = this.#stamp === "";
+    const { secureOptions, rules } = await load(this.#options);
+    this.#rules = rules;
     this.#secureOptions = secureOptions;
     // Update the stamp last, so that a failed reload is retried at the next poll.
     this.#stamp = stamp;
     for (const listener of this.#onChange) listener(secureOptions);
-    if (!isFirstLook) this.#logger.log("info", "reloaded TLS certificates", { certFile });
+    if (!isFirstPoll) this.#logger.log("info", "reloaded TLS certificates", { certFile });
   }
+}
+
+interface Loaded {
+  readonly secureOptions: SecureContextOptions;
+  readonly rules: ClientRules;
+}
+
+async function load(options: TlsOptions): Promise<Loaded> {
+  const { certFile, keyFile, trustedCaFile, crlFile } = options;
+  const files: Files = {
+    cert: await readFile(certFile),
+    key: await readFile(keyFile),
+    ca: trustedCaFile === undefined ? undefined : await readFile(trustedCaFile),
+    crl: crlFile === undefined ? undefined : await readFile(crlFile),
+  };
+  return { secureOptions: secureOptionsOf(options, files), rules: await rulesOf(options, files) };
 }
 
 function checkOptions(options: TlsOptions): void {
@@ -173,12 +180,12 @@ function secureOptionsOf(options: TlsOptions, { cert, key, ca }: Files): SecureC
   return secureOptions;
 }
 
-function rulesOf(options: TlsOptions, { crl, ca }: Files): ClientRules {
+async function rulesOf(options: TlsOptions, { crl, ca }: Files): Promise<ClientRules> {
   return {
     isCertificateRequired: isCertificateRequired(options),
     allowedCommonNames: options.allowedCommonNames ?? [],
     allowedHostnames: options.allowedHostnames ?? [],
-    revocations: crl === undefined ? undefined : new Revocations(crl, ca),
+    revocations: crl === undefined ? undefined : await Revocations.load(crl, ca),
   };
 }
 

@@ -257,7 +257,7 @@ function commandsOn(target: Target): void {
 test("TLS: an endpoint without a scheme follows the flags, and certificates are checked", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-test-cli-"));
   t.after(() => rmSync(folder, { recursive: true }));
-  const made = createSelfSigned({ hosts: ["127.0.0.1"], validYears: 1, nowMs: Date.now() });
+  const made = await createSelfSigned({ hosts: ["127.0.0.1"], validYears: 1, nowMs: Date.now() });
   const [certFile, keyFile] = [join(folder, "cert.pem"), join(folder, "key.pem")];
   writeFileSync(certFile, made.certificatePem);
   writeFileSync(keyFile, made.keyPem);

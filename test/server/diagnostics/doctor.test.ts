@@ -312,7 +312,7 @@ eachServer((world) => {
 test("a certificate that ends soon is found on a real connection", async () => {
   await using member = await startTestServer();
   const port = Number(new URL(member.endpoint).port);
-  const { keyPem, certificatePem } = createSelfSigned({
+  const { keyPem, certificatePem } = await createSelfSigned({
     ...{ hosts: ["127.0.0.1"], validYears: 10.5 / 365, nowMs: Date.now() },
   });
   // TLS ends here, as at a load balancer; what comes through is the member's.

@@ -33,7 +33,7 @@ test("clients: etcdctl puts, gets, watches and keeps leases alive, with TLS and 
   const authority = pki.authority("authority");
   const client = authority.issue({ commonName: "etcdctl" });
   const server = authority.issue({ hosts: ["localhost", "127.0.0.1"] });
-  await using open = createTestMux({ tlsOptions: { ...server, trustedCaFile: authority.certFile } });
+  await using open = await createTestMux({ tlsOptions: { ...server, trustedCaFile: authority.certFile } });
   addTinyKv(open.grpc);
   const plain = await open.listen("http://127.0.0.1:0");
   const secure = await open.listen("https://127.0.0.1:0");
@@ -56,7 +56,7 @@ test("clients: etcdctl puts, gets, watches and keeps leases alive, with TLS and 
 });
 
 test("clients: npm etcd3 puts, gets and watches", async () => {
-  await using open = createTestMux();
+  await using open = await createTestMux();
   addTinyKv(open.grpc);
   const { port } = await open.listen("http://127.0.0.1:0");
   const client = new Etcd3({ hosts: `http://127.0.0.1:${port}` });
@@ -102,7 +102,7 @@ function grpcJsClient(port: number): {
 }
 
 test("clients: @grpc/grpc-js with large messages, deadlines and a thousand streams at once", async () => {
-  await using open = createTestMux();
+  await using open = await createTestMux();
   const { port } = await open.listen("http://127.0.0.1:0");
   const client = grpcJsClient(port!);
   const text = "m".repeat(1_572_864);
@@ -138,7 +138,7 @@ test("clients: @grpc/grpc-js with large messages, deadlines and a thousand strea
 
 test("clients: curl over HTTP/1.1 and HTTP/2", async (t) => {
   if (!isInstalled(t, "curl", "--version")) return;
-  await using open = createTestMux();
+  await using open = await createTestMux();
   const { url } = await open.listen("http://127.0.0.1:0");
   for (const option of ["--http1.1", "--http2-prior-knowledge", "--http2"]) {
     const { stdout } = await mustRun("curl", ["-sS", option, "-d", "body", "-w", " %{http_code}", `${url}/echo`]);
@@ -154,7 +154,7 @@ test("clients: h2load, with many connections and streams", async (t) => {
   try {
     const body = join(folder, "request.bin");
     writeFileSync(body, grpcMessage(Buffer.from('{"text":"load"}')));
-    await using open = createTestMux();
+    await using open = await createTestMux();
     const { url } = await open.listen("http://127.0.0.1:0");
     for (const [connections, streams] of [
       [1, 1],

@@ -20,7 +20,7 @@ import { createTestMux } from "./support/test-mux.ts";
 import { preface } from "./support/wire.ts";
 
 test("HTTP/1.1, plain HTTP/2 and gRPC share a port", async () => {
-  await using open = createTestMux();
+  await using open = await createTestMux();
   const { url, port } = await open.listen("http://127.0.0.1:0");
   for (const [get, protocol] of [
     [http1, "HTTP/1.1"],
@@ -62,7 +62,7 @@ test("HTTP/1.1, plain HTTP/2 and gRPC share a port", async () => {
 });
 
 test("an HTTP/2 client may mix gRPC and plain requests, many at once", async () => {
-  await using open = createTestMux();
+  await using open = await createTestMux();
   const { url } = await open.listen("http://127.0.0.1:0");
   const session = connectHttp2(url);
   const answers = await Promise.all(
@@ -80,7 +80,7 @@ test("an HTTP/2 client may mix gRPC and plain requests, many at once", async () 
 });
 
 test("requests that come byte by byte are recognised all the same", async () => {
-  await using open = createTestMux();
+  await using open = await createTestMux();
   const { port } = await open.listen("http://127.0.0.1:0");
   for (const [bytes, isAnswered] of [
     [
@@ -101,7 +101,7 @@ test("requests that come byte by byte are recognised all the same", async () => 
 });
 
 test("whoever speaks neither is closed, and the log says why", async () => {
-  await using open = createTestMux({ limits: { handshakeTimeoutMs: 2_000 } });
+  await using open = await createTestMux({ limits: { handshakeTimeoutMs: 2_000 } });
   const { port } = await open.listen("http://127.0.0.1:0");
   const cases: readonly (readonly [string | Buffer, RegExp])[] = [
     [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /TLS handshake on a plaintext port/],
@@ -125,7 +125,7 @@ test("whoever speaks neither is closed, and the log says why", async () => {
 test("whoever only looks whether the port answers is no warning", async () => {
   using pki = new TestPki();
   const server = pki.authority("server authority").issue({ hosts: ["127.0.0.1"] });
-  await using open = createTestMux({ tlsOptions: server });
+  await using open = await createTestMux({ tlsOptions: server });
   for (const url of ["http://127.0.0.1:0", "https://127.0.0.1:0"]) {
     const { port } = await open.listen(url);
     for (const leave of ["end", "resetAndDestroy"] as const) {
@@ -140,7 +140,7 @@ test("whoever only looks whether the port answers is no warning", async () => {
 });
 
 test("a preface that goes wrong late ends with GOAWAY", async () => {
-  await using open = createTestMux();
+  await using open = await createTestMux();
   const { port } = await open.listen("http://127.0.0.1:0");
   const client = await BareSocket.connect(port!);
   client.write("PRI * HTTP/3.0\r\n\r\nSM\r\n\r\n");
@@ -149,7 +149,7 @@ test("a preface that goes wrong late ends with GOAWAY", async () => {
 });
 
 test("listeners can be kept to one of the two protocols", async () => {
-  await using open = createTestMux();
+  await using open = await createTestMux();
   const grpcOnly = await open.listen("http://127.0.0.1:0", "grpc");
   const httpOnly = await open.listen("http://127.0.0.1:0", "http");
   await assert.rejects(http1(`${grpcOnly.url}/page`));
@@ -162,7 +162,7 @@ test("listeners can be kept to one of the two protocols", async () => {
 
 test("HTTP/1.1: headers that are too large or never end, and bodies that never come, end the connection", async () => {
   const limits = { incompleteFrameTimeoutMs: 300, requestTimeoutMs: 600, maxHeaderListBytes: 8_000 };
-  await using open = createTestMux({ limits });
+  await using open = await createTestMux({ limits });
   const { port } = await open.listen("http://127.0.0.1:0");
   for (const [bytes, status] of [
     ["GET /page HTTP/1.1\r\nhost: x\r\nx-half: ", 408],
@@ -212,7 +212,7 @@ test("unix sockets are listened on; a file left behind is replaced, one in use i
     const path = join(folder, "member.sock");
     const left = createServer().listen(path);
     await new Promise((resolve) => left.once("listening", resolve));
-    await using open = createTestMux();
+    await using open = await createTestMux();
     await assert.rejects(open.listen(`unix://${path}`), /EADDRINUSE/);
     await new Promise((resolve) => left.close(resolve));
     // What a killed process leaves: a socket file with nobody behind it.
@@ -230,7 +230,7 @@ test("unix sockets are listened on; a file left behind is replaced, one in use i
 });
 
 test("connections above the limit are closed, and room is made again", async () => {
-  await using open = createTestMux({ limits: { maxConnections: 3 } });
+  await using open = await createTestMux({ limits: { maxConnections: 3 } });
   const { url, port } = await open.listen("http://127.0.0.1:0");
   const clients = await Promise.all([1, 2, 3].map(() => BareSocket.connect(port!)));
   while (open.mux.connectionCount < 3) await new Promise(setImmediate);
@@ -267,6 +267,6 @@ test("listen URLs are read as etcd writes them", () => {
 });
 
 test("an https URL without a certificate is refused in plain words", async () => {
-  await using open = createTestMux();
+  await using open = await createTestMux();
   await assert.rejects(open.listen("https://127.0.0.1:0"), /require a TLS certificate and key/);
 });

@@ -260,7 +260,7 @@ function attackOver(port: number, attack: Attack, isOver: () => boolean): Promis
 }
 
 test("hostile: all attacks at once, over and over, and honest clients do not notice", async () => {
-  await using mux = createTestMux({
+  await using mux = await createTestMux({
     limits: { maxStreams: 500, maxReceiveBufferBytes: 8 << 20, maxSendBufferBytes: 8 << 20 },
   });
   const { port } = await mux.listen("http://127.0.0.1:0");

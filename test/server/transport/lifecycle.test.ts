@@ -314,7 +314,7 @@ test("drain: a client that has no call under way, or no longer, is not waited fo
 });
 
 test("drain: with real clients, unary calls finish and streams end", async () => {
-  await using mux = createTestMux();
+  await using mux = await createTestMux();
   const { port, url } = await mux.listen("http://127.0.0.1:0");
   const channel = createChannel(`127.0.0.1:${port}`);
   const client = createClient(EchoDefinition, channel);
@@ -344,7 +344,7 @@ test("drain: with real clients, unary calls finish and streams end", async () =>
 });
 
 test("closing aborts what is under way, and closing twice is fine", async () => {
-  const mux = createTestMux();
+  const mux = await createTestMux();
   const { port } = await mux.listen("http://127.0.0.1:0");
   const channel = createChannel(`127.0.0.1:${port}`);
   const client = createClient(EchoDefinition, channel);

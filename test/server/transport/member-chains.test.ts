@@ -13,12 +13,12 @@ import { dial } from "../../../server/peers/dial.ts";
 import { encodeHello, encodeRefusal, type Hello } from "../../../server/peers/hello.ts";
 import { peerClientTls } from "../../../server/peers/peer-tls.ts";
 import { unversioned } from "../../../server/peers/peer-versions.ts";
-import { derTag } from "../../../server/transport/tls/der.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { waitFor } from "../../support/wait.ts";
 import { callAuth } from "../services/auth/open-streams.ts";
 import { type CertificateFiles, distinguishedName, TestPki } from "./support/certificates.ts";
 import { http1, http2 } from "./support/clients.ts";
+import { derTag } from "./support/der.ts";
 import { startCluster, startMember } from "./support/member.ts";
 
 const hosts = ["127.0.0.1"];

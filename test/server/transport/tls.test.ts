@@ -27,7 +27,7 @@ async function withTls(
 ): Promise<void> {
   const authority = pki.authority("server authority");
   const server = authority.issue({ commonName: "server", hosts: ["localhost", "127.0.0.1"] });
-  await using open = createTestMux({ tlsOptions: { ...server, ...more } });
+  await using open = await createTestMux({ tlsOptions: { ...server, ...more } });
   await use(open, server, authority.certPem);
 }
 
@@ -92,20 +92,20 @@ test("tls: only the versions and suites that are allowed", async () => {
   assert.equal(await negotiated(insisting, cbc), "TLSv1.2 ECDHE-ECDSA-AES128-SHA256");
 });
 
-test("tls: options that make no sense are refused at once", () => {
+test("tls: options that make no sense are refused at once", async () => {
   using pki = new TestPki();
   const server = pki.authority("a").issue({});
   const other = pki.authority("b").issue({});
-  const make = (more: Partial<TlsOptions>) => () =>
-    new TlsContext({ ...server, ...more }, systemClock, silentLogger).close();
-  assert.throws(make({ minVersion: "TLS1.1" }), /unexpected TLS version "TLS1.1"/);
-  assert.throws(make({ minVersion: "TLS1.3", maxVersion: "TLS1.2" }), /min version .* greater than max/);
-  assert.throws(make({ minVersion: "TLS1.3", cipherSuites: ["TLS_AES_128_GCM_SHA256"] }), /only TLS1.3/);
-  assert.throws(make({ cipherSuites: ["TLS_NOTHING"] }), /unexpected TLS cipher suite "TLS_NOTHING"/);
-  assert.throws(make({ allowedCommonNames: ["a"], allowedHostnames: ["b"] }), /mutually exclusive/);
-  assert.throws(make({ keyFile: other.keyFile }), /key values mismatch/);
-  assert.throws(make({ certFile: "/nowhere" }), /ENOENT/);
-  assert.throws(make({ crlFile: server.certFile }), /holds no revocation list/);
+  const make = (more: Partial<TlsOptions>) => async () =>
+    (await TlsContext.open({ ...server, ...more }, systemClock, silentLogger)).close();
+  await assert.rejects(make({ minVersion: "TLS1.1" }), /unexpected TLS version "TLS1.1"/);
+  await assert.rejects(make({ minVersion: "TLS1.3", maxVersion: "TLS1.2" }), /min version .* greater than max/);
+  await assert.rejects(make({ minVersion: "TLS1.3", cipherSuites: ["TLS_AES_128_GCM_SHA256"] }), /only TLS1.3/);
+  await assert.rejects(make({ cipherSuites: ["TLS_NOTHING"] }), /unexpected TLS cipher suite "TLS_NOTHING"/);
+  await assert.rejects(make({ allowedCommonNames: ["a"], allowedHostnames: ["b"] }), /mutually exclusive/);
+  await assert.rejects(make({ keyFile: other.keyFile }), /key values mismatch/);
+  await assert.rejects(make({ certFile: "/nowhere" }), /ENOENT/);
+  await assert.rejects(make({ crlFile: server.certFile }), /contains no revocation list/);
 });
 
 test("tls: every listener and protocol applies the same rules to clients", async () => {
@@ -289,7 +289,7 @@ test("tls: changed files take effect for new connections, broken ones do not", a
   const servers = pki.authority("server authority");
   const server = servers.issue({ hosts: ["localhost"] });
   const ca = servers.certPem;
-  await using open = createTestMux({ tlsOptions: { ...server, trustedCaFile: clients.certFile, crlFile } });
+  await using open = await createTestMux({ tlsOptions: { ...server, trustedCaFile: clients.certFile, crlFile } });
   const { port } = await open.listen("https://localhost:0");
   const serialNow = async (): Promise<string> => {
     const socket = await handshake({ port: port!, ca, ...identity });
@@ -358,7 +358,7 @@ test("tls: unfinished handshakes are bounded and end, honest clients get in", as
   const authority = pki.authority("server authority");
   const server = authority.issue({ hosts: ["localhost", "127.0.0.1"] });
   const limits = { maxHandshakes: 40, maxHandshakesPerAddress: 30, handshakeTimeoutMs: 3_000 };
-  await using open = createTestMux({ limits, tlsOptions: server });
+  await using open = await createTestMux({ limits, tlsOptions: server });
   const { port, url } = await open.listen("https://127.0.0.1:0");
   // Half of them say nothing, half begin a handshake and stop.
   const hello = Buffer.from("160301020001", "hex");
@@ -384,12 +384,12 @@ test("tls: unfinished handshakes are bounded and end, honest clients get in", as
 test("tls: a self-signed certificate of our making serves", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-auto-tls-"));
   try {
-    const files = loadOrCreateSelfSigned(folder, {
+    const files = await loadOrCreateSelfSigned(folder, {
       hosts: ["localhost", "127.0.0.1"],
       validYears: 1,
       nowMs: Date.now(),
     });
-    await using open = createTestMux({ tlsOptions: files });
+    await using open = await createTestMux({ tlsOptions: files });
     const { url } = await open.listen("https://127.0.0.1:0");
 
     assert.equal((await http2(`${url}/page`, {}, { ca: readFileSync(files.certFile) })).status, 200);

@@ -23,7 +23,7 @@ const grpc = createGrpcServer({ http }).add(EchoDefinition, createEchoService(cr
 const tls =
   certFile === undefined || keyFile === undefined
     ? {}
-    : { tls: new TlsContext({ certFile, keyFile }, systemClock, silentLogger) };
+    : { tls: await TlsContext.open({ certFile, keyFile }, systemClock, silentLogger) };
 const mux = createConnectionMux({ grpc, http, ...tls });
 process.on("SIGTERM", () => mux.drain(5_000).then(() => process.exit(0)));
 console.log((await mux.listen(url)).url);

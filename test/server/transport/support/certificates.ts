@@ -14,7 +14,7 @@ import {
   derTag,
   derTime,
   derValue,
-} from "../../../../server/transport/tls/der.ts";
+} from "./der.ts";
 
 export interface CertificateFiles {
   readonly certFile: string;

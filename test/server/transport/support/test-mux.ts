@@ -105,7 +105,9 @@ export interface TestMux {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-export function createTestMux(options: GrpcServerOptions & { readonly tlsOptions?: TlsOptions } = {}): TestMux {
+export async function createTestMux(
+  options: GrpcServerOptions & { readonly tlsOptions?: TlsOptions } = {},
+): Promise<TestMux> {
   const journal = createJournal();
   const logger = createMemoryLogger();
   const errors: unknown[] = [];
@@ -118,7 +120,8 @@ export function createTestMux(options: GrpcServerOptions & { readonly tlsOptions
   };
   const http = createTestHandler(journal);
   const grpc = createGrpcServer({ http, onError, ...options }).add(EchoDefinition, createEchoService(journal));
-  const tls = options.tlsOptions === undefined ? undefined : new TlsContext(options.tlsOptions, systemClock, logger);
+  const tls =
+    options.tlsOptions === undefined ? undefined : await TlsContext.open(options.tlsOptions, systemClock, logger);
   const mux = createConnectionMux({ grpc, http, logger, onError, onRejected, ...(tls === undefined ? {} : { tls }) });
   return {
     mux,

@@ -1,4 +1,4 @@
-// The part of ASN.1 DER (ITU-T X.690) that X.509 needs: writing values, and walking through encoded ones.
+// A DER (ITU-T X.690) encoder for test certificates. It is independent of the parsers under test.
 
 export const derTag = {
   boolean: 0x01,
@@ -17,7 +17,7 @@ export const derTag = {
   generalizedTime: 0x18,
 } as const;
 
-/** Tag of a context-specific value; constructed ones contain others. */
+/** Returns the tag of a context-specific value. */
 export const contextTag = (number: number, isConstructed: boolean): number =>
   0x80 | (isConstructed ? 0x20 : 0) | number;
 
@@ -37,7 +37,7 @@ export function derInteger(magnitude: Uint8Array): Buffer {
   return derValue(derTag.integer, Buffer.from((digits[0] ?? 0) >= 0x80 ? [0] : []), digits);
 }
 
-/** `1.2.840...` */
+/** Encodes an OID given in dotted notation. */
 export function derObjectId(dotted: string): Buffer {
   const arcs = dotted.split(".").map(Number);
   const bytes: number[] = [arcs[0]! * 40 + arcs[1]!];
@@ -68,36 +68,4 @@ function derLength(length: number): Buffer {
   const digits: number[] = [];
   for (let rest = length; rest > 0; rest = Math.floor(rest / 256)) digits.unshift(rest % 256);
   return Buffer.from([0x80 | digits.length, ...digits]);
-}
-
-/** One encoded value within a larger encoding. */
-export interface DerElement {
-  readonly tag: number;
-  /** What is in it. */
-  readonly content: Buffer;
-  /** The whole encoding, tag and length included. */
-  readonly encoding: Buffer;
-}
-
-/** The values that `bytes` consist of. Throws where they are not DER. */
-export function derElements(bytes: Buffer): DerElement[] {
-  const elements: DerElement[] = [];
-  let at = 0;
-  while (at < bytes.length) {
-    const start = at;
-    const tag = bytes[at++]!;
-    if ((tag & 0x1f) === 0x1f) throw new Error("der: a tag in several octets");
-    let length = bytes[at++] ?? Number.NaN;
-    if (length >= 0x80) {
-      const count = length & 0x7f;
-      if (count === 0 || count > 4 || at + count > bytes.length) throw new Error("der: a length that is none");
-      length = bytes.readUIntBE(at, count);
-      at += count;
-    }
-    // Also where the length is missing: no comparison with NaN holds.
-    if (!(at + length <= bytes.length)) throw new Error("der: a value longer than what contains it");
-    elements.push({ tag, content: bytes.subarray(at, at + length), encoding: bytes.subarray(start, at + length) });
-    at += length;
-  }
-  return elements;
 }
