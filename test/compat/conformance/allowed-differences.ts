@@ -34,11 +34,11 @@ const v2Node = (key: string, modified: number, value = "v1") => ({
 const unknownHost = (host: string) => ({
   status: 421,
   headers: { allow: null },
-  text: `The Host header of this request, "${host}", is none that this server answers to.
+  text: `The Host header "${host}" is not allowed.
 
-Without TLS only known host names are served, against DNS rebinding (CVE-2018-5702). Either
-- use TLS: then any name will do, or
-- start the server with --host-whitelist=${host} if the name is yours.
+To prevent DNS rebinding attacks (CVE-2018-5702), only known host names are served without TLS. Either
+- connect with TLS, which allows any host name, or
+- start the server with --host-whitelist=${host} if you control this host name.
 `,
 });
 

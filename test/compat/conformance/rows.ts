@@ -10,8 +10,14 @@ export interface Elsewhere {
 
 const cluster = (test: string): Elsewhere => ({ file: "test/server/replica/cluster.test.ts", test });
 const lessor = (test: string): Elsewhere => ({ file: "test/server/replica/lessor.test.ts", test });
-const learner: Elsewhere = { file: "test/server/services/learner.test.ts", test: "a learner serves its status" };
-const pages: Elsewhere = { file: "test/server/services/http-endpoints.test.ts", test: "pages answer as etcd's do" };
+const learner: Elsewhere = {
+  file: "test/server/services/learner.test.ts",
+  test: "a learner serves only status, serializable reads and snapshots until it is promoted",
+};
+const pages: Elsewhere = {
+  file: "test/server/services/http-endpoints.test.ts",
+  test: "HTTP endpoints respond like etcd's, on the client and metrics ports",
+};
 
 export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   L7: lessor("a former leader neither revokes"),
@@ -26,11 +32,20 @@ export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   C2: cluster("strict reconfiguration"),
   C3: learner,
   M7: { file: "test/server/backup/snapshots.test.ts", test: "a snapshot under writes holds whole transactions" },
-  M4: { file: "test/server/services/maintenance.test.ts", test: "Hash is the sum of what a snapshot holds" },
-  A5: { file: "test/server/services/auth/secrets.test.ts", test: "a JSON web token lets its user in" },
-  A6: { file: "test/server/services/auth/secrets.test.ts", test: "a member without tokens lets nobody in" },
-  A7: { file: "test/server/services/auth/certificates.test.ts", test: "a certificate's common name is the user's" },
-  H5: { file: "test/server/services/metrics.test.ts", test: "every metric that is read elsewhere" },
+  M4: {
+    file: "test/server/services/maintenance.test.ts",
+    test: "Hash covers the snapshot's contents except the Raft position",
+  },
+  A5: {
+    file: "test/server/services/auth/secrets.test.ts",
+    test: "a JWT authenticates its user until the auth revision changes",
+  },
+  A6: { file: "test/server/services/auth/secrets.test.ts", test: "password login fails without a token provider" },
+  A7: {
+    file: "test/server/services/auth/certificates.test.ts",
+    test: "the certificate's common name identifies gRPC clients without a token, but not HTTP clients",
+  },
+  H5: { file: "test/server/services/metrics.test.ts", test: "all metrics that external tools require are exported" },
   H6: pages,
   H12: { file: "test/server/transport/connection-mux.test.ts", test: "HTTP/1.1, plain HTTP/2 and gRPC share a port" },
 };

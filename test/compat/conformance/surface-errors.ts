@@ -1,7 +1,9 @@
 // etcd errors that cannot be triggered on one healthy member. The others are listed in rows.ts.
 import { inFile, notShown, otherwise, type Shown } from "./surface-row.ts";
 
-const learner = inFile("server/services/learner")("a learner serves its status");
+const learner = inFile("server/services/learner")(
+  "a learner serves only status, serializable reads and snapshots until it is promoted",
+);
 const leaderless = inFile("server/replica/cluster")("without a leader, proposals fail");
 const timedOut = otherwise("it is `request timed out`, whatever the reason");
 const givenUp = otherwise("whoever has gone hears nothing, and a deadline is told in gRPC's own words");
@@ -18,12 +20,14 @@ export const otherErrors: { readonly [text: string]: Shown } = {
   "too many learner members in cluster": learner,
   "cluster ID mismatch": otherwise("said by a client's library, never by a server"),
   "too many requests": inFile("server/replica/admission")("proposals are rejected when more than 5000"),
-  "revision of auth store is old": inFile("server/services/auth/secrets")("a JSON web token lets its user in"),
+  "revision of auth store is old": inFile("server/services/auth/secrets")(
+    "a JWT authenticates its user until the auth revision changes",
+  ),
   "no leader": leaderless,
   "not leader": inFile("server/replica/cluster")("leadership is handed over when asked"),
   "leader changed": notShown("tests that change leaders take it or `no leader` or `request timed out`, by chance"),
   "not capable": otherwise("every member can do everything"),
-  "server stopped": inFile("server/services/concurrency")("a member that stops ends those that wait"),
+  "server stopped": inFile("server/services/concurrency")("shutdown cancels waiting calls and deletes their keys"),
   "request timed out": leaderless,
   "request timed out, possibly due to previous leader failure": timedOut,
   "request timed out, possibly due to connection lost": timedOut,
@@ -32,7 +36,7 @@ export const otherErrors: { readonly [text: string]: Shown } = {
   "rpc not supported for learner": learner,
   "cluster version not found during downgrade": otherwise("the version is known from the start"),
   "cluster has a downgrade job in progress": inFile("server/services/maintenance")(
-    "a cluster that is being downgraded",
+    "a downgrade is reported, also after a restart, until it is cancelled",
   ),
   "no inflight downgrade job": otherwise("calling off what was not begun is fine, as from etcd 3.6 on"),
   "request canceled": givenUp,

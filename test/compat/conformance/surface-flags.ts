@@ -6,9 +6,7 @@ const flags = inFile("e2e/cli/flags");
 const serve = inFile("e2e/cli/serve");
 const tls = inFile("server/transport/member-tls");
 const peerTls = inFile("server/transport/member-peer-tls");
-const outsiders = inFile("server/transport/tls-rejections")(
-  "nobody gets in without the right certificate, at any port",
-);
+const outsiders = inFile("server/transport/tls-rejections")("every port rejects clients without a valid certificate");
 const keepalive = inFile("server/transport/lifecycle");
 
 export const shownFlags: readonly (readonly [names: string, ...shown: readonly Shown[]])[] = [
@@ -34,7 +32,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ["heartbeat-interval election-timeout", flags("timing follows etcd's bounds")],
   [
     "listen-client-http-urls listen-metrics-urls enable-pprof log-level",
-    inFile("server/services/http-endpoints")("pages answer as etcd's do"),
+    inFile("server/services/http-endpoints")("HTTP endpoints respond like etcd's, on the client and metrics ports"),
   ],
   ["quota-backend-bytes", cases("small-quota: a full store")],
   ["max-txn-ops", cases("small-limits: three operations and four")],
@@ -62,10 +60,15 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   [
     "grpc-keepalive-interval grpc-keepalive-timeout",
     flags("defaults are etcd's"),
-    keepalive("keepalive: a silent client is pinged, and given up"),
+    keepalive("keepalive: an idle client is pinged, and closed if it does not respond"),
   ],
   ["socket-reuse-port", notShown("two processes at one port: Node.js can do it from 22.12 on, and 20 must pass, too")],
-  ["enable-grpc-gateway enable-v2 cors", inFile("server/services/feature-flags")("a member without gateway and /v2")],
+  [
+    "enable-grpc-gateway enable-v2 cors",
+    inFile("server/services/feature-flags")(
+      "the gateway and /v2 can be disabled, and only configured origins are allowed",
+    ),
+  ],
   ["strict-reconfig-check", inFile("server/replica/cluster")("strict reconfiguration")],
   ["pre-vote", inFile("server/raft/mutations", "stress-test")("the rules hold where nothing is planted")],
   [
@@ -73,7 +76,12 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     inFile("robustness/upgrade/feature-versions", "stress-test")("rolling upgrade, rollback within the window"),
   ],
   ["memory-budget-bytes", inFile("server/limits/budget")("large responses stay within the budget")],
-  ["max-learners", inFile("server/services/learner")("a learner serves its status")],
+  [
+    "max-learners",
+    inFile("server/services/learner")(
+      "a learner serves only status, serializable reads and snapshots until it is promoted",
+    ),
+  ],
   ["discovery-srv discovery-srv-name", inFile("e2e/cli/discovery")("SRV records name the members")],
   [
     "discovery-endpoints discovery-token",
@@ -113,7 +121,10 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ["auto-tls self-signed-cert-validity", tls("member: --auto-tls makes a certificate, keeps it")],
   ["peer-auto-tls", peerTls("members over TLS: --peer-auto-tls makes a certificate on each")],
   ["cipher-suites tls-min-version tls-max-version", tls("member: --tls-min-version, --tls-max-version")],
-  ["auth-token", inFile("server/services/auth/secrets")("a JSON web token lets its user in")],
+  [
+    "auth-token",
+    inFile("server/services/auth/secrets")("a JWT authenticates its user until the auth revision changes"),
+  ],
   ["auth-token-ttl", inFile("sdk/auth")("users, roles, permissions; tokens that expire")],
   ["bcrypt-cost", inFile("server/services/auth/secrets")("no password and no token is in any file")],
   ["logger log-format", serve("the log is JSON on standard error"), serve("the log goes where it is told to")],

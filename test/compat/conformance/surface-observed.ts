@@ -1,7 +1,9 @@
 // Observed but undocumented behavior of etcd and its tools.
 import { cases, inFile, notShown, otherwise, type Row, row } from "./surface-row.ts";
 
-const access = inFile("server/services/auth/matrix")("everybody may do what it may");
+const access = inFile("server/services/auth/matrix")(
+  "every API allows exactly the requests that the user has permission for",
+);
 const client = inFile("e2e/cli/client");
 const flags = inFile("e2e/cli/flags");
 const sameCommands = inFile("e2e/cli/etcdctl-same")("quorate answers as etcdctl");
@@ -12,7 +14,7 @@ export const observedRows: readonly Row[] = [
     "O1",
     "the gateway leaves out what is zero",
     cases("gateway: the whole store", "gateway: Patroni"),
-    inFile("server/services/gateway/json")("an answer leaves out what is zero"),
+    inFile("server/services/gateway/json")("responses omit zero values"),
   ),
   row(
     "O2",
@@ -48,13 +50,15 @@ export const observedRows: readonly Row[] = [
     "O7",
     "other methods than POST, and what browsers ask first",
     cases("gateway-paths: kv/range: other methods, other names", "pages: what browsers ask first"),
-    inFile("server/services/feature-flags")("a member without gateway and /v2"),
+    inFile("server/services/feature-flags")(
+      "the gateway and /v2 can be disabled, and only configured origins are allowed",
+    ),
   ),
   row(
     "O8",
     "streams are lines, answers outlast their request, one body may hold several messages",
     cases("gateway: a watch of the past", "gateway: several watches in one body, one of them cancelled"),
-    inFile("server/services/gateway/streams")("1,000 watches at once"),
+    inFile("server/services/gateway/streams")("1,000 watches receive a change and are removed on disconnect"),
   ),
   row(
     "O9",
@@ -126,7 +130,7 @@ export const observedRows: readonly Row[] = [
     "O20",
     "a downgrade by two versions",
     cases("services: downgrades that cannot be"),
-    inFile("server/services/maintenance")("a cluster that is being downgraded says so"),
+    inFile("server/services/maintenance")("a downgrade is reported, also after a restart, until it is cancelled"),
   ),
   row(
     "O21",
@@ -150,7 +154,9 @@ export const observedRows: readonly Row[] = [
     "O24",
     "simple tokens: their form, their life, and that every member knows them",
     cases("accounts: logins"),
-    inFile("server/services/auth/cluster")("accounts hold at every member"),
+    inFile("server/services/auth/cluster")(
+      "auth state reaches every member, survives a restart and is included in snapshots",
+    ),
     inFile("sdk/auth")("users, roles, permissions; tokens that expire"),
   ),
   row(
@@ -199,7 +205,7 @@ export const observedRows: readonly Row[] = [
   row(
     "O34",
     "metrics that alerts and dashboards read",
-    inFile("server/services/metrics")("every metric that is read elsewhere"),
+    inFile("server/services/metrics")("all metrics that external tools require are exported"),
     inFile("server/peers/round-trip")("the round-trip time is measured"),
   ),
   row("O35", "systemd is told once, when the member serves", inFile("e2e/cli/serve")("systemd is told when")),

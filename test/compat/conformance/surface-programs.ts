@@ -13,7 +13,9 @@ export const commandLineRows: readonly Row[] = [
   row(
     "E4",
     "codes that 3.6 changed",
-    inFile("server/services/learner")("a learner serves its status"),
+    inFile("server/services/learner")(
+      "a learner serves only status, serializable reads and snapshots until it is promoted",
+    ),
     otherwise("FailedPrecondition, as from 3.6 on, where 3.5 says Unavailable"),
   ),
   row(
@@ -185,7 +187,7 @@ export const limitRows: readonly Row[] = [
   row(
     "N20",
     "leases that locks make themselves",
-    inFile("server/services/concurrency")("a lock under no lease gets one of a minute"),
+    inFile("server/services/concurrency")("a lock without a lease gets a 60-second lease that is not renewed"),
   ),
   row("N21", "what a Go client sends at most", otherwise("a limit of that client, not of the server")),
   row("N22", "ids in hexadecimal", inFile("e2e/cli/etcdctl-same")("quorate answers as etcdctl")),

@@ -1,5 +1,4 @@
-// Streams that hold their client up, or are held up by it, go on again whichever way the reason passes: every request is
-// answered in the end, whatever reads slowly, answers late, or does both by turns.
+// Tests that streams paused by backpressure always resume, so that every request gets a response.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CallContext } from "nice-grpc-common";
@@ -36,10 +35,10 @@ const interceptor = new Interceptor({
   electionTimeoutMs: 1000,
 });
 
-/** A client on one stream, over a carrier that pushes, as ours does, or one that is iterated over. */
+/** A client of one stream, in either push or iteration mode. */
 class Client<Request> {
   answers = 0;
-  /** The most requests that were taken and not answered. */
+  /** Peak number of requests without a response. */
   unansweredMax = 0;
   #sent = 0;
   readonly #requests: readonly Request[];
@@ -48,9 +47,9 @@ class Client<Request> {
   #mayPush = true;
   #out: MessageSink<unknown> | undefined;
   #iterator: AsyncIterator<unknown> | undefined;
-  /** Answers that the client takes before it pauses again. */
+  /** Responses to read before pausing again. */
   #appetite = Number.POSITIVE_INFINITY;
-  /** It has paused: only then does a carrier say that there is room again. */
+  /** Whether the client has paused. Only then is `onReady` called. */
   #isFull = false;
   #isPulling = false;
 
@@ -58,7 +57,7 @@ class Client<Request> {
     this.#requests = requests;
   }
 
-  /** Opens the stream; true: the carrier pushes. */
+  /** Opens the stream in push or iteration mode. */
   open(
     serve: (requests: AsyncIterable<Request>, context: CallContext) => AsyncIterable<unknown>,
     pushes: boolean,
@@ -98,7 +97,7 @@ class Client<Request> {
       this.#note();
       yield request;
     }
-    // The client stays to listen.
+    // The client keeps the stream open.
     const { signal } = this.#controller;
     await new Promise((resolve) => signal.addEventListener("abort", resolve));
   }
@@ -121,7 +120,7 @@ class Client<Request> {
     this.#push();
   }
 
-  /** Takes so many further answers, if they come. */
+  /** Reads up to `count` more responses. */
   read(count: number): void {
     this.#appetite = count;
     if (this.#iterator !== undefined) void this.#pull(this.#iterator);
@@ -150,7 +149,7 @@ class Client<Request> {
   }
 }
 
-/** Lease ids that are asked for, and a replica that answers at once, or when told to. */
+/** A keepalive stream with a fake replica that responds immediately or on demand. */
 function keepAlives(random: Random, answersAtOnce: () => boolean) {
   const waiting: (() => void)[] = [];
   const replica = {
@@ -169,7 +168,7 @@ function keepAlives(random: Random, answersAtOnce: () => boolean) {
   };
 }
 
-/** Watchers that are made, and a hub that answers each creation and waits for its client. */
+/** A watch stream with a fake hub that responds to each create request. */
 function watchers(random: Random) {
   const hub = new WatchHub({ currentRevision: 1, compactRevision: -1, readEvents: () => [] } as never, () => undefined);
   const service = createWatchService({

@@ -1,4 +1,4 @@
-// The Lock and Election services on a member: who owns a name, and that nobody waits for somebody who is gone.
+// Tests the Lock and Election services: ownership, and cleanup after cancelled calls.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Channel, ClientError, createChannel, createClient, Status } from "nice-grpc";
@@ -38,7 +38,7 @@ class Callers implements AsyncDisposable {
     return (await this.wire.lease.leaseGrant({ TTL: BigInt(ttlSeconds) })).ID;
   }
 
-  /** Keys below a prefix, in the order of their making. */
+  /** Returns the keys of a queue in creation order. */
   async queue(name: string): Promise<readonly string[]> {
     const { items } = await this.client.kv.list({ prefix: `${name}/` }, { sort: { by: "createRevision" } });
     return items.map(({ key }) => key);
@@ -69,7 +69,7 @@ test("locks and elections", async (t) => {
   await using callers = await Callers.at(endpoint);
   const { client, lock, election } = callers;
 
-  await t.test("a lock passes from one to the next in the order of their coming", async () => {
+  await t.test("a lock is granted in FIFO order", async () => {
     const leases = [await callers.lease(), await callers.lease(), await callers.lease()];
     const name = text("order");
     const held: number[] = [];
@@ -87,7 +87,7 @@ test("locks and elections", async (t) => {
     assert.deepEqual(await callers.queue("order"), []);
   });
 
-  await t.test("a lock under no lease gets one of a minute, which nobody renews", async () => {
+  await t.test("a lock without a lease gets a 60-second lease that is not renewed", async () => {
     const { key } = await lock.lock({ name: text("own") });
     const ID = BigInt(`0x${Buffer.from(key).toString().slice("own/".length)}`);
     const { grantedTTL } = await callers.wire.lease.leaseTimeToLive({ ID });
@@ -95,7 +95,7 @@ test("locks and elections", async (t) => {
     await lock.unlock({ key });
   });
 
-  await t.test("calls, recipes and their sessions stand in one queue", async () => {
+  await t.test("the Lock service and the recipes share one queue", async () => {
     const name = "mixed";
     const mutex = new Mutex(client, name);
     const first = await mutex.acquire();
@@ -124,17 +124,17 @@ test("locks and elections", async (t) => {
       await callers.untilQueued(name, 3);
       await lock.unlock({ key });
       await after;
-      // It had the lock before, and gave it back when its command had ended.
+      // The command acquired the lock and released it on exit.
       assert.match((await ended).stdout.toString(), /^held$/m);
     });
   }
 
-  await t.test("whoever gives up is gone, and those behind do not wait for it", async () => {
+  await t.test("a cancelled waiter is removed and does not block later ones", async () => {
     const name = text("given-up");
     const held = await lock.lock({ name, lease: await callers.lease() });
     const [leaving, staying] = [new AbortController(), await callers.lease()];
     const given = lock.lock({ name, lease: await callers.lease() }, { signal: leaving.signal });
-    // One with a lease of the service's own, which goes as well.
+    // This call uses a service-granted lease, which must be revoked too.
     const own = lock.lock({ name }, { signal: leaving.signal });
     await callers.untilQueued("given-up", 3);
     const last = lock.lock({ name, lease: staying });
@@ -150,12 +150,12 @@ test("locks and elections", async (t) => {
     assert.equal(Buffer.from((await last).key).toString(), `given-up/${hex(staying)}`);
   });
 
-  await t.test("a second call under the same lease has what the first has, and cannot lose it", async () => {
+  await t.test("a second call with the same lease shares the lock and cannot release it", async () => {
     const name = text("again");
     const lease = await callers.lease();
     const { key } = await lock.lock({ name, lease });
     assert.deepEqual((await lock.lock({ name, lease })).key, key);
-    // Cancelled at any moment, even after it was carried out.
+    // Cancel at various points, including after the write was applied.
     for (let turns = 0; turns < 20; turns++) {
       const cancelled = new AbortController();
       const call = lock.lock({ name, lease }, { signal: cancelled.signal }).catch(() => undefined);
@@ -167,7 +167,7 @@ test("locks and elections", async (t) => {
     assert.deepEqual(await callers.queue("again"), [`again/${hex(lease)}`]);
   });
 
-  await t.test("a client that asks again keeps its place, whenever its first call ends", async () => {
+  await t.test("a client that retries keeps its position, whenever its first call ends", async () => {
     const name = text("retry");
     const held = await lock.lock({ name, lease: await callers.lease() });
     const lease = await callers.lease();
@@ -185,7 +185,7 @@ test("locks and elections", async (t) => {
     assert.deepEqual(await callers.queue("retry"), [`retry/${hex(lease)}`]);
   });
 
-  await t.test("a lease that ends while its call waits ends the call", async () => {
+  await t.test("a waiting call fails when its lease expires", async () => {
     const name = text("expired");
     await lock.lock({ name, lease: await callers.lease() });
     const lease = await callers.lease();
@@ -196,7 +196,7 @@ test("locks and elections", async (t) => {
     await told;
   });
 
-  await t.test("history that is forgotten while a call waits changes nothing", async () => {
+  await t.test("compaction does not affect a waiting call", async () => {
     const name = text("compacted");
     const held = await lock.lock({ name, lease: await callers.lease() });
     const waiting = lock.lock({ name, lease: await callers.lease() });
@@ -207,7 +207,7 @@ test("locks and elections", async (t) => {
     await waiting;
   });
 
-  await t.test("a leader proclaims, is followed, and steps down for the next", async () => {
+  await t.test("a leader can proclaim, be observed and resign", async () => {
     const name = text("lead");
     const seen: string[] = [];
     const stop = new AbortController();
@@ -232,14 +232,14 @@ test("locks and elections", async (t) => {
       election.proclaim({ leader, value: text("too late") }),
       failsWith(Status.UNKNOWN, "election: not leader"),
     );
-    // As often as one likes.
+    // Resign is idempotent.
     await election.resign({ leader });
     stop.abort();
     await assert.rejects(followed, { name: "AbortError" });
     await leadership.resign();
   });
 
-  await t.test("many that wait get the lock one after the other", async () => {
+  await t.test("many waiters acquire the lock one at a time", async () => {
     const name = text("many");
     let owners = 0;
     const use = async (): Promise<void> => {
@@ -254,7 +254,7 @@ test("locks and elections", async (t) => {
   });
 });
 
-test("a member that stops ends those that wait, and they are in nobody's way", async (t) => {
+test("shutdown cancels waiting calls and deletes their keys", async (t) => {
   const folder = tempDir(t);
   const member = await startLocalMember(folder);
   const name = text("stopped");
@@ -275,7 +275,7 @@ test("a member that stops ends those that wait, and they are in nobody's way", a
   assert.equal((await callers.queue("stopped")).length, 1);
 });
 
-test("a lock is waited for across a change of leaders, and elsewhere after a member's death", async (t) => {
+test("waiting for a lock survives a leader change and a member failure", async (t) => {
   const members = await startCluster(t, { size: 3 });
   const callers = await Promise.all(members.map(({ endpoint }) => Callers.at(endpoint)));
   t.after(() => Promise.all(callers.map((caller) => caller[Symbol.asyncDispose]())));

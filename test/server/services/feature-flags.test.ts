@@ -1,10 +1,10 @@
-// What a member does not serve when it is told not to, and which pages of others may call it.
+// Tests the flags that disable the gateway and the v2 API, and --cors.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startLocalMember } from "../../support/local-member.ts";
 import { tempDir } from "../../support/temp-dir.ts";
 
-test("a member without gateway and /v2 answers neither, and lets in the origins that it was told", async (t) => {
+test("the gateway and /v2 can be disabled, and only configured origins are allowed", async (t) => {
   const flags = ["--enable-grpc-gateway=false", "--enable-v2=false", "--cors=http://a.example,http://b.example"];
   await using member = await startLocalMember(tempDir(t), undefined, flags);
   const ask = (path: string, origin: string): Promise<Response> =>

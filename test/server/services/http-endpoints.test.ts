@@ -1,4 +1,4 @@
-// The pages of a member as an etcd answers them, each row seen there; and what only members of ours have.
+// Tests the HTTP endpoints against responses observed from etcd, and the endpoints that only Quorate has.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
@@ -9,7 +9,7 @@ import { tempDir } from "../../support/temp-dir.ts";
 const notFound = "404 page not found\n";
 const notAllowed = "Method Not Allowed\n";
 
-/** A `verbose` answer with these checks, in any order: etcd's has none. */
+/** A `verbose` response with these checks. etcd lists them in no fixed order. */
 const verbose = (...checks: readonly string[]): string =>
   [...checks.map((name) => `[+]${name} ok`), "ok"].toSorted().join("\n");
 
@@ -51,7 +51,7 @@ const rows: readonly (readonly [request: string, status: number, body: string | 
   ["GET /debug/log-level", 200, '{"level":"debug"}\n'],
 ];
 
-test("pages answer as etcd's do, on a port of their own where there is one", async (t) => {
+test("HTTP endpoints respond like etcd's, on the client and metrics ports", async (t) => {
   const flags = ["--listen-client-http-urls=http://127.0.0.1:0", "--listen-metrics-urls=http://127.0.0.1:0"];
   await using member = await startLocalMember(tempDir(t), undefined, [...flags, "--enable-pprof"]);
   const url = member.httpUrls[0] as string;
@@ -84,7 +84,7 @@ test("pages answer as etcd's do, on a port of their own where there is one", asy
   }
 });
 
-test("how a member was started is shown without passwords", () => {
+test("the reported command line has no passwords", () => {
   const args = [
     "quorate",
     "--name=a",

@@ -1,5 +1,4 @@
-// Clients that ask for much at once: all of it is answered, at the pace at which they take it, and what they have not
-// taken stays within its limit. Nobody else waits for them.
+// Tests that many large reads all complete, with bounded memory and without delaying other clients.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { errorCode, settingId } from "../../../server/transport/http2-constants.ts";
@@ -15,20 +14,20 @@ for (const [kind, count] of [
   ["large", 6],
   ["medium", 200],
 ] as const) {
-  test(`${count} ${kind} lists at once on one connection are all answered, and few are in memory`, async () => {
+  test(`${count} concurrent ${kind} lists on one connection all complete with bounded memory`, async () => {
     const sendingMax = await takeSlowly(bench, kind, count);
     assert(sendingMax < limits.maxSendBufferBytes * 1.1, `${sendingMax} bytes waited`);
   });
 }
 
-test("lists that are begun without a look at what waits are refused", async () => {
+test("lists are rejected if the send quota is not checked first", async () => {
   const broken: Bench = await import(
     new URL("test/bench/micro/large-responses.js", mutate(["services/reads-without-room"])).href
   );
   await assert.rejects(takeSlowly(broken, "large", 6), /too many responses wait/);
 });
 
-/** Asks for so many lists at once, and takes them slowly. Returns the most that waited meanwhile. */
+/** Requests `count` lists and reads them slowly. Returns the peak number of buffered bytes. */
 async function takeSlowly(bench: Bench, kind: "large" | "medium", count: number): Promise<number> {
   const { ask, bytesOf, mebibyte, openServer, untilIdle, widen } = bench;
   const { server, connect } = openServer();
@@ -51,10 +50,10 @@ async function takeSlowly(bench: Bench, kind: "large" | "medium", count: number)
   return sendingMax;
 }
 
-test("while lists wait for a client to take them, its small reads are answered, and so are other clients", async () => {
+test("pending lists block neither the client's small reads nor other clients", async () => {
   const { connect } = openServer();
   const slow = connect();
-  // The connection has room, the streams of the lists have none.
+  // The connection window is open, but the streams' windows are exhausted.
   slow.send(settings([settingId.initialWindowSize, 1000]), widen(2 ** 30));
   for (let id = 1; id <= 21; id += 2) ask(slow, id, "large");
   await untilIdle(slow);
@@ -70,7 +69,7 @@ test("while lists wait for a client to take them, its small reads are answered, 
   assert.deepEqual([other.statusOf(1), other.statusOf(3)], [0, 0]);
 });
 
-test("clients that ask for lists and take none cost a bounded amount of memory, and lose them to those who do", async () => {
+test("clients that never read their lists use bounded memory and are reset", async () => {
   const { server, connect } = openServer();
   const greedy = Array.from({ length: 20 }, connect);
   for (const link of greedy) {
@@ -78,7 +77,7 @@ test("clients that ask for lists and take none cost a bounded amount of memory, 
     for (let id = 1; id < 20; id += 2) ask(link, id, "large");
   }
   for (const link of greedy) await untilIdle(link);
-  // Half of what all may take, and what was being read when that was reached.
+  // Half of the server-wide limit, plus the reads in progress when it was reached.
   const sending = server.heldBytes.sending;
   assert(sending < limits.maxServerSendBufferBytes / 2 + 5 * bytesOf.large, `${sending} bytes wait`);
   const honest = connect();

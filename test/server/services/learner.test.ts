@@ -1,4 +1,4 @@
-// What a member without a vote serves, and what the cluster says to learners that are too many, too early or not there.
+// Tests which RPCs a learner serves, and the errors of adding and promoting learners.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -11,7 +11,7 @@ import { waitFor } from "../../support/wait.ts";
 
 const failedPrecondition = 9;
 
-test("a learner serves its status, old reads and snapshots, and refuses everything else until it votes", async (t) => {
+test("a learner serves only status, serializable reads and snapshots until it is promoted", async (t) => {
   const folder = tempDir(t);
   const ports = await freePorts(3);
   const [first, second, third] = ports.map((port) => `http://127.0.0.1:${port}`) as [string, string, string];
@@ -66,7 +66,7 @@ test("a learner serves its status, old reads and snapshots, and refuses everythi
       served.push(name);
     else assert.equal(answer.status.code, failedPrecondition, name);
   }
-  // KV/Range without a key is refused for that. Its own store is the learner's own business: etcd has that done elsewhere.
+  // Range passes the learner check and fails on its empty key. Unlike in etcd, a learner also serves Defragment.
   assert.deepEqual(served.toSorted(), [
     "KV/Range",
     "Maintenance/Defragment",

@@ -1,4 +1,4 @@
-// What operators ask of one member: alarms in its health, a downgrade, the sum of its data.
+// Tests the Maintenance service: alarms, downgrade and hashes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
@@ -19,7 +19,7 @@ function openMaintenance(url: string) {
   return { client: createClient(MaintenanceDefinition, channel), close: () => channel.close() };
 }
 
-test("an alarm is seen in /health until it is disarmed, unless it is left out", async (t) => {
+test("an alarm fails /health until it is disarmed, unless it is excluded", async (t) => {
   await using member = await startLocalMember(tempDir(t));
   const url = member.clientUrls[0] as string;
   const { client, close } = openMaintenance(url);
@@ -44,7 +44,7 @@ test("an alarm is seen in /health until it is disarmed, unless it is left out", 
   assert.deepEqual(await health(), well);
 });
 
-test("a cluster that is being downgraded says so, also after a start, until that is called off", async (t) => {
+test("a downgrade is reported, also after a restart, until it is cancelled", async (t) => {
   const { VALIDATE, ENABLE, CANCEL } = DowngradeRequest_DowngradeAction;
   const dataDir = tempDir(t);
   const first = await startLocalMember(dataDir);
@@ -80,7 +80,7 @@ test("a cluster that is being downgraded says so, also after a start, until that
   assert.equal(await shown(), own);
 });
 
-test("Hash is the sum of what a snapshot holds, but for the position in the log", async (t) => {
+test("Hash covers the snapshot's contents except the Raft position", async (t) => {
   await using member = await startLocalMember(tempDir(t));
   const url = member.clientUrls[0] as string;
   const { client, close } = openMaintenance(url);

@@ -1,9 +1,9 @@
-// Labels that come from outside do not make series without end.
+// Tests the cardinality limit and the presence of etcd's metric names.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PrometheusMetrics } from "../../../server/services/metrics.ts";
 
-test("series beyond a thousand are counted together", async () => {
+test("series beyond 1,000 are aggregated", async () => {
   const metrics = new PrometheusMetrics();
   try {
     for (let i = 0; i < 5000; i++) {
@@ -20,7 +20,7 @@ test("series beyond a thousand are counted together", async () => {
   }
 });
 
-/** Read by etcd's alert rules and dashboards, or asked for by tools that were seen to stop without them. */
+/** Metrics that etcd's alert rules, dashboards or third-party tools require. */
 const wanted = `
 etcd_cluster_version etcd_debugging_mvcc_keys_total etcd_debugging_snap_save_total_duration_seconds
 etcd_debugging_store_watchers etcd_disk_backend_commit_duration_seconds etcd_disk_backend_defrag_duration_seconds
@@ -36,7 +36,7 @@ grpc_server_started_total process_resident_memory_bytes
   .trim()
   .split(/\s+/);
 
-test("every metric that is read elsewhere is there under its name", async () => {
+test("all metrics that external tools require are exported", async () => {
   const metrics = new PrometheusMetrics();
   const page = await metrics.scrape();
   assert.deepEqual(

@@ -1,4 +1,4 @@
-// Large ranges take turns: few at a time, none for long, and small ones pass between them.
+// Tests the scheduling of large range reads.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isAbortError } from "../../../server/lib/abort.ts";
@@ -21,7 +21,7 @@ const operationOf = (key: string, rangeEnd: string) =>
     sortOrder: "none",
     sortTarget: "key",
     isSerializable: false,
-    // Never kept in memory, so each is read from the tables.
+    // Keys-only results are not cached, so each read hits the store.
     isKeysOnly: true,
     isCountOnly: false,
     minModRevision: 0,
@@ -30,7 +30,7 @@ const operationOf = (key: string, rangeEnd: string) =>
     maxCreateRevision: 0,
   }) as const;
 
-/** Reads all keys, and tells when it began and ended. */
+/** A read of all keys that records when it starts and ends. */
 class ObservedRead extends RangeRead {
   static inProgress = 0;
   static inProgressMax = 0;
@@ -51,7 +51,7 @@ function fill(): StoreBench {
   return bench;
 }
 
-test("many large ranges: a few at a time, all answered, and a single key in between", async () => {
+test("large ranges run a few at a time and do not block a single-key read", async () => {
   const bench = fill();
   const reads = new RangeReads(systemClock);
   const all = Array.from({ length: 40 }, () => new ObservedRead(bench.machine.mvcc, operationOf("k", "l")));
@@ -62,11 +62,11 @@ test("many large ranges: a few at a time, all answered, and a single key in betw
   const results = await Promise.all(answers);
   for (const { count, keyValues } of results) assert.deepEqual([count, keyValues.length], [keys, keys]);
   assert(all.every(({ steps }) => steps >= keys / 1000));
-  // Those that took their first step at once, and those that take turns.
+  // Reads that took their first step immediately, plus the active ones.
   assert(ObservedRead.inProgressMax <= 8, `${ObservedRead.inProgressMax} at a time`);
 });
 
-test("a read whose state a snapshot replaces is begun again, at the newest revision or at the one asked for", async () => {
+test("a read restarts at the latest or requested revision after a snapshot is installed", async () => {
   const bench = fill();
   const { machine } = bench;
   const reads = new RangeReads(systemClock);
@@ -75,7 +75,7 @@ test("a read whose state a snapshot replaces is begun again, at the newest revis
   const past = Promise.resolve(reads.run(machine.readRange({ ...operation, revision: 8000 }), caller));
   const gone = Promise.resolve(reads.run(machine.readRange({ ...operation, revision: 7000 }), caller));
   gone.catch(() => undefined);
-  // The state that comes is a later one, and some of the past is compacted there.
+  // The new state is later and partly compacted.
   bench.put("k-later");
   bench.compact(7500);
   machine.recordPosition();
@@ -86,7 +86,7 @@ test("a read whose state a snapshot replaces is begun again, at the newest revis
   await assert.rejects(gone, { code: "compacted" });
 });
 
-test("a read that nobody waits for any more, one too many, and one that fails", async () => {
+test("cancelled, excess and failing reads are rejected", async () => {
   const bench = fill();
   const reads = new RangeReads(systemClock);
   const readAll = () => bench.machine.readRange(operationOf("k", "l"));
@@ -133,7 +133,7 @@ test("a read that nobody waits for any more, one too many, and one that fails", 
   await Promise.all(waiting);
 });
 
-test("one client's many reads do not make others wait, nor fill the queue for them; large values count", async () => {
+test("one client's reads neither delay others nor fill their queue, and large values count", async () => {
   const bench = new StoreBench();
   for (const key of ["large", "small"]) bench.put(key, "v".repeat(key === "large" ? 1_000_000 : 1));
   const reads = new RangeReads(systemClock);
@@ -145,7 +145,7 @@ test("one client's many reads do not make others wait, nor fill the queue for th
   };
   const all: Promise<void>[] = [];
   for (let i = 0; i < 300; i++) all.push(ask("greedy", "large"));
-  // What was read at once is not more than a few values.
+  // Only a few values may have been read synchronously.
   await undefined;
   await undefined;
   assert(order.length < 10, `${order.length} large values in one turn`);

@@ -1,4 +1,4 @@
-// RangeStream gives what Range gives, in pieces, whatever it is asked to sort by.
+// Tests that RangeStream returns the same keys as Range for every sort target.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
@@ -14,7 +14,7 @@ test("a stream with a sort target and no order sorts ascending, as a range does"
   t.after(() => channel.close());
   const client = createClient(KVDefinition, channel);
   const text = (number: number): Uint8Array => Buffer.from(`k${String(number).padStart(3, "0")}`);
-  // By every target another order: values fall, versions go up and down, later keys were changed earlier.
+  // Make each sort target produce a different order.
   for (let i = keyCount; i > 0; i--) await client.put({ key: text(i), value: text(900 - i) });
   for (let i = 1; i <= keyCount; i += 3) await client.put({ key: text(i), value: text(400 + ((i * 7) % 100)) });
   const targets = Object.values(RangeRequest_SortTarget).filter((target) => Number(target) >= 0);

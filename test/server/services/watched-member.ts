@@ -1,14 +1,14 @@
-// A member in this process that is looked after while somebody does everything to it: what it logs as an error, a promise
-// that nobody minded, and its end are faults, and afterwards it must still serve.
+// Runs an in-process member under attack. Error logs, unhandled rejections and exits count as failures, and the member
+// must still serve afterwards.
 import assert from "node:assert/strict";
 import type { Logger } from "../../../server/lib/logger.ts";
 import { startLocalMember } from "../../support/local-member.ts";
 
 export interface WatchedMember {
   readonly url: string;
-  /** What went wrong so far. */
+  /** The failures so far. */
   readonly faults: readonly string[];
-  /** Largest resident set that was seen by {@link look}. */
+  /** Peak RSS sampled by {@link look}. */
   readonly residentBytesMax: number;
   look(): void;
 }

@@ -1,5 +1,4 @@
-// What a service may rely on, whoever carries it: each test runs over this transport and over nice-grpc's server, with
-// a nice-grpc client. Where the two differ on purpose, the test says so and DESIGN.md says why.
+// Tests the service contract on both this transport and a nice-grpc server. DESIGN.md lists the intended differences.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { type Channel, type Client, ClientError, createChannel, createClient, Metadata, Status } from "nice-grpc";
@@ -191,10 +190,10 @@ onEach("a generator whose client is gone is ended", async ({ client, journal }) 
 });
 
 onEach("a deadline ends the call and aborts the handler", async ({ client, journal }) => {
-  // nice-grpc's client has no deadline of its own; this is the field that other clients' deadlines become.
+  // nice-grpc's client has no deadline option, so set `grpc-timeout` directly.
   const metadata = Metadata();
   metadata.set("grpc-timeout", "50m");
-  // A deadline that passes before the handler runs shows nothing of it.
+  // Retry if the deadline expired before the handler started.
   while (!journal.events.includes("waiting")) {
     const [code] = await statusOf(client.unary({ waitForAbort: true }, { metadata }));
     assert.equal(code, Status.DEADLINE_EXCEEDED);

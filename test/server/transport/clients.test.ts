@@ -1,5 +1,4 @@
-// Clients that others wrote, against this transport: etcdctl (Go), @grpc/grpc-js, npm's etcd3, curl, h2load and h2spec.
-// Programs that are not installed are left out, and the test says so.
+// Tests third-party clients: etcdctl, grpc-js, etcd3, curl, h2load and h2spec. Missing programs are skipped.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -19,7 +18,7 @@ import { createTestMux } from "./support/test-mux.ts";
 import { addTinyKv } from "./support/tiny-kv.ts";
 import { grpcMessage } from "./support/wire.ts";
 
-/** Whether a program is there; if not, says that the test was left out. */
+/** Returns whether a program is installed, and reports a skip if not. */
 function isInstalled(t: TestContext, program: string, argument: string): boolean {
   if (spawnSync(program, [argument]).error === undefined) return true;
   t.diagnostic(`${program} is not installed: this comparison was left out`);
@@ -107,7 +106,7 @@ test("clients: @grpc/grpc-js with large messages, deadlines and a thousand strea
   const client = grpcJsClient(port!);
   const text = "m".repeat(1_572_864);
   assert.equal((await client.unary({ text })).text?.length, text.length);
-  // A deadline that passes before the handler runs shows nothing of it.
+  // Retry if the deadline expired before the handler started.
   while (!open.journal.events.includes("waiting")) {
     await assert.rejects(client.unary({ waitForAbort: true }, 100), { code: status.DEADLINE_EXCEEDED });
   }
@@ -125,7 +124,7 @@ test("clients: @grpc/grpc-js with large messages, deadlines and a thousand strea
     await Promise.all(answers),
     streams.map((_, i) => `stream ${i}`),
   );
-  // All of them are given up at once: that is a lot of resets, and no attack.
+  // Cancelling all streams at once must not be treated as a rapid reset attack.
   for (const stream of streams) {
     stream.on("error", () => undefined);
     stream.cancel();

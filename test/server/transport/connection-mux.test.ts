@@ -1,4 +1,4 @@
-// The front mux without TLS: whoever comes is recognised and served, or turned away with a reason in the log.
+// Tests protocol detection and connection handling without TLS.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -79,7 +79,7 @@ test("an HTTP/2 client may mix gRPC and plain requests, many at once", async () 
   session.close();
 });
 
-test("requests that come byte by byte are recognised all the same", async () => {
+test("the protocol is detected when requests arrive byte by byte", async () => {
   await using open = await createTestMux();
   const { port } = await open.listen("http://127.0.0.1:0");
   for (const [bytes, isAnswered] of [
@@ -100,7 +100,7 @@ test("requests that come byte by byte are recognised all the same", async () => 
   }
 });
 
-test("whoever speaks neither is closed, and the log says why", async () => {
+test("an unknown protocol is rejected and logged", async () => {
   await using open = await createTestMux({ limits: { handshakeTimeoutMs: 2_000 } });
   const { port } = await open.listen("http://127.0.0.1:0");
   const cases: readonly (readonly [string | Buffer, RegExp])[] = [
@@ -122,7 +122,7 @@ test("whoever speaks neither is closed, and the log says why", async () => {
   assert.deepEqual(open.rejections, Array(cases.length).fill("protocol"));
 });
 
-test("whoever only looks whether the port answers is no warning", async () => {
+test("a TCP health check is not logged as a warning", async () => {
   using pki = new TestPki();
   const server = pki.authority("server authority").issue({ hosts: ["127.0.0.1"] });
   await using open = await createTestMux({ tlsOptions: server });
@@ -139,7 +139,7 @@ test("whoever only looks whether the port answers is no warning", async () => {
   }
 });
 
-test("a preface that goes wrong late ends with GOAWAY", async () => {
+test("an invalid preface suffix causes GOAWAY", async () => {
   await using open = await createTestMux();
   const { port } = await open.listen("http://127.0.0.1:0");
   const client = await BareSocket.connect(port!);
@@ -148,7 +148,7 @@ test("a preface that goes wrong late ends with GOAWAY", async () => {
   assert(client.received.includes("invalid HTTP/2 client preface"));
 });
 
-test("listeners can be kept to one of the two protocols", async () => {
+test("a listener can be restricted to one protocol", async () => {
   await using open = await createTestMux();
   const grpcOnly = await open.listen("http://127.0.0.1:0", "grpc");
   const httpOnly = await open.listen("http://127.0.0.1:0", "http");
@@ -177,7 +177,7 @@ test("HTTP/1.1: headers that are too large or never end, and bodies that never c
   }
 });
 
-test("HTTP/1.1: a connection serves request after request, and may become something else", async () => {
+test("HTTP/1.1: connections support keep-alive and Upgrade", async () => {
   const grpc = createGrpcServer({ limits: { incompleteFrameTimeoutMs: 100 } });
   const upgraded: string[] = [];
   await using mux = createConnectionMux({
@@ -196,7 +196,7 @@ test("HTTP/1.1: a connection serves request after request, and may become someth
   };
   client.write("GET /1 HTTP/1.1\r\nhost: x\r\n\r\nGET /2 HTTP/1.1\r\nhost: x\r\n\r\n");
   await until("/2");
-  // Longer than a first request may take: the connection is kept all the same.
+  // Stay idle for longer than the first-request timeout. The connection must remain open.
   await sleep(1_500);
   client.write("GET /up HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n");
   await until("101 Switching");
@@ -206,7 +206,7 @@ test("HTTP/1.1: a connection serves request after request, and may become someth
   client.destroy();
 });
 
-test("unix sockets are listened on; a file left behind is replaced, one in use is not", async () => {
+test("a stale Unix socket file is replaced, but one in use is not", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-unix-"));
   try {
     const path = join(folder, "member.sock");
@@ -215,7 +215,7 @@ test("unix sockets are listened on; a file left behind is replaced, one in use i
     await using open = await createTestMux();
     await assert.rejects(open.listen(`unix://${path}`), /EADDRINUSE/);
     await new Promise((resolve) => left.close(resolve));
-    // What a killed process leaves: a socket file with nobody behind it.
+    // Leave a stale socket file, as a killed process does.
     const script = `require("node:net").createServer().listen(${JSON.stringify(path)}, () => process.kill(process.pid, "SIGKILL"))`;
     spawnSync(process.execPath, ["-e", script]);
     assert(statSync(path).isSocket());
@@ -229,7 +229,7 @@ test("unix sockets are listened on; a file left behind is replaced, one in use i
   }
 });
 
-test("connections above the limit are closed, and room is made again", async () => {
+test("connections above the limit are closed until others end", async () => {
   await using open = await createTestMux({ limits: { maxConnections: 3 } });
   const { url, port } = await open.listen("http://127.0.0.1:0");
   const clients = await Promise.all([1, 2, 3].map(() => BareSocket.connect(port!)));
@@ -266,7 +266,7 @@ test("listen URLs are read as etcd writes them", () => {
   }
 });
 
-test("an https URL without a certificate is refused in plain words", async () => {
+test("an https URL without a certificate is rejected", async () => {
   await using open = await createTestMux();
   await assert.rejects(open.listen("https://127.0.0.1:0"), /require a TLS certificate and key/);
 });

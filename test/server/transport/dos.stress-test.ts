@@ -1,12 +1,11 @@
-// A short runDos; `node dist/test/server/transport/dos/main.js` makes long ones. What each attack meets alone is in
-// hostile.test.ts.
+// A short DoS test. Use dos/main.js for longer ones. hostile.test.ts tests each attack separately.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runDos } from "./dos/run.ts";
 
 const mebibyte = 1024 * 1024;
 
-test("runDos: all attacks at once on a real member; honest clients are served and memory stays bounded", async (t) => {
+test("DoS: a member under all attacks serves normal clients with bounded memory", async (t) => {
   const { connections, served, faults, latenciesMs, memoryBytes, logLinesPerSecond } = await runDos(5_000);
   const { before, most } = memoryBytes;
   const megabytes = [before, most].map((bytes) => Math.round(bytes / mebibyte));
@@ -16,7 +15,7 @@ test("runDos: all attacks at once on a real member; honest clients are served an
   assert(connections.size > 50);
   assert.deepEqual(faults, []);
   assert(served >= 30, `only ${served} things were done for honest clients`);
-  // Requests and responses that wait may take 512 MiB each, whatever attackers do.
+  // Buffered requests and responses may use 512 MiB each.
   assert(most - before < 1024 * mebibyte, `${megabytes[1]} MiB`);
   assert(logLinesPerSecond < 1_000, "attackers must not fill the disk by way of the log");
 });

@@ -1,5 +1,5 @@
-// What this transport offers beyond nice-grpc's server: answers without promises, messages that are encoded already or
-// written in place, push sources, observers, metrics, gzip, and nice-grpc's middleware.
+// Tests the transport's extensions: callback responses, pre-encoded messages, push sources, observers, gzip and
+// middleware.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { connect as connectHttp2 } from "node:http2";
@@ -49,7 +49,7 @@ async function withServer(
   }
 }
 
-test("a unary handler may answer with a value, a promise, or later", async () => {
+test("a unary handler may return a value or a promise, or respond later", async () => {
   const contexts: TransportCallContext[] = [];
   const handler = (request: EchoMessage, context: CallContext): EchoMessage | Promise<EchoMessage> => {
     if (request.text === "value") return { text: "at once" };
@@ -78,7 +78,7 @@ test("a unary handler may answer with a value, a promise, or later", async () =>
   );
 });
 
-test("no message is an error of the handler", async () => {
+test("a handler that returns no message fails the call", async () => {
   await withServer(
     (server) => server.add({ unary }, { unary: () => undefined as never }),
     async (client) => {
@@ -87,7 +87,7 @@ test("no message is an error of the handler", async () => {
   );
 });
 
-test("nothing to iterate over is an error of a streaming handler", async () => {
+test("a streaming handler that returns no iterable fails the call", async () => {
   await withServer(
     (server) => server.add({ expand }, { expand: () => undefined as never }),
     async (client) => {
@@ -116,7 +116,7 @@ test("a broken invariant in a handler stops the process", () => {
   assert.match(result.stderr, /InvariantError: one is not two/);
 });
 
-test("messages that are encoded already go out as they are, through either transport", async () => {
+test("pre-encoded messages are sent unchanged by both transports", async () => {
   const text = "x".repeat(50_000);
   const bytes = Buffer.from(JSON.stringify({ text }));
   const message = new EncodedMessage([bytes.subarray(0, 10), bytes.subarray(10, 20_000), bytes.subarray(20_000)]);
@@ -167,7 +167,7 @@ test("messages written in place: any size, an upper bound that is not reached, a
   assert.equal(errors.length, 1);
 });
 
-test("a push source writes when it has something, and stops when the client does not keep up", async () => {
+test("a push source respects backpressure", async () => {
   const total = 3_000;
   let written = 0;
   let isHeldBack = 0;
@@ -206,7 +206,7 @@ test("a push source writes when it has something, and stops when the client does
   );
 });
 
-test("a push source may end with an error, and learns through the signal that nobody listens", async () => {
+test("a push source can fail, and detects cancellation through the signal", async () => {
   const aborted: string[] = [];
   await withServer(
     (server) =>
@@ -266,7 +266,7 @@ test("a push source that throws, at once or when it is called back, ends its own
   );
 });
 
-test("an observer sees every call, and may refuse it", async () => {
+test("an observer sees every call and can reject it", async () => {
   const seen: string[] = [];
   await withServer(
     (server) => server.add(EchoDefinition, createEchoService(journal)),

@@ -1,5 +1,4 @@
-// Flow control both ways: the server never sends more than the client has room for, sends all of it in the end, and
-// takes no more than its handlers do.
+// Tests flow control in both directions, and the memory budgets.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
@@ -23,7 +22,7 @@ function ask(link: MemoryLink, id: number, request: EchoMessage, name = "Unary")
 const windowUpdate = (id: number, increment: number): Buffer => frame(frameType.windowUpdate, 0, id, uint32(increment));
 const window = (bytes: number): Buffer => settings([settingId.initialWindowSize, bytes]);
 
-test("a response waits for the stream's window, and goes on where it stopped", async () => {
+test("a response pauses and resumes with the stream window", async () => {
   const link = MemoryLink.open({}, addEcho);
   link.send(window(10));
   ask(link, 1, { sizeBytes: 1000 });
@@ -31,7 +30,7 @@ test("a response waits for the stream's window, and goes on where it stopped", a
   assert.equal(link.body(1).length, 10);
   link.send(windowUpdate(1, 1));
   assert.equal(link.body(1).length, 11);
-  // A smaller initial window takes away: what was granted beyond it has to be granted again.
+  // Reducing the initial window also reduces the windows of open streams.
   link.send(window(0));
   link.send(windowUpdate(1, 10));
   assert.equal(link.body(1).length, 11);
@@ -45,7 +44,7 @@ test("a response waits for the stream's window, and goes on where it stopped", a
   assert.equal(JSON.parse(link.body(1).toString("utf8", 5)).text.length, 1000);
 });
 
-test("responses wait for the connection's window and take turns", async () => {
+test("responses share the connection window round-robin", async () => {
   const link = MemoryLink.open({}, addEcho);
   link.send(window(10_000_000));
   for (const id of [1, 3, 5]) ask(link, id, { sizeBytes: 100_000 });
@@ -78,18 +77,18 @@ test("a small response passes a large one that waits for its own window", async 
   assert.equal(link.statusOf(1), undefined);
 });
 
-test("what waits when the client resets the stream is dropped, and its budget given back", async () => {
+test("resetting a stream drops its buffered data and releases its budget", async () => {
   const link = MemoryLink.open({ limits: { maxSendBufferBytes: 300_000 } }, addEcho);
   link.send(window(0));
   ask(link, 1, { sizeBytes: 200_000 });
   ask(link, 3, { sizeBytes: 200_000 });
   await link.settle();
-  // The second does not fit beside the first.
+  // The second response exceeds the budget.
   assert.equal(link.statusOf(3), 8);
   assert.match(link.headersOf(3)["grpc-message"]!, /too many responses wait/);
   link.send(frame(frameType.rstStream, 0, 1, uint32(errorCode.cancel)));
   ask(link, 5, { sizeBytes: 200_000 });
-  // One response may be larger than the whole budget while nothing else waits.
+  // A single response may exceed the budget if nothing else is buffered.
   await link.settle();
   assert.equal(link.statusOf(5), undefined);
   link.send(frame(frameType.rstStream, 0, 5, uint32(errorCode.cancel)));
@@ -100,7 +99,7 @@ test("what waits when the client resets the stream is dropped, and its budget gi
   assert.equal(link.statusOf(7), 0);
 });
 
-test("a client that takes nothing for long loses its stream, not its connection", async () => {
+test("a stalled stream is reset without closing the connection", async () => {
   const journal = createJournal();
   const link = MemoryLink.open({ limits: { sendStallTimeoutMs: 30_000 } }, (server) =>
     server.add(EchoDefinition, createEchoService(journal)),
@@ -121,7 +120,7 @@ test("a client that takes nothing for long loses its stream, not its connection"
   assert.equal(link.statusOf(3), 0);
 });
 
-test("while the socket takes nothing, nothing is read and little is buffered", async () => {
+test("a blocked socket pauses reading and bounds buffering", async () => {
   const limits = { maxSocketBacklogBytes: 100 * kibibyte };
   const link = MemoryLink.open({ limits }, addEcho);
   link.send(window(100_000_000), windowUpdate(0, 100_000_000));
@@ -145,7 +144,7 @@ test("while the socket takes nothing, nothing is read and little is buffered", a
   assert.equal(link.statusOf(3), 0);
 });
 
-test("a page that is a stream is made only as fast as it is taken", async () => {
+test("a streaming HTTP response respects backpressure", async () => {
   let made = 0;
   async function* lines(): AsyncIterable<string> {
     while (made < 1_000) yield `${made++}`.padEnd(1_000);
@@ -162,7 +161,7 @@ test("a page that is a stream is made only as fast as it is taken", async () => 
   assert.equal(link.of(frameType.data, 1).at(-1)!.flags, frameFlag.endStream);
 });
 
-test("a handler that does not read holds its client back, and a message larger than the window gets in", async () => {
+test("an idle handler applies backpressure, and a message larger than the window completes", async () => {
   const window = 64 * kibibyte;
   let take: () => void = () => undefined;
   let received = 0;
@@ -196,7 +195,7 @@ test("a handler that does not read holds its client back, and a message larger t
     await link.settle();
     room = window + granted();
   }
-  // One message is with the handler, the others wait: the window is used up.
+  // The handler has one message, and the buffered rest exhausts the window.
   assert.equal(received, 10_000);
   assert(sent <= window + 2 * message.length, `${sent} bytes were let in`);
   for (let i = 0; i < 10; i++) {
@@ -204,7 +203,7 @@ test("a handler that does not read holds its client back, and a message larger t
     await link.settle();
   }
   assert(granted() >= window / 2);
-  // Now one message of five windows.
+  // Send a message five times the size of the window.
   const large = grpcMessage(Buffer.from(JSON.stringify({ text: "L".repeat(5 * window) })));
   for (let at = 0; at < large.length; ) {
     const piece = large.subarray(at, at + Math.min(8 * kibibyte, window + granted() - sent));
@@ -223,7 +222,7 @@ test("a handler that does not read holds its client back, and a message larger t
   assert.equal(link.statusOf(1), 0);
 });
 
-test("a client that sends more than it may is stopped", async () => {
+test("a client that exceeds its window is reset", async () => {
   const link = MemoryLink.open({ limits: { streamWindowBytes: 20_000, connectionWindowBytes: 100_000 } }, (server) =>
     server.add({ collect: EchoDefinition.collect }, { collect: () => new Promise(() => undefined) }),
   );
@@ -232,14 +231,14 @@ test("a client that sends more than it may is stopped", async () => {
   link.send(dataFrame(1, chunk, false), dataFrame(1, chunk, false), dataFrame(1, Buffer.alloc(1), false));
   assert.equal(link.resetCode(1), errorCode.flowControlError);
   assert.equal(link.goawayCode, undefined);
-  // Each stream within its window, all together beyond the connection's: it is refilled as bytes come, so never here.
+  // The total exceeds the connection window, which is fine because it is replenished on receipt.
   for (let id = 3; id < 60; id += 2) {
     link.send(headersFrame(id, grpcHeaders("/test.Echo/Collect"), false), dataFrame(id, chunk, false));
   }
   assert.equal(link.goawayCode, undefined);
 });
 
-test("request bytes over the connection's budget end the call that brings them", async () => {
+test("a call that exceeds the connection's receive budget fails", async () => {
   const limits = { maxReceiveBufferBytes: 50_000 };
   const link = MemoryLink.open({ limits }, addEcho);
   const part = grpcMessage(Buffer.alloc(100_000, 0x20)).subarray(0, 16_000);
@@ -251,13 +250,13 @@ test("request bytes over the connection's budget end the call that brings them",
     [undefined, undefined, undefined, 8],
   );
   assert.match(link.headersOf(7)["grpc-message"]!, /too many request bytes/);
-  // What the others held is free again when they end.
+  // Resetting the streams releases their memory.
   for (const id of [1, 3, 5]) link.send(frame(frameType.rstStream, 0, id, uint32(errorCode.cancel)));
   link.send(headersFrame(9, grpcHeaders("/test.Echo/Unary"), false), dataFrame(9, part, false));
   assert.equal(link.statusOf(9), undefined);
 });
 
-test("requests count as long as their handlers have them", async () => {
+test("requests are charged until their handlers finish", async () => {
   const answers: (() => void)[] = [];
   const unary = (): Promise<EchoMessage> => new Promise((resolve) => answers.push(() => resolve({ text: "late" })));
   const link = MemoryLink.open({ limits: { maxServerRequestBytes: 50_000 } }, (server) =>
@@ -269,7 +268,7 @@ test("requests count as long as their handlers have them", async () => {
   for (const id of [1, 3, 5, 7]) call(id);
   assert.equal(link.statusOf(7), 8);
   assert.equal(answers.length, 3, "it has not come to its handler");
-  // A client that goes away does not make its handler let go.
+  // The handler keeps the request after the client cancels.
   link.send(frame(frameType.rstStream, 0, 1, uint32(errorCode.cancel)));
   call(9);
   assert.equal(link.statusOf(9), 8);
@@ -281,7 +280,7 @@ test("requests count as long as their handlers have them", async () => {
   assert.equal(link.statusOf(11), undefined);
 });
 
-test("headers of open streams count, and those that repeat themselves count once", async () => {
+test("headers of open streams are charged, and identical ones only once", async () => {
   const link = MemoryLink.open({ limits: { maxHeadersHeldBytes: 100_000 } }, (server) =>
     server.add({ collect: EchoDefinition.collect }, { collect: () => new Promise(() => undefined) }),
   );
@@ -303,7 +302,7 @@ test("headers of open streams count, and those that repeat themselves count once
   assert.equal(other.server.heldBytes.headers, 0);
 });
 
-test("compressed messages count until their turn has come, and go with their call", async () => {
+test("queued compressed messages are charged until decompressed or cancelled", async () => {
   const link = MemoryLink.open({}, addEcho);
   const message = grpcMessage(gzipSync(randomBytes(9_000)), 1);
   const headers = (name: string) => grpcHeaders(`/test.Echo/${name}`, [["grpc-encoding", "gzip"]]);
@@ -362,7 +361,7 @@ test("random windows: never exceeded, and everything arrives in order", async (t
       } else if (nextId > 1) {
         const id = 1 + 2 * random.below((nextId - 1) / 2);
         const increment = 1 + random.below(30_000);
-        // A stream that is done has no window any more; saying so is allowed.
+        // WINDOW_UPDATE on a closed stream is allowed.
         streamWindows.set(id, streamWindows.get(id)! + increment);
         link.send(windowUpdate(id, increment));
       }

@@ -1,5 +1,4 @@
-// The frame reader gives the same frames however the network cuts the bytes, and never lets a payload change after it
-// was handed on.
+// Tests that frame parsing is independent of chunk boundaries, and that payloads are never overwritten.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -38,7 +37,7 @@ test("frames are the same wherever the bytes are cut", (t) => {
     const longest = [1, 3, 9, 20, 1000, 40_000][random.below(6)]!;
     for (let at = 0; at < bytes.length; ) {
       const end = Math.min(bytes.length, at + 1 + random.below(longest));
-      // Every read is a buffer of its own, as with a socket.
+      // Like a socket, use a new buffer for each read.
       chunks.push(Buffer.from(bytes.subarray(at, end)));
       at = end;
     }
@@ -49,7 +48,7 @@ test("frames are the same wherever the bytes are cut", (t) => {
   }
 });
 
-test("a frame above the limit is refused by its header alone", () => {
+test("an oversized frame is rejected from its header", () => {
   const head = frame(0, 0, 1, Buffer.alloc(16_385)).subarray(0, 9);
   for (const chunks of [[head], [head.subarray(0, 4), head.subarray(4)]]) {
     assert.throws(

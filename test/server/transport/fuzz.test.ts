@@ -1,4 +1,4 @@
-// A few thousand sequences of the fuzzer; `dist/test/server/transport/fuzz/main.js` runs as many as one likes.
+// A short fuzzer run. Use `npm run fuzz` for longer ones.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { iterations } from "../../support/iterations.ts";
@@ -14,13 +14,13 @@ test("fuzz: no sequence of frames crashes the server, fills its buffers or gets 
   for (let i = 0; i < sequences; i++) {
     try {
       outcomes[await runSequence(seed + i)] += 1;
-      // Sequences run on microtasks alone; what they left to other threads ends here.
+      // Sequences use only microtasks, so yield to let thread pool callbacks run.
       if (i % 100 === 99) await new Promise(setImmediate);
     } catch (error) {
       throw new Error(`QUORATE_SEED=${seed + i} breaks it`, { cause: error });
     }
   }
-  // A fuzzer whose connections all end at once finds nothing.
+  // Check that enough connections survive for the run to be meaningful.
   assert(outcomes["still open"] > sequences / 10, JSON.stringify(outcomes));
   assert(outcomes.goaway > sequences / 10, JSON.stringify(outcomes));
 });

@@ -1,5 +1,4 @@
-// Hostile input, attack by attack: the limit that meets it and what is done there (the table in server/transport/
-// DESIGN.md names them), and honest clients that keep being served meanwhile.
+// Tests each attack listed in server/transport/DESIGN.md, and that normal clients are still served.
 import assert from "node:assert/strict";
 import { connect } from "node:net";
 import { test } from "node:test";
@@ -30,7 +29,7 @@ const { nuisances, stoppedAtOnce, bounded } = attacksOn({
   unread: "/test.Echo/Nothing",
 });
 
-/** A link to an echo server that notes how many handlers ran, and how many ran at once. */
+/** Connects to an echo server that counts total and concurrent handlers. */
 function openLink(limits: Partial<TransportLimits>): {
   link: MemoryLink;
   started: () => number;
@@ -56,7 +55,7 @@ function openLink(limits: Partial<TransportLimits>): {
           running += 1;
           atOnceMax = Math.max(atOnceMax, running);
           try {
-            // A handler notices late that its caller is gone.
+            // Simulate a handler that is slow to notice cancellation.
             if (request.waitForAbort === true) await sleep(20);
             return await service.unary({ ...request, waitForAbort: false }, context);
           } finally {
@@ -111,7 +110,7 @@ for (const [name, [attack, code]] of Object.entries(stoppedAtOnce)) {
 setFlagsFromString("--expose-gc");
 const collectGarbage = runInNewContext("gc") as () => void;
 
-/** The heap and the buffers outside it, without what is garbage already. */
+/** Returns the live heap and external memory. */
 function memoryBytes(): number {
   collectGarbage();
   const { heapUsed, arrayBuffers } = process.memoryUsage();
@@ -133,7 +132,7 @@ for (const [name, attack] of Object.entries(bounded)) {
     for (let round = 0; round < 400 && link.goawayCode === undefined; round++) {
       link.send(attack(round));
       if (round % 20 === 0) await link.settle();
-      // What this client received is the test's memory, not the server's.
+      // Drop received frames, so that they do not count as server memory.
       if (link.frames.length > 1_000) link.frames.length = 0;
     }
     await link.settle();
@@ -155,7 +154,7 @@ test("hostile: a header list that is too large is answered with 431, and the con
   assert.equal(link.statusOf(3), 0);
 });
 
-test("hostile: streams over the limit are refused, and too many of them are a nuisance", async () => {
+test("hostile: excess streams are rejected and charged to the abuse limit", async () => {
   const { link } = openLink({ ...small, maxStreams: 5 });
   for (let id = 1; link.goawayCode === undefined && id < 2_000; id += 2) {
     link.send(headersFrame(id, grpcHeaders("/test.Echo/Collect"), false));
@@ -191,7 +190,7 @@ test("hostile: one read may not keep the event loop for long", () => {
   assert.equal(link.socket.isPaused, false);
 });
 
-test("hostile: nuisances that come slowly are forgiven", () => {
+test("hostile: control frames below the rate limit are tolerated", () => {
   const { link } = openLink({ ...small, abuseBurst: 20, abusePerSecond: 10 });
   for (let second = 0; second < 100; second++) {
     for (let i = 0; i < 10; i++) link.send(settings());
@@ -200,7 +199,7 @@ test("hostile: nuisances that come slowly are forgiven", () => {
   assert.equal(link.goawayCode, undefined);
 });
 
-test("hostile: an honest client with thousands of calls at once is not taken for an attacker", async () => {
+test("hostile: thousands of concurrent calls are not treated as an attack", async () => {
   const { link } = openLink({ maxStreams: 10_000 });
   const calls = 5_000;
   const hanging = grpcMessage(Buffer.from('{"waitForAbort":true}'));
@@ -219,19 +218,19 @@ test("hostile: an honest client with thousands of calls at once is not taken for
   );
   await link.settle();
   assert.equal(link.goawayCode, undefined);
-  // Their deadlines come, all at the same moment.
+  // All deadlines expire at once.
   link.advance(3_000);
   link.send(each((id) => frame(frameType.rstStream, 0, id, uint32(errorCode.cancel))));
   await link.settle();
   assert.equal(link.goawayCode, undefined);
-  // The answers were under way already.
+  // The responses were already in flight.
   link.send(each((id) => frame(frameType.rstStream, 0, id, uint32(errorCode.cancel))));
   await link.settle();
   assert.equal(link.goawayCode, undefined);
   link.send(headersFrame(20_001, grpcHeaders("/test.Echo/Unary"), false), dataFrame(20_001, message, true));
   while (link.statusOf(20_001) === undefined) await link.settle();
   assert.equal(link.statusOf(20_001), 0);
-  // One more of each is one too many.
+  // Further resets exceed the limit.
   link.send(...Array.from({ length: 2_000 }, () => frame(frameType.rstStream, 0, 1, uint32(errorCode.cancel))));
   assert.equal(link.goawayCode, errorCode.enhanceYourCalm);
 });
@@ -259,7 +258,7 @@ function attackOver(port: number, attack: Attack, isOver: () => boolean): Promis
   });
 }
 
-test("hostile: all attacks at once, over and over, and honest clients do not notice", async () => {
+test("hostile: normal clients are served during all attacks combined", async () => {
   await using mux = await createTestMux({
     limits: { maxStreams: 500, maxReceiveBufferBytes: 8 << 20, maxSendBufferBytes: 8 << 20 },
   });

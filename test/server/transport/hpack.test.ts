@@ -1,5 +1,4 @@
-// HPACK against RFC 7541: its own examples (appendix C), every rule that a decoder must refuse to bend, and our encoder
-// read back by our decoder.
+// Tests HPACK against the examples and error cases of RFC 7541, and round-trips the encoder through the decoder.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HpackDecoder } from "../../../server/transport/hpack/hpack-decoder.ts";
@@ -134,7 +133,7 @@ for (const [name, tableBytes, steps] of examples) {
   });
 }
 
-test("hpack: every symbol survives its Huffman code, alone and in company", () => {
+test("hpack: Huffman coding round-trips every symbol", () => {
   const all = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
   for (const bytes of [all, Buffer.from(all).reverse(), ...Array.from(all, (byte) => Buffer.from([byte]))]) {
     const encoded = huffmanEncode(bytes);
@@ -158,7 +157,7 @@ test("hpack: Huffman padding that is long, or not all ones, and the end-of-strin
   assert.equal(huffmanCodes()[256]!.code, 0x3fff_ffff);
 });
 
-test("hpack: indexes of nothing, truncations and late size updates are refused", () => {
+test("hpack: invalid indexes, truncation and late size updates are rejected", () => {
   const fresh = (): HpackDecoder => new HpackDecoder(1 << 20, 4096);
   assertRefused(fresh(), hex("80"));
   assertRefused(fresh(), hex("be"));
@@ -167,7 +166,7 @@ test("hpack: indexes of nothing, truncations and late size updates are refused",
   assertRefused(fresh(), Buffer.concat([Buffer.from([0x7e]), hpackString("x")]));
   assertRefused(fresh(), Buffer.from([0xff, 0x80]));
   assertRefused(fresh(), Buffer.from([0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01]));
-  // Size updates: only in front, at most two, never above the limit.
+  // Size updates must come first, number at most two, and not exceed the limit.
   assertRefused(fresh(), Buffer.concat([hex("82"), hpackInteger(0x20, 5, 100)]));
   assertRefused(fresh(), hpackInteger(0x20, 5, 4097));
   assertRefused(fresh(), Buffer.concat([0, 10, 20].map((size) => hpackInteger(0x20, 5, size))));
@@ -188,7 +187,7 @@ test("hpack: a smaller table evicts, a field larger than the table empties it", 
   assert.equal(decoder.tableBytes, 0);
 });
 
-test("hpack: a list above the limit is cut, and the tables stay in step", () => {
+test("hpack: an oversized list is truncated and the tables stay in sync", () => {
   const decoder = new HpackDecoder(1000, 4096);
   const filler = hpackLiteral("big", "x".repeat(400));
   const block = Buffer.concat([filler, filler, filler, hpackLiteral("kept", "yes", "incremental")]);
@@ -198,7 +197,7 @@ test("hpack: a list above the limit is cut, and the tables stay in step", () => 
   assert.deepEqual(decodeWith(decoder, hpackInteger(0x80, 7, 62)), [["kept", "yes"]]);
 });
 
-/** What an encoder wrote, as a client would read it. */
+/** Decodes the encoder's output. */
 function readBack(output: OutputBuffer, decoder: HpackDecoder): [string, string][][] {
   const pieces: Uint8Array[] = [];
   output.flush((written) => {
@@ -214,7 +213,7 @@ function readBack(output: OutputBuffer, decoder: HpackDecoder): [string, string]
   return blocks.map((block) => decodeWith(decoder, block));
 }
 
-test("hpack: our responses read as they were meant, whatever table the client allows", () => {
+test("hpack: responses round-trip with any client table size", () => {
   const headers: [string, string][] = [
     [":status", "200"],
     ["content-type", "application/grpc"],

@@ -1,5 +1,4 @@
-// What time and shutdown do to a connection: keepalive in both directions, frames that are never finished, requests that
-// never come, deadlines, and the graceful end.
+// Tests keepalive, timeouts, deadlines and graceful shutdown.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient } from "nice-grpc";
@@ -45,7 +44,7 @@ test("keepalive: pings no closer than five seconds while a stream is open", () =
   }
   assert.equal(answeredPings(link), 20);
   assert.deepEqual(link.of(frameType.ping)[0]?.payload, Buffer.from("12345678"));
-  // Two too soon are forgiven, the third is not.
+  // Two early pings are tolerated, but not a third.
   link.send(ping);
   for (let i = 0; i < 2; i++) {
     link.advance(4_000);
@@ -72,7 +71,7 @@ test("keepalive: hardly any pings while no stream is open, unless they are permi
   }
 });
 
-test("keepalive: what the server sends gives the client a ping for free", async () => {
+test("keepalive: sending data resets the ping strikes", async () => {
   const link = open();
   link.send(request(1, waiting));
   for (let id = 3; id < 100; id += 2) {
@@ -84,7 +83,7 @@ test("keepalive: what the server sends gives the client a ping for free", async 
   }
 });
 
-test("keepalive: a silent client is pinged, and given up when it does not answer", () => {
+test("keepalive: an idle client is pinged, and closed if it does not respond", () => {
   const keepalive = { serverPingAfterMs: 60_000, serverPingTimeoutMs: 20_000 };
   const link = open(createJournal(), { keepalive });
   for (let i = 0; i < 3; i++) {
@@ -95,7 +94,7 @@ test("keepalive: a silent client is pinged, and given up when it does not answer
     link.frames.length = 0;
     link.advance(30_000);
     assert.equal(link.goawayCode, undefined);
-    // Anything at all shows that the client is there.
+    // Any received frame counts as activity.
     link.send(request(1 + 2 * i));
     link.frames.length = 0;
   }
@@ -131,7 +130,7 @@ test("a preface, frame or header block that is never finished ends the connectio
     link.advance(14_000);
     assert.equal(link.socket.isDestroyed, true);
   }
-  // One byte now and then does not help.
+  // Trickling bytes does not extend the timeout.
   const link = open(createJournal(), { limits });
   for (const byte of frame(frameType.headers, frameFlag.endHeaders, 1, block)) {
     link.send(Buffer.from([byte]));
@@ -140,7 +139,7 @@ test("a preface, frame or header block that is never finished ends the connectio
   assert.equal(link.goawayCode, errorCode.enhanceYourCalm);
 });
 
-test("a client that is always within some frame is not mistaken for one that is stuck", async () => {
+test("a busy client that is always mid-frame does not time out", async () => {
   const link = open(createJournal(), { limits: { incompleteFrameTimeoutMs: 10_000 } });
   link.send(headersFrame(1, grpcHeaders("/test.Echo/Collect"), false));
   const chunk = dataFrame(1, message, false);
@@ -159,7 +158,7 @@ test("a unary request that is never complete ends with DEADLINE_EXCEEDED", async
   const link = open(createJournal(), { limits: { requestTimeoutMs: 60_000 } });
   link.send(headersFrame(1, grpcHeaders(path), false));
   link.send(headersFrame(3, grpcHeaders("/test.Echo/Expand"), false), dataFrame(3, message.subarray(0, 8), false));
-  // A stream of requests may be silent.
+  // Request streams have no idle timeout.
   link.send(headersFrame(5, grpcHeaders("/test.Echo/Collect"), false));
   link.advance(59_000);
   assert.deepEqual(
@@ -171,13 +170,13 @@ test("a unary request that is never complete ends with DEADLINE_EXCEEDED", async
     [1, 3, 5].map((id) => link.statusOf(id)),
     [4, 4, undefined],
   );
-  assert.equal(link.headersOf(1)["grpc-message"], "the request was not complete within 60000 ms");
+  assert.equal(link.headersOf(1)["grpc-message"], "timed out after 60000 ms waiting for the request message");
   link.send(dataFrame(5, message, true));
   await link.settle();
   assert.equal(link.statusOf(5), 0);
 });
 
-test("deadlines by the thousand come in time, never early, and leave nothing behind", async () => {
+test("thousands of deadlines fire on time, never early, and leak no timers", async () => {
   const journal = createJournal();
   const link = open(journal);
   const byUnit = { n: 5_000_000, u: 5_000, m: 5, S: 0 } as const;
@@ -205,7 +204,7 @@ test("deadlines by the thousand come in time, never early, and leave nothing beh
   }
   await link.settle();
   link.advance(5_000);
-  // The connection's sweep is all that is left.
+  // Only the sweep timer remains.
   assert.equal(link.clock.timerCount, 1);
   const far = headersFrame(5_001, grpcHeaders(path, [["grpc-timeout", "99999999H"]]), false);
   link.send(far, dataFrame(5_001, message, true));
@@ -247,11 +246,11 @@ test("drain: two GOAWAYs around a ping, late streams served in between, refused 
   const [first] = link.of(frameType.goaway);
   assert.deepEqual([first!.payload.readUInt32BE(0), first!.payload.readUInt32BE(4)], [0x7fff_ffff, errorCode.noError]);
   const [asked] = link.of(frameType.ping);
-  // The stream was told and has ended: with UNAVAILABLE, so that clients look for another server.
+  // The stream ends with UNAVAILABLE, so that clients fail over.
   await link.settle();
   assert.equal(link.statusOf(3), 14);
   assert.equal(link.headersOf(3)["grpc-message"], "the server is shutting down");
-  // Opened before the client knew: served, and told at once if it is a stream.
+  // A call opened before the final GOAWAY is served, and a streaming one is aborted immediately.
   link.send(request(5));
   link.send(headersFrame(7, grpcHeaders("/test.Echo/Chat"), false), dataFrame(7, waiting, false));
   await link.settle();
@@ -264,7 +263,7 @@ test("drain: two GOAWAYs around a ping, late streams served in between, refused 
   link.send(request(9));
   await link.settle();
   assert.equal(link.statusOf(9), undefined);
-  // The unary call under way finishes, then the connection is closed.
+  // The in-flight unary call finishes, and then the connection closes.
   while (link.statusOf(1) === undefined) await link.settle();
   assert.equal(link.statusOf(1), 0);
   assert.equal(link.socket.isEnded, true);
@@ -281,7 +280,7 @@ test("drain: a client that does not answer the ping is not waited for; one that 
   assert.equal(link.of(frameType.goaway).length, 1);
   link.advance(2_500);
   assert.equal(link.of(frameType.goaway).length, 2);
-  // A unary call is not told, and this one never ends.
+  // Unary calls are not aborted, and this one never finishes.
   assert.equal(link.statusOf(1), undefined);
   assert.equal(link.socket.isDestroyed, false);
   link.advance(3_000);
@@ -289,7 +288,7 @@ test("drain: a client that does not answer the ping is not waited for; one that 
   await drained;
 });
 
-test("drain: a client that has no call under way, or no longer, is not waited for as long as one that has", async () => {
+test("drain: idle clients are closed sooner than clients with in-flight calls", async () => {
   let finish!: () => void;
   const finished = new Promise<void>((resolve) => {
     finish = resolve;
@@ -325,7 +324,7 @@ test("drain: with real clients, unary calls finish and streams end", async () =>
   const page = http1(`${url}/wait`);
   const page2 = http2(`${url}/wait`);
   await Promise.all([mux.journal.until("waiting"), mux.journal.until("http waiting")]);
-  // One that keeps its connection for later requests, and one that has not said what it wants.
+  // An idle keep-alive connection, and one that has sent nothing.
   const idle = await BareSocket.connect(port!);
   idle.write("GET /page HTTP/1.1\r\nhost: x\r\n\r\n");
   while (!idle.received.includes("a page")) await new Promise((resolve) => idle.socket.once("data", resolve));
@@ -343,7 +342,7 @@ test("drain: with real clients, unary calls finish and streams end", async () =>
   await assert.rejects(http1(`${url}/page`));
 });
 
-test("closing aborts what is under way, and closing twice is fine", async () => {
+test("close aborts in-flight calls and is idempotent", async () => {
   const mux = await createTestMux();
   const { port } = await mux.listen("http://127.0.0.1:0");
   const channel = createChannel(`127.0.0.1:${port}`);
@@ -382,7 +381,7 @@ test("a client that goes away aborts its calls with the reason", async () => {
   await link.server.close();
 });
 
-test("the preface is one write, and so are all answers of a turn", async () => {
+test("the preface and all responses of one iteration each take one write", async () => {
   const clock = new ManualClock();
   const server = createGrpcServer({ clock }).add({ unary: EchoDefinition.unary }, { unary: () => ({ text: "x" }) });
   const link = new MemoryLink(server, clock);

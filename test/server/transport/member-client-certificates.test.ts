@@ -1,4 +1,4 @@
-// Members that show one certificate where they listen and another where they call.
+// Tests members that use separate server and client certificates for peer TLS.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";

@@ -1,5 +1,5 @@
-// SIGTERM to a real member: what is under way finishes, streams end with GOAWAY and UNAVAILABLE, and the SDK's watches
-// go on elsewhere, or after a restart, without an event missing or seen twice.
+// Tests SIGTERM on real members: in-flight calls finish, streams end with UNAVAILABLE, and watches resume without gaps
+// or duplicates.
 import assert from "node:assert/strict";
 import { connect as connectHttp2 } from "node:http2";
 import { test } from "node:test";
@@ -11,10 +11,10 @@ import { sleep, waitFor } from "../../support/wait.ts";
 import { startCluster, startMember } from "./support/member.ts";
 import { grpcMessage } from "./support/wire.ts";
 
-/** A member that is slow to answer is not left for another one. */
+/** Long timeouts, so that the client does not fail over from a slow member. */
 const patience = { connectTimeout: "30s", liveness: { probeAfter: "15s", deadAfter: "30s" } } as const;
 
-/** A client that repeats nothing and has one connection. */
+/** A client with one connection and no retries. */
 function bareClient(endpoint: string): { put(key: string): Promise<PutResponse>; close(): void } {
   const client = new GrpcClient(endpoint.replace("http://", ""), credentials.createInsecure(), {
     "grpc.enable_retries": 0,
@@ -35,10 +35,7 @@ function bareClient(endpoint: string): { put(key: string): Promise<PutResponse>;
   };
 }
 
-/**
- * Puts `count` keys over several connections, and asks the member to end when the first is answered. Returns how many
- * were done; the others, if there may be any, were told that the leader changed.
- */
+/** Puts `count` keys and stops the member after the first response. Returns the number that succeeded. */
 async function putWhileStopping(member: ServerUnderTest, count: number, handsOver = false): Promise<number> {
   const clients = Array.from({ length: 4 }, () => bareClient(member.endpoint));
   await Promise.all(clients.map((client, index) => client.put(`connected ${index}`)));
@@ -48,13 +45,13 @@ async function putWhileStopping(member: ServerUnderTest, count: number, handsOve
   await stopped;
   for (const client of clients) client.close();
   const faults = results.flatMap((result) => (result.status === "rejected" ? [String(result.reason)] : []));
-  // A leader that hands over cannot say of what is on its way to the next one; etcd's does not, either.
+  // As in etcd, proposals in flight during a leadership transfer may fail with "leader changed".
   const unexpected = faults.filter((fault) => !handsOver || !fault.endsWith("UNAVAILABLE: etcdserver: leader changed"));
   assert.deepEqual([...new Set(unexpected)], [], `${unexpected.length} of ${count} puts under way did not finish`);
   return count - faults.length;
 }
 
-/** Every put that was acknowledged is there. */
+/** Asserts that every acknowledged put is stored. */
 async function assertHas(endpoint: string, acknowledged: number): Promise<void> {
   await using client = await connect({ endpoints: endpoint });
   const found = await client.kv.count({ prefix: "k" });
@@ -69,7 +66,7 @@ test("drain: unary calls under way finish, on a member that is alone", async () 
 });
 
 test("drain: unary calls under way finish on a leader, which hands over, and on a follower", async (t) => {
-  // Another election under way would leave puts without an answer that this test does not mean.
+  // A long election timeout prevents unrelated elections, which would fail puts.
   const args = ["--heartbeat-interval", "300", "--election-timeout", "3000"];
   const members = await startCluster(t, { size: 3, args: () => args });
   for (const role of ["leader", "follower"] as const) {
@@ -124,7 +121,7 @@ test("drain: a watch ends with UNAVAILABLE, its connection with GOAWAY", async (
   assert(goaways.every((code) => code === 0));
 });
 
-/** What a watch saw: revisions by key, in the order that they came. */
+/** Records the revisions that a watch received, by key. */
 class Seen {
   readonly revisions = new Map<string, bigint>();
   #last = 0n;
@@ -141,21 +138,21 @@ class Seen {
   }
 }
 
-/** Puts keys that were never there, one after the other, whatever happens to the members; stops when told to. */
+/** Puts new keys sequentially, ignoring failures, until `mayStop` returns true. */
 async function write(client: Client, mayStop: () => boolean): Promise<ReadonlyMap<string, bigint>> {
   const acknowledged = new Map<string, bigint>();
   for (let index = 0; !mayStop(); index++) {
     const key = `w/${index}`;
     await client.kv.put(key, "v").then(
       ({ header }) => acknowledged.set(key, header.revision),
-      // Whether it was written is not known here; the watch must agree with the store.
+      // The outcome is unknown, but the watch must agree with the store.
       () => sleep(10),
     );
   }
   return acknowledged;
 }
 
-/** The watch has seen every put that there is, and those that were acknowledged under the revision they were told. */
+/** Asserts that the watch received every stored put, each acknowledged one at its reported revision. */
 async function assertSawAll(client: Client, seen: Seen, acknowledged: ReadonlyMap<string, bigint>): Promise<void> {
   const stored = await client.kv.keys({ prefix: "w/" });
   await waitFor("the watch has caught up", () => seen.revisions.size >= stored.length);
@@ -171,7 +168,7 @@ test("drain: members restart one after the other, watches go on elsewhere and mi
   const members = await startCluster(t, { size: 3 });
   const endpoints = members.map(({ endpoint }) => endpoint);
   await using writer = await connect({ endpoints, loadBalancingPolicy: "roundRobin" });
-  // Each watch is at another member.
+  // Each watch uses a different member.
   const clients = await Promise.all(
     endpoints.map(async (own, index) => {
       const client = await connect({ ...patience, endpoints: own, loadBalancingPolicy: "pickFirst" });

@@ -1,5 +1,4 @@
-// Members that speak TLS with each other: with certificates of an authority, with ones of their own making, and those
-// that are not let in: no certificate, another authority, a name that is not allowed, another cluster.
+// Tests peer TLS with CA-signed and self-signed certificates, and the rejection of unauthorized peers.
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync } from "node:fs";
 import { connect as connectTcp, type Socket } from "node:net";
@@ -17,7 +16,7 @@ import { logLines, planMember, startCluster, startMember } from "./support/membe
 const names = ["m1", "m2", "m3"] as const;
 const hosts = ["127.0.0.1"];
 
-/** What each member has under a key, without asking the others. */
+/** Reads a key from each member with a serializable read. */
 async function valuesOf(members: readonly ServerUnderTest[], key: string): Promise<readonly (string | undefined)[]> {
   return Promise.all(
     members.map(async ({ endpoint }) => {
@@ -27,7 +26,7 @@ async function valuesOf(members: readonly ServerUnderTest[], key: string): Promi
   );
 }
 
-/** Puts until it is taken: an election may come between, and a put may be repeated. */
+/** Retries a put until it succeeds, because an election may interrupt it. */
 async function put(member: ServerUnderTest, key: string, value: string): Promise<void> {
   await waitFor("the put is taken", async () => {
     try {
@@ -58,17 +57,17 @@ const fileFlags = ({ certFile, keyFile }: CertificateFiles, ca: string): readonl
 const rejections = (member: ServerUnderTest): readonly string[] =>
   logLines(member, "rejected connection on peer endpoint").map(({ reason }) => String(reason));
 
-/** Reasons why it could not reach others. */
+/** Returns the logged reasons for failed peer connections. */
 const failures = (member: ServerUnderTest): readonly string[] =>
   logLines(member, "peer is unreachable").map(({ reason }) => String(reason));
 
 async function closed(socket: Socket): Promise<void> {
-  // It is told why, and the end comes behind that.
+  // Read the rejection, so that the close event arrives.
   socket.on("error", () => undefined).resume();
   await new Promise((resolve) => socket.once("close", resolve));
 }
 
-/** The serial number of the certificate that is shown at a port for members. */
+/** Returns the serial number of the certificate served on a peer port. */
 function shownAt(port: number): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connectTls({ host: "127.0.0.1", port, rejectUnauthorized: false }, () => {
@@ -111,7 +110,7 @@ test("members over TLS: they replicate, also after their certificates have chang
     await waitFor("the new certificate is shown", async () => (await shownAt(port)) === replaced[index]);
   }
   await assertReplicates(members, "after");
-  // A member that comes back makes all its connections anew, both ways.
+  // A restart re-establishes the connections in both directions.
   await members[2]!.restart();
   await assertReplicates(members, "again");
 });
@@ -134,7 +133,7 @@ test("members over TLS: one of another authority stays outside, the others serve
   stranger.issue({ commonName: names[2], hosts, into: identities[2]! });
   copyFileSync(stranger.certFile, trusted[2]!);
   const saidBefore = third.log.length;
-  // It waits for the others for ever, until the test stops it.
+  // This start never completes; the test stops the member.
   third.start().catch(() => undefined);
   for (const member of members) {
     await waitFor("each says whom it does not trust", () => failures(member).some((said) => /certificate/.test(said)));
@@ -156,7 +155,7 @@ test("members over TLS: --peer-auto-tls makes a certificate on each; another clu
   await members[1]!.restart();
   await assertReplicates(members, "again");
 
-  // It was given the name and the addresses of a member that is down, and calls itself part of another cluster.
+  // The impostor has a stopped member's name and addresses, but belongs to another cluster.
   await members[2]!.stop();
   const intruder = await planMember({
     name: names[2],

@@ -1,5 +1,4 @@
-// The whole member over TLS and unix sockets: whom its flags let in, by every client that people use, and what happens
-// when certificates change under way.
+// Tests a member's TLS flags and certificate rotation with common clients, over TCP and Unix sockets.
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
@@ -16,12 +15,12 @@ import { type CertificateFiles, TestPki } from "./support/certificates.ts";
 import { http2On } from "./support/clients.ts";
 import { commandOf, findProgram, logLines, quorate, startMember } from "./support/member.ts";
 
-/** A way to put a key; resolves when the member took it, rejects when the client did not get in for `limitMs`. */
+/** Puts a key. Rejects if the client cannot connect within `limitMs`. */
 type Put = (endpoint: string, ca: string, identity: CertificateFiles | undefined, limitMs?: number) => Promise<void>;
 
-/** Default limit, for clients that must get in. */
+/** Timeout for clients that must be accepted. */
 const patienceMs = 30_000;
-/** Limit for those that must not. */
+/** Timeout for clients that must be rejected. */
 const refusedMs = 2_000;
 
 const tlsFlags = (ca: string, identity: CertificateFiles | undefined): readonly string[] => [
@@ -34,7 +33,7 @@ const tlsOptions = (ca: string, identity: CertificateFiles | undefined): TlsOpti
   ...(identity === undefined ? {} : { cert: identity.certPem, key: identity.keyPem }),
 });
 
-/** Puts by a command line client, over TLS where the endpoint says so. */
+/** Puts a key with a CLI client, using TLS if the endpoint requires it. */
 function putBy(command: ReturnType<typeof commandOf>): Put {
   return async (endpoint, ca, identity, limitMs = patienceMs) => {
     const tls = /^(https|unixs):/.test(endpoint) ? tlsFlags(ca, identity) : [];
@@ -73,7 +72,7 @@ const putByGrpcJs: Put = (endpoint, ca, identity, limitMs = patienceMs) => {
   }).finally(() => client.close());
 };
 
-/** Completes a handshake, or rejects with what the client saw of its failure. */
+/** Completes a TLS handshake, or rejects with the client's error. */
 function handshake(options: ConnectionOptions): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
     const socket = connectTls({ servername: "localhost", host: "127.0.0.1", ...options }, () => resolve(socket));
@@ -90,7 +89,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
   using pki = new TestPki();
   const authority = pki.authority("authority");
   const stranger = pki.authority("stranger");
-  // Go's client takes the name of a socket's file for the host's name.
+  // The Go client uses the socket's file name as the host name.
   const hosts = ["localhost", "127.0.0.1", "secure.sock"];
   const server = authority.issue({ commonName: "server", hosts });
   const host = { hosts: ["client.example.com"] };
@@ -122,7 +121,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
   await t.test("a good one", async () => {
     for (const endpoint of Object.values(endpoints)) {
       for (const [name, put] of puts) {
-        // grpc-js knows no TLS on unix sockets.
+        // grpc-js does not support TLS on Unix sockets.
         if (name === "grpc-js" && endpoint === endpoints.tlsSocket) continue;
         await put(endpoint, authority.certFile, alice).catch((error: unknown) => {
           throw new Error(`${name} at ${endpoint}`, { cause: error });
@@ -195,13 +194,13 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
         authority.issue({ commonName: "alice", hosts: ["other.example.com"] }),
       ],
     ];
-    // The member cannot tell who tries: every client tries some of them, and each of them is tried at each place.
+    // Verification does not depend on the client program, so rotate the clients across certificates and endpoints.
     const tries = others.flatMap(([, identity]) =>
       [endpoints.tls, endpoints.tlsSocket].map((endpoint) => ({ identity, endpoint })),
     );
     await Promise.all(
       tries.map(({ identity, endpoint }, index) => {
-        // grpc-js knows no TLS on unix sockets.
+        // grpc-js does not support TLS on Unix sockets.
         const able = puts.filter(([name]) => name !== "grpc-js" || endpoint !== endpoints.tlsSocket);
         const [name, put] = able[index % able.length]!;
         return assert.rejects(put(endpoint, authority.certFile, identity, refusedMs), `${name} at ${endpoint}`);
@@ -210,7 +209,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
     for (const [reason] of others) {
       await waitFor(String(reason), () => rejections(member).some((said) => reason.test(said)));
     }
-    // Clients that give up in the middle of a handshake are told of, too.
+    // Handshakes that the client aborts are also logged.
     for (const said of rejections(member).filter((text) => text.startsWith("client "))) {
       const isExpected = others.some(([reason]) => reason.test(said));
       assert(isExpected, said);
@@ -240,7 +239,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
     await using client = await connect({
       endpoints: endpoints.tls,
       tls: tlsOptions(authority.certFile, alice),
-      // A connection that was given up could not be made again.
+      // Long timeouts, because a dropped connection could not be re-established.
       liveness: { probeAfter: "15s", deadAfter: "30s" },
     });
     await using watch = client.watch("watched");
@@ -253,7 +252,7 @@ test("member over TLS and unix sockets: every client gets in with a good certifi
     assert(await isServed());
     await client.kv.put("watched", "by the connection of before");
     assert.equal((await watch.next()).value?.events[0]?.key, "watched");
-    // It is for another host now.
+    // The new certificate is for a different host.
     await Promise.all(
       puts.map(([name, put]) =>
         assert.rejects(put(endpoints.tls, authority.certFile, alice, refusedMs), `${name} trusts`),
@@ -318,7 +317,7 @@ test("member: --tls-min-version, --tls-max-version and --cipher-suites", async (
     for (const [options, expected] of served) {
       const socket = await handshake({ port: port!, ca: authority.certPem, ...options });
       assert(`${socket.getProtocol()} ${socket.getCipher().name}`.startsWith(expected));
-      // Under TLS 1.3 the client is done before the member: a socket that is torn down now is a failed handshake there.
+      // In TLS 1.3 the client finishes first, so destroying the socket now would fail the member's handshake.
       socket.end();
     }
     for (const options of refused) {

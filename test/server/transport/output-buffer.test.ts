@@ -1,4 +1,4 @@
-// The output keeps bytes in order and never touches what a socket may still read, however connections share slabs.
+// Tests that the output buffer preserves order and never overwrites bytes that a socket still references.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryBudget } from "../../../server/lib/memory-budget.ts";
@@ -10,7 +10,7 @@ test("bytes come out in order, and stay what they were after they were handed ov
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
   const pool = new SlabPool();
-  // Several connections that take turns with the same slabs.
+  // Several connections share one slab pool.
   const connections = Array.from({ length: 5 }, () => ({
     output: new OutputBuffer(pool),
     handedOver: [] as Uint8Array[],
@@ -45,13 +45,13 @@ test("bytes come out in order, and stay what they were after they were handed ov
   }
 });
 
-/** As a socket does that can pass everything on at once, or that keeps it. */
+/** Simulates a socket that either copies the chunks immediately or keeps references to them. */
 function takeOver(handedOver: Uint8Array[], pieces: readonly Uint8Array[], isAtOnce: boolean): boolean {
   handedOver.push(...(isAtOnce ? pieces.map((piece) => Buffer.from(piece)) : pieces));
   return isAtOnce;
 }
 
-test("what sockets take at once costs no memory, however many connections write in one turn", () => {
+test("slabs are reused when sockets accept writes immediately", () => {
   const pool = new SlabPool();
   const outputs = Array.from({ length: 100 }, () => new OutputBuffer(pool));
   const seen = new Set<ArrayBufferLike>();
@@ -66,7 +66,7 @@ test("what sockets take at once costs no memory, however many connections write 
   assert(seen.size <= 200, `${seen.size} slabs for 100 connections`);
 });
 
-test("a reservation that is taken back leaves nothing behind", () => {
+test("a discarded reservation leaves no output", () => {
   const output = new OutputBuffer(new SlabPool());
   const at = output.reserve(100);
   output.endAt(at);
@@ -76,7 +76,7 @@ test("a reservation that is taken back leaves nothing behind", () => {
   assert.throws(() => output.endAt(again + 11), /outside the reservation/);
 });
 
-test("budgets: all or nothing, within the budget around them", () => {
+test("budget reservations are atomic and respect the parent budget", () => {
   const server = new MemoryBudget(100);
   const one = new MemoryBudget(80, server);
   const two = new MemoryBudget(80, server);

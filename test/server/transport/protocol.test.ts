@@ -1,5 +1,4 @@
-// The rules of HTTP/2 (RFC 9113) one by one: what a client may not do, and how the server answers. The table is ours;
-// h2spec says much the same from outside.
+// Table-driven tests of the server's response to each RFC 9113 violation.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createGrpcServer, type GrpcServer } from "../../../server/transport/grpc-server.ts";
@@ -32,9 +31,9 @@ const message = grpcMessage(Buffer.from('{"text":"hi"}'));
 const slow = grpcMessage(Buffer.from('{"waitForAbort":true}'));
 const block = hpackBlock(grpcHeaders(path));
 const open1 = headersFrame(1, grpcHeaders(path), false);
-/** A call that is answered: stream 1 is closed by both sides afterwards. */
+/** A completed call, after which stream 1 is closed. */
 const done1 = Buffer.concat([open1, dataFrame(1, message, true)]);
-/** A call that has been sent in full and is not answered: half-closed (remote). */
+/** A call that awaits its response, so stream 1 is half-closed (remote). */
 const half1 = Buffer.concat([open1, dataFrame(1, slow, true)]);
 
 const addEcho = (server: GrpcServer): unknown => server.add(EchoDefinition, createEchoService(createJournal()));
@@ -53,7 +52,7 @@ const without = (name: string): Buffer =>
     true,
   );
 
-// What the client sends (each buffer after the server has dealt with the one before), and what it gets for it.
+// Each row has a name, the buffers that the client sends in turn, and the expected reaction.
 const table: readonly (readonly [string, readonly Buffer[], object])[] = [
   // 4.1, 4.2, 4.3: frames
   ["unknown frame type", [frame(0x77, 0xff, 5, Buffer.alloc(20))], nothing],
@@ -221,14 +220,14 @@ for (const [name, sent, expected] of table) {
     assert.equal(link.socket.isEnded, code !== undefined);
     if (resetCode !== undefined) assert.equal(link.resetCode(streamId), resetCode);
     if (code !== undefined) {
-      // Nothing more is heard, and the socket does not stay for ever.
+      // Further frames are ignored, and the socket is eventually closed.
       link.send(frame(frameType.ping, 0, 0, Buffer.alloc(8)));
       assert.equal(link.of(frameType.ping).filter(({ flags }) => flags === ack).length, 0);
       link.advance(5_000);
       assert.equal(link.socket.isDestroyed, true);
       return;
     }
-    // The connection still serves.
+    // The connection is still usable.
     link.send(headersFrame(101, grpcHeaders(path), false), dataFrame(101, message, true));
     await link.settle();
     assert.equal(link.statusOf(101), 0);
@@ -269,7 +268,7 @@ test("protocol: streams over the limit are refused, and count while their handle
     [1, 3, 5, 7].map((id) => link.resetCode(id)),
     [undefined, undefined, undefined, refusedStream],
   );
-  // Resetting a stream does not make room while its handler is at work.
+  // A reset stream counts against the limit until its handler finishes.
   link.send(frame(frameType.rstStream, 0, 1, uint32(8)));
   link.send(headersFrame(9, grpcHeaders(path), false), dataFrame(9, message, true));
   assert.equal(link.resetCode(9), refusedStream);
@@ -289,7 +288,7 @@ test("protocol: streams over the limit are refused, and count while their handle
 
 test("protocol: frames for a stream that we ended early are ignored", async () => {
   const link = openLink();
-  // Unknown method: answered before the request is complete.
+  // An unknown method is rejected before the request is complete.
   link.send(headersFrame(1, grpcHeaders("/test.Echo/Nothing"), false));
   assert.equal(link.statusOf(1), 12);
   assert.equal(link.resetCode(1), errorCode.noError);
@@ -309,14 +308,14 @@ test("protocol: the same header block means the same only while the table is unc
   const post = (id: number, headerBlock: Buffer): void =>
     link.send(frame(frameType.headers, endHeaders, id, headerBlock), dataFrame(id, message, true));
   const base = hpackBlock(grpcHeaders(path).filter(([name]) => name !== ":path"));
-  // An indexed :path that names whatever was inserted last.
+  // An indexed :path that refers to the newest table entry.
   const byIndex = Buffer.concat([hpackInteger(0x80, 7, 62), base]);
   post(1, Buffer.concat([hpackLiteral(":path", path, "incremental"), base]));
   post(3, byIndex);
   post(5, byIndex);
   post(7, Buffer.concat([hpackLiteral(":path", "/test.Echo/Nothing", "incremental"), base]));
   post(9, byIndex);
-  // Also where the table changes in a block that is no request's: trailers of a stream that was opened before.
+  // Trailers of an earlier stream can also change the table.
   link.send(headersFrame(11, grpcHeaders(path), false));
   post(13, byIndex);
   post(15, byIndex);

@@ -1,4 +1,4 @@
-// Requests that are pushed to their handler instead of being iterated over: pace, and how they end.
+// Tests backpressure and termination of request streams in push mode.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createChannel, createClient, ServerError, Status } from "nice-grpc";
@@ -26,7 +26,7 @@ async function withServer(
   }
 }
 
-test("a handler may have its requests pushed to it, and holds the client up while it has no room", async () => {
+test("a push-mode handler applies backpressure to the client", async () => {
   const total = 4_000;
   const text = "x".repeat(1000);
   let taken = 0;
@@ -66,7 +66,7 @@ test("a handler may have its requests pushed to it, and holds the client up whil
   );
 });
 
-test("whoever has requests pushed hears once how they end, and not from a call that is over", async () => {
+test("a push-mode handler is notified exactly once when the request stream ends", async () => {
   const ends: string[] = [];
   const chat = (requests: AsyncIterable<EchoMessage>): PushSource<EchoMessage> => ({
     [pushTo](out: MessageSink<EchoMessage>) {
@@ -100,7 +100,7 @@ test("whoever has requests pushed hears once how they end, and not from a call t
         yield { text };
         await new Promise(() => undefined);
       }
-      // Clients that cancel say that they have no more requests first, so this one does it by hand.
+      // Library clients half-close before cancelling, so send raw frames.
       const socket = await BareSocket.connect(Number(new URL(url).port));
       socket.write(
         Buffer.concat([

@@ -1,5 +1,5 @@
-// Everybody who must stay outside, at each port of a member that speaks TLS: clients', members' and metrics'. And nobody
-// else: certificates and authorities change while clients are at work, and none of them notices.
+// Tests that the client, peer and metrics ports reject invalid certificates, and that rotation does not disturb valid
+// clients.
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
@@ -16,14 +16,14 @@ import { http2On } from "./support/clients.ts";
 
 const here = ["127.0.0.1", "localhost"];
 
-/** Sends `request` once the connection stands and returns all that comes back. */
+/** Sends `request` after connecting and returns the response. */
 function exchange(socket: Socket, event: "connect" | "secureConnect", request: string): Promise<string> {
   return new Promise((resolve) => {
     let answer = "";
     socket.on(event, () => socket.write(request));
     socket.on("data", (chunk) => {
       answer += chunk.toString("latin1");
-      // A member's answer is a line, and the connection may stay.
+      // A peer response is one line, and the connection may stay open.
       if (request.startsWith("{") && answer.endsWith("\n")) socket.destroy();
     });
     socket.on("error", () => undefined);
@@ -42,7 +42,7 @@ const hello = `${JSON.stringify({
   peerUrls: [],
 })}\n`;
 
-test("nobody gets in without the right certificate, at any port", async (t) => {
+test("every port rejects clients without a valid certificate", async (t) => {
   using pki = new TestPki();
   const [authority, stranger] = [pki.authority("authority"), pki.authority("authority")];
   const issue = (options: Parameters<typeof authority.issue>[0] = {}) =>
@@ -129,7 +129,7 @@ test("nobody gets in without the right certificate, at any port", async (t) => {
   }
 });
 
-test("certificates and authorities change under load, and no good client notices", async (t) => {
+test("rotating certificates and CAs under load does not affect valid clients", async (t) => {
   using pki = new TestPki();
   const [servers, before, after] = [pki.authority("servers"), pki.authority("before"), pki.authority("after")];
   const server = servers.issue({ hosts: here });
@@ -170,7 +170,7 @@ test("certificates and authorities change under load, and no good client notices
 
   const old = before.issue({ commonName: "old" });
   const recent = after.issue({ commonName: "recent" });
-  // Some stay connected, some come anew each time; whoever fails is counted.
+  // Count failures of both persistent and reconnecting clients.
   const counts = { served: 0, failed: 0 };
   let [areOldGood, isOver] = [true, false];
   const count = (isGood: boolean): void => {

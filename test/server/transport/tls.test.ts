@@ -1,5 +1,4 @@
-// The front mux with TLS: who is let in, by every listener and protocol alike; certificates that change under way;
-// handshakes that never end.
+// Tests TLS listeners: client verification, certificate reloading and handshake limits.
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
@@ -19,7 +18,7 @@ import { BareSocket, http1, http2, http2On } from "./support/clients.ts";
 import { EchoDefinition } from "./support/echo-service.ts";
 import { createTestMux, type TestMux } from "./support/test-mux.ts";
 
-/** Runs `use` with a mux that has a certificate of `pki`'s authority. */
+/** Runs `use` with a mux whose certificate is issued by `pki`. */
 async function withTls(
   more: Partial<TlsOptions>,
   use: (open: TestMux, server: { readonly certFile: string; readonly keyFile: string }, ca: string) => Promise<void>,
@@ -31,7 +30,7 @@ async function withTls(
   await use(open, server, authority.certPem);
 }
 
-/** Completes a handshake, or rejects with what the client saw of its failure; a closed connection counts as one. */
+/** Completes a TLS handshake, or rejects with the client's error. A closed connection counts as an error. */
 function handshake(options: ConnectionOptions): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
     const socket = connectTls({ servername: "localhost", ...options }, () => resolve(socket));
@@ -92,7 +91,7 @@ test("tls: only the versions and suites that are allowed", async () => {
   assert.equal(await negotiated(insisting, cbc), "TLSv1.2 ECDHE-ECDSA-AES128-SHA256");
 });
 
-test("tls: options that make no sense are refused at once", async () => {
+test("tls: invalid options are rejected at startup", async () => {
   using pki = new TestPki();
   const server = pki.authority("a").issue({});
   const other = pki.authority("b").issue({});
@@ -119,7 +118,7 @@ test("tls: every listener and protocol applies the same rules to clients", async
   const mallory = authority.issue({ commonName: "mallory", hosts: ["mallory.example.com"] });
   const foreign = stranger.issue({ commonName: "alice" });
   const base = { trustedCaFile: authority.certFile, crlFile: authority.revoke([revoked.serial]) };
-  // Rules, and for each client whether it is let in or why not.
+  // Each case has the rules and the expected result for each client.
   const byName = [
     [good, undefined],
     [mallory, /common name "mallory" is not allowed/],
@@ -182,7 +181,7 @@ test("tls: every listener and protocol applies the same rules to clients", async
   }
 });
 
-/** Asks for `/page` over one connection: status and text, why it was turned away, or that it was closed without a word. */
+/** Requests `/page` and returns the response, the rejection reason, or that the connection was closed. */
 async function ask(options: ConnectionOptions & { readonly ALPNProtocols: readonly string[] }): Promise<string> {
   try {
     const connection = { servername: "localhost", ...options, ALPNProtocols: [...options.ALPNProtocols] };
@@ -306,7 +305,7 @@ test("tls: changed files take effect for new connections, broken ones do not", a
       connectTls({ port: port!, ca, servername: "localhost", ...identity, ALPNProtocols: ["h2"] }),
   });
   assert.equal((await http2On(before, "/page")).status, 200);
-  // The first look at the files takes them without a word: these show that it has happened.
+  // The first poll reloads silently, so replace the files to detect that it has run.
   const early = replace();
   await waitFor("the first look at the files", () => isShown(early));
   open.logger.lines.length = 0;
@@ -360,7 +359,7 @@ test("tls: unfinished handshakes are bounded and end, honest clients get in", as
   const limits = { maxHandshakes: 40, maxHandshakesPerAddress: 30, handshakeTimeoutMs: 3_000 };
   await using open = await createTestMux({ limits, tlsOptions: server });
   const { port, url } = await open.listen("https://127.0.0.1:0");
-  // Half of them say nothing, half begin a handshake and stop.
+  // Half of the connections send nothing, and half send a partial handshake.
   const hello = Buffer.from("160301020001", "hex");
   const attackers = await Promise.all(
     Array.from({ length: 200 }, async (_, i) => {
@@ -371,7 +370,7 @@ test("tls: unfinished handshakes are bounded and end, honest clients get in", as
   );
   await open.logger.until(({ fields }) => fields["reason"] === "too many pending TLS handshakes");
   assert(open.mux.handshakeCount <= limits.maxHandshakesPerAddress);
-  // From another address there is still room.
+  // Another address is still below its limit.
   const elsewhere = connect({ port: port!, host: "127.0.0.1", localAddress: "127.0.0.2" });
   const other = await handshake({ socket: elsewhere, ca: authority.certPem });
   other.destroy();
@@ -381,7 +380,7 @@ test("tls: unfinished handshakes are bounded and end, honest clients get in", as
   while (open.mux.connectionCount > 0) await new Promise(setImmediate);
 });
 
-test("tls: a self-signed certificate of our making serves", async () => {
+test("tls: an auto-generated certificate can serve connections", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-auto-tls-"));
   try {
     const files = await loadOrCreateSelfSigned(folder, {

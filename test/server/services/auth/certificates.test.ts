@@ -1,4 +1,4 @@
-// Accounts by way of the command line, on a member that knows its users by their certificates.
+// Tests client certificate authentication through the CLI.
 import assert from "node:assert/strict";
 import { request } from "node:https";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ interface Identity {
   readonly own: CertificateFiles;
 }
 
-/** Plain HTTP with a client's certificate. */
+/** Sends an HTTP POST with a client certificate. */
 function post(url: string, body: string, { ca, own }: Identity): Promise<string> {
   return new Promise((resolve, reject) => {
     const call = request(url, { method: "POST", ca, cert: own.certPem, key: own.keyPem, agent: false }, (response) => {
@@ -28,7 +28,7 @@ function post(url: string, body: string, { ca, own }: Identity): Promise<string>
   });
 }
 
-test("a certificate's common name is the user's, unless the client logs in, and not by plain HTTP", async (t) => {
+test("the certificate's common name identifies gRPC clients without a token, but not HTTP clients", async (t) => {
   using pki = new TestPki();
   const authority = pki.authority("authority");
   const server = authority.issue({ commonName: "server", hosts: ["localhost", "127.0.0.1"] });
@@ -42,7 +42,7 @@ test("a certificate's common name is the user's, unless the client logs in, and 
     ...["--trusted-ca-file", authority.certFile, "--client-cert-auth"],
   ]);
   const endpoint = member.clientUrls[0] as string;
-  /** What the command wrote, or its error. */
+  /** Returns the command's output or error. */
   const run = async (identity: CertificateFiles, ...words: readonly string[]): Promise<string> => {
     const tls = ["--cacert", authority.certFile, "--cert", identity.certFile, "--key", identity.keyFile];
     const { status, stdout, stderr } = await runInProcess(["--endpoints", endpoint, ...tls, ...words]);
@@ -68,7 +68,7 @@ test("a certificate's common name is the user's, unless the client logs in, and 
   assert.match(await run(mallory, "get", "app/a"), /permission denied/);
   assert.match(await run(nameless, "get", "app/a"), /user name is empty/);
   assert.equal(await run(root, "user", "list"), "alice\nbob\nroot");
-  // Who logs in is who it says, whatever certificate it has.
+  // A token takes precedence over the certificate.
   assert.match(await run(root, "--user", "bob:secret", "get", "app/a"), /permission denied/);
   assert.match(await run(root, "--user", "alice:", "get", "app/a"), /authentication failed/);
 

@@ -1,5 +1,4 @@
-// Accounts are the cluster's: what one member is told of them holds at the others, after a restart, and at a member that
-// came later.
+// Tests that auth state is replicated, survives restarts and reaches new members.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -10,7 +9,7 @@ import { freePorts } from "../../../support/free-ports.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
-/** For a machine that is busy; nobody waits for it who gets an answer. */
+/** A generous timeout for busy machines. */
 const patienceMs = 60_000;
 const denied = "etcdserver: permission denied";
 const nobody = "etcdserver: user name is empty";
@@ -38,9 +37,9 @@ class ClusterMember {
     const flags = [
       ...["--name", this.name, "--listen-peer-urls", this.peerUrl, "--initial-advertise-peer-urls", this.peerUrl],
       ...["--initial-cluster", initial.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(",")],
-      // Four members in one process on a busy machine: that is no reason to elect anew.
+      // A long election timeout prevents spurious elections on a busy machine.
       ...["--initial-cluster-state", state, "--election-timeout=3000", "--bcrypt-cost=4"],
-      // Otherwise nobody is taken in for some seconds after a restart.
+      // Otherwise MemberAdd is rejected for a few seconds after a restart.
       "--strict-reconfig-check=false",
     ];
     this.#member = await startLocalMember(this.#folder, undefined, flags, logger);
@@ -57,7 +56,7 @@ class ClusterMember {
     return this.#client;
   }
 
-  /** The answer, or an error's text. */
+  /** Returns the response or the error message. */
   async ask(method: string, request: object, token?: string): Promise<object | string> {
     const metadata = token === undefined ? {} : { token };
     const result = await this.client.call(method, request, { metadata, deadlineMs: patienceMs });
@@ -80,7 +79,7 @@ class ClusterMember {
   }
 }
 
-/** The only answer has these fields, whatever else it has. */
+/** Asserts that there is exactly one response and that it includes these fields. */
 function assertFields(answers: readonly object[], fields: object): void {
   assert.deepEqual(answers, [{ ...answers[0], ...fields }]);
 }
@@ -95,7 +94,7 @@ async function startThree(t: TestContext): Promise<readonly ClusterMember[]> {
   return members;
 }
 
-test("accounts hold at every member, after a restart, and at one that joins by a snapshot", async (t) => {
+test("auth state reaches every member, survives a restart and is included in snapshots", async (t) => {
   const members = await startThree(t);
   const [a, b, c, late] = members as [ClusterMember, ClusterMember, ClusterMember, ClusterMember];
   for (const name of ["root", "app"]) await a.must("Auth/UserAdd", { name, password: `${name}'s` });
@@ -108,7 +107,7 @@ test("accounts hold at every member, after a restart, and at one that joins by a
   const root = await a.login("root");
   const app = await a.login("app");
 
-  // Where one member gave a token, the next may not have heard of it yet: it waits until it has.
+  // Another member may not have applied the login yet, and must wait for it.
   for (const member of [b, c, a]) {
     assert.equal(await member.mayRead("app/a", app), true, member.name);
     assert.equal(await member.mayRead("other", app), denied, member.name);
@@ -127,7 +126,7 @@ test("accounts hold at every member, after a restart, and at one that joins by a
   watch.cancel();
   await a.must("Auth/RoleGrantPermission", { name: "app", perm: { permType: 0, key, rangeEnd } }, root);
 
-  // A right counts everywhere once it was given, also where it was just refused.
+  // A granted permission is effective on every member, even one that just denied it.
   for (let round = 0; round < 10; round++) {
     const perm = { permType: 2, key, rangeEnd };
     await a.must("Auth/RoleRevokePermission", { role: "app", key, rangeEnd }, root);
@@ -137,7 +136,7 @@ test("accounts hold at every member, after a restart, and at one that joins by a
   }
   await a.must("Auth/RoleGrantPermission", { name: "app", perm: { permType: 0, key, rangeEnd } }, root);
 
-  // What root does besides keys is done in its name, too.
+  // Root's maintenance requests are also proposed as root.
   const { version } = (await a.must("Maintenance/Status", {}, root)) as { version: string };
   const target = version.replace(/^(\d+)\.(\d+).*/, (_, major, minor) => `${major}.${Number(minor) - 1}.0`);
   await a.must("Maintenance/Downgrade", { action: 1, version: target }, root);

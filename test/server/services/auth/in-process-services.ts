@@ -1,4 +1,4 @@
-// All services of a member that is alone, without sockets and with its files in memory: thousands of calls take seconds.
+// Runs the services of a single member in memory, without sockets.
 import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -51,13 +51,12 @@ export class InProcessServices {
   }
 
   static async open(t: TestContext): Promise<InProcessServices> {
-    // A member without others leads at once. What has to do with elections here is how long a request may take, and a busy
-    // machine may need long.
+    // A single member elects itself immediately. The election timeout here only extends the request timeout.
     const flags = ["--data-dir", folder, "--bcrypt-cost=4", "--election-timeout=50000"];
     const resolved = await resolveConfig(flags, {});
     assert(resolved.kind === "config");
     const config = resolved.config.member;
-    // As with a real disk the event loop turns meanwhile; callers that never wait would keep it from all else.
+    // Yield to the event loop like a real disk, so that busy callers do not starve it.
     const disk = new MemoryDisk({ random: createRandom(1), schedule: (_, complete) => setImmediate(complete) });
     disk.makeDir(folder);
     const peer = { id: 7n, name: "m", peerUrls: ["http://127.0.0.1:1"], isLearner: false };
@@ -148,7 +147,7 @@ export class InProcessServices {
     return new InProcessServices(new LocalCalls(services, { clock }), site, accounts.passwords);
   }
 
-  /** Calls a method as a gRPC client would, and returns its first answer. @throws ServerError */
+  /** Calls a gRPC method and returns its first response. Throws ServerError on failure. */
   async call(path: string, request: Uint8Array, token: string | undefined): Promise<Uint8Array> {
     const metadata = Metadata(token === undefined ? {} : { token });
     const caller: LocalCaller = { metadata, connection, signal: new AbortController().signal };
@@ -163,7 +162,7 @@ export class InProcessServices {
     throw new Error(`${path} ended without an answer`);
   }
 
-  /** Asks by plain HTTP, and returns the beginning of the answer. */
+  /** Sends an HTTP request and returns the start of the response. */
   async ask({ method, target, body = "", headers = {} }: HttpCase): Promise<string> {
     const gone = new AbortController();
     const request: HttpRequest = {

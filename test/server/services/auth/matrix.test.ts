@@ -1,5 +1,4 @@
-// Every RPC, by gRPC and through the gateway, and the other ways to keys, times everybody who may call, times what they may
-// ask: each is let in or refused as requests.ts and users.ts say.
+// Tests every RPC and HTTP API as every user, against the expected permissions in requests.ts and users.ts.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServerError } from "nice-grpc-common";
@@ -24,17 +23,17 @@ import { anonymousPrincipals, mayDo, type Principal, users } from "./users.ts";
 const callersAtOnce = 50;
 const [, , deleted] = anonymousPrincipals as [Principal, Principal, Principal];
 const cast = [...anonymousPrincipals, ...users];
-/** The old API says this to all of them. */
+/** The v2 API's message for all auth failures. */
 const oldRejection = "Insufficient credentials";
 const rejections = [...new Set([...cast.map(({ rejection }) => rejection), oldRejection])];
 
 const noContext = { base: 0n, clusterId: 0n, memberId: 0n, chosen: new Map(), tokens: new Map(), authBase: 0n };
 const resolve = (request: object): object => resolveRequest(request, noContext) as object;
 
-/** "/etcdserverpb.KV/Range" as the client of the tests has it. */
+/** Converts "/etcdserverpb.KV/Range" to the test client's method name. */
 const shortName = (path: string): string => path.replace(/^\/.*\./, "");
 
-/** A message as JSON: the chosen field of a union stands by itself, numbers of 64 bits are text, bytes base64. */
+/** Converts a message to protobuf JSON: oneofs flattened, 64-bit integers as strings, bytes as base64. */
 function inJson(value: unknown): unknown {
   if (typeof value === "bigint") return `${value}`;
   if (value instanceof Uint8Array) return Buffer.from(value).toString("base64");
@@ -49,7 +48,7 @@ function inJson(value: unknown): unknown {
   );
 }
 
-/** A member with everybody's accounts, and their tokens. */
+/** A member with all test users and their tokens. */
 class Stage {
   readonly services: InProcessServices;
   readonly #tokens = new Map([["liar", "abcdefghijklmnop.7"]]);
@@ -72,7 +71,7 @@ class Stage {
       await auth("UserAdd", { name, password: name });
       if (name !== "root") await auth("RoleAdd", { name });
       await auth("UserGrantRole", { user: name, role: isRoot ? "root" : name });
-      // A range has one permission: what may be read and written is given as both.
+      // A range has only one permission, so combine read and write.
       const isIn = (ranges: readonly Keys[], range: Keys): boolean => ranges.some((other) => `${other}` === `${range}`);
       const grants: readonly (readonly [number, readonly Keys[]])[] = [
         [0, reads.filter((range) => !isIn(writes, range))],
@@ -95,20 +94,20 @@ class Stage {
     await this.#must("/etcdserverpb.Auth/UserDelete", { name: deleted.name }, "root");
   }
 
-  /** A new lease with a key. */
+  /** Grants a lease and attaches a key to it. */
   async #lend(ID: bigint, key: string, name: string | undefined): Promise<void> {
     await this.#must("/etcdserverpb.Lease/LeaseGrant", { ID, TTL: 10_000n }, name);
     await this.#must("/etcdserverpb.KV/Put", { key, lease: ID }, name);
   }
 
-  /** The request that a row makes this time. */
+  /** Builds the row's request for the next call. */
   async requestOf({ request, leasedKey }: Row): Promise<object> {
     const number = this.#turns++;
     if (leasedKey !== undefined) await this.#lend(number, `${leasedKey}${number}`, "root");
     return resolve(typeof request === "function" ? request({ number }) : request);
   }
 
-  /** What a gRPC client is refused with; empty for an answer. */
+  /** Returns the gRPC error message, or the empty string on success. */
   async call(path: string, request: object, name: string): Promise<string> {
     try {
       await this.services.call(path, encodeRequest(shortName(path), request), this.#tokens.get(name));
@@ -119,7 +118,7 @@ class Stage {
     }
   }
 
-  /** What is answered through the gateway. */
+  /** Returns the gateway's response. */
   post(path: string, request: object, name: string): Promise<string> {
     const body = JSON.stringify(inJson(request));
     return this.services.ask({ method: "POST", target: `/v3/${path}`, body, headers: this.#headersOf(name) });
@@ -145,7 +144,7 @@ interface Cell {
   readonly principal: Principal;
   readonly need: Need;
   readonly rejection: string;
-  /** What is said to the principal. */
+  /** Sends the request and returns the result. */
   readonly ask: () => Promise<string>;
 }
 
@@ -171,7 +170,7 @@ function cellsOf(stage: Stage, row: Row): readonly Cell[] {
 function httpCellsOf(stage: Stage, row: HttpRow): readonly Cell[] {
   const isOld = row.target.startsWith("/v2/");
   return cast.flatMap((principal) =>
-    // Passwords are for the old API. A wrong one is looked at each time, which takes longer than all else here.
+    // Only the v2 API uses passwords. A wrong one runs bcrypt every time, which is slow.
     (isOld && users.includes(principal) ? [false, true] : [false]).map((hasPassword) => ({
       title: `${principal.name}${hasPassword ? " by password" : ""}, ${row.method} ${row.target}`,
       principal,
@@ -182,8 +181,8 @@ function httpCellsOf(stage: Stage, row: HttpRow): readonly Cell[] {
   );
 }
 
-test("everybody may do what it may, and nothing else, whichever way it asks", async (t) => {
-  // Thousands are refused, and nobody reads where.
+test("every API allows exactly the requests that the user has permission for", async (t) => {
+  // Skip stack traces, because thousands of requests are rejected.
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
   t.after(() => {

@@ -1,4 +1,4 @@
-// Who waits while others guess passwords.
+// Tests the fairness of the bcrypt queue during a brute-force attack.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
@@ -6,7 +6,7 @@ import { Passwords } from "../../../../server/services/auth/passwords.ts";
 
 interface Here {
   readonly passwords: Passwords;
-  /** The names of the questions in the order of their answers. */
+  /** The jobs' names in completion order. */
   readonly answered: string[];
   ask(name: string, address: string, user: string, password: string, passwordHash?: string): Promise<boolean>;
   [Symbol.asyncDispose](): Promise<void>;
@@ -30,7 +30,7 @@ function open(): Here {
 
 const { signal } = new AbortController();
 
-test("whoever guesses a thousand passwords holds up neither another address nor another user of its own", async () => {
+test("a brute-force attack delays neither other addresses nor other users", async () => {
   await using here = open();
   const caller = { peer: "10.0.0.1:1", signal };
   const passwordHash = await here.passwords.hash("alice", "right", caller);
@@ -44,7 +44,7 @@ test("whoever guesses a thousand passwords holds up neither another address nor 
   assert.ok((await Promise.all(guesses)).every((isRight) => !isRight));
 });
 
-test("with too many questions, the address that asks the most is refused", async () => {
+test("a full queue rejects a job of the busiest address", async () => {
   await using here = open();
   const passwordHash = await here.passwords.hash("alice", "right", { peer: "10.0.0.1:1", signal });
   const guesses = Array.from({ length: 1200 }, (_, index) =>
@@ -56,7 +56,7 @@ test("with too many questions, the address that asks the most is refused", async
   assert.ok(refused >= 199 && refused <= 201, `${refused} were refused`);
 });
 
-test("clients that log in alike at once wait for one answer; users without an account do not share one", async () => {
+test("identical logins are coalesced, but not across unknown users", async () => {
   await using here = open();
   const passwordHash = await here.passwords.hash("alice", "right", { peer: "10.0.0.1:1", signal });
   const first = here.ask("first", "10.0.0.1", "bob", "wrong", passwordHash);
@@ -72,7 +72,7 @@ test("clients that log in alike at once wait for one answer; users without an ac
   await Promise.all(nobodys);
 });
 
-test("a question is dropped when all who ask it have gone", async () => {
+test("a job is dropped when all its callers have cancelled", async () => {
   await using here = open();
   const leaving = new AbortController();
   const busy = here.ask("busy", "10.0.0.1", "alice", "wrong");

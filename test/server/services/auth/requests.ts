@@ -1,25 +1,24 @@
-// One row for each thing that a client can ask of a member, with what its user must be allowed to do for it. Written down
-// from what the requests mean, without a look at the member's own table.
+// The permission that each request requires. Written independently of the server's access table.
 
 import type { RpcPath } from "../../../../server/services/auth/rpc-path.ts";
 import { bytes } from "../../../compat/conformance/case.ts";
 
-/** Keys [from, to); no `to` is the one key, "\0" all that follow. */
+/** The range [from, to). Without `to` it is a single key; "\0" means no upper bound. */
 export type Keys = readonly [from: string, to?: string];
 
-/** What a request needs: nothing, a login, the role root, or rights over keys. */
+/** The requirement of a request: none, authentication, the root role, or key permissions. */
 export type Need =
   | "nothing"
   | "login"
   | "root"
   | { readonly reads?: readonly Keys[]; readonly writes?: readonly Keys[] }
-  /** To be the user, or to have the role. */
+  /** Requires being this user or having this role. */
   | { readonly isUser: string }
   | { readonly hasRole: string };
 
-/** What is used up by whoever may use it is there once for each call. */
+/** Per-call resources, for requests that consume them. */
 export interface Turn {
-  /** Of this call alone. */
+  /** Unique to this call. */
   readonly number: bigint;
 }
 
@@ -27,7 +26,7 @@ export interface Row {
   readonly method: RpcPath;
   readonly request: object | ((turn: Turn) => object);
   readonly need: Need;
-  /** There is a lease with the turn's number, on a key that begins with this. */
+  /** If set, a lease with the call's number is attached to a key with this prefix. */
   readonly leasedKey?: string;
 }
 
@@ -37,11 +36,11 @@ const cluster = "/etcdserverpb.Cluster/";
 const maintenance = "/etcdserverpb.Maintenance/";
 const auth = "/etcdserverpb.Auth/";
 
-/** Leases that are there: two on keys that some may use, one on a key that few may. */
+/** Existing leases, attached to keys with different permissions. */
 export const leaseIds = { inside: 11n, outside: 12n, below: 13n } as const;
 export const leaseKeys = { inside: "bl", outside: "xl", below: "al" } as const;
 
-/** "b" and what lies in ["a", "c") is what most of the cast have rights on. */
+/** Most test users have permissions on "b" or on ["a", "c"). */
 const ranges: readonly Keys[] = [
   ["b"],
   ["x"],
@@ -90,7 +89,7 @@ const watchRows: readonly Row[] = ranges.map((keys) => ({
   need: { reads: [keys[0] === "" ? ["\0", keys[1] ?? ""] : keys] },
 }));
 
-/** To know how many there are is to know something. */
+/** Counting keys also requires read permission. */
 const countRows: readonly Row[] = [inside, outside].map((keys) => ({
   method: `${kv}Range`,
   request: { ...rangeOf(keys), countOnly: true, serializable: true },
@@ -144,7 +143,7 @@ const leaseRows: readonly Row[] = [
   { method: `${lease}LeaseLeases`, request: {}, need: { reads: Object.values(leaseKeys).map((key) => [key]) } },
 ];
 
-/** Requests that come to nothing for whoever may make them. */
+/** Administrative requests that have no effect even if they are allowed. */
 const managementRows: readonly Row[] = [
   { method: `${kv}Compact`, request: { revision: 0n }, need: "root" },
   { method: `${cluster}MemberList`, request: {}, need: "login" },
@@ -186,7 +185,7 @@ const managementRows: readonly Row[] = [
   { method: "/grpc.health.v1.Health/Watch", request: {}, need: "nothing" },
 ];
 
-/** What these do to keys below a name, whoever asks must be allowed to do without them. */
+/** Lock and Election calls require permissions on the keys that they use. */
 const ownershipRows: readonly Row[] = (["b", "x"] as const).flatMap((text): Row[] => {
   const keys: Keys = [`${text}/`, `${text}0`];
   const name = bytes(text);
@@ -203,13 +202,13 @@ const ownershipRows: readonly Row[] = (["b", "x"] as const).flatMap((text): Row[
   ];
 });
 
-/** What is asked by plain HTTP and is no message. */
+/** A request to an HTTP API other than the JSON gateway. */
 export interface HttpRow {
   readonly method: "GET" | "PUT" | "POST" | "DELETE";
-  /** With the turn's number in place of `#`. */
+  /** `#` is replaced with the call's number. */
   readonly target: string;
   readonly need: Need;
-  /** There is such a key with the value "1". */
+  /** If set, this key is created with the value "1". */
   readonly key?: string;
 }
 
@@ -222,9 +221,9 @@ const treeRows: readonly HttpRow[] = ["b", "x"].flatMap((name): HttpRow[] => {
   return [
     { method: "GET", target: `${directory}/1`, need: read },
     { method: "GET", target: `${directory}/1?recursive=true&sorted=true`, need: read },
-    // Whether it is a file or a directory is told by another key.
+    // The read must also check whether the path is a file, which is another key.
     { method: "GET", target: `${directory}?recursive=true`, need: { reads: [[directory], below] } },
-    // What these wait for has happened.
+    // The awaited event has already occurred.
     { method: "GET", target: `${directory}/1?wait=true&waitIndex=1`, need: read },
     { method: "GET", target: `${directory}/1?wait=true&recursive=true&waitIndex=1`, need: read },
     { method: "PUT", target: `${directory}/2?value=1`, need: change },
@@ -246,11 +245,11 @@ export const httpRows: readonly HttpRow[] = [
   { method: "GET", target: "/events?key=x", need: { reads: [["x"]] } },
 ];
 
-/** Those of the first list are asked before the others, which delete the keys of leases. */
+/** The first phase runs before the others, which delete the leased keys. */
 export const phases: readonly (readonly Row[])[] = [
   [...leaseRows, ...countRows, ...putRows, ...watchRows, ...managementRows, ...ownershipRows],
   rangeRows,
 ];
 
-/** Nothing harmless can be asked of them: they have tests of their own. */
+/** These RPCs have no harmless request, so they are tested separately. */
 export const rowsTestedElsewhere: readonly RpcPath[] = [`${auth}AuthDisable`];

@@ -1,6 +1,5 @@
-// Passwords, tokens and signing keys turn up nowhere but where they were given: in no file of a member, no line of its log,
-// no metric and no error. And JSON web tokens let in whom they should, a
-// member without tokens nobody.
+// Tests that passwords, tokens and signing keys never appear in files, logs, metrics or errors. Also tests token
+// providers.
 import assert from "node:assert/strict";
 import { generateKeyPairSync } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
@@ -12,7 +11,7 @@ import { startMember } from "../../../../server/server.ts";
 import { WireClient } from "../../../compat/conformance/wire-client.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 
-/** A member whose log is kept, and a client that keeps what it is told. */
+/** Starts a member and a client that record all logs and responses. */
 async function open(t: TestContext, dataDir: string, flags: readonly string[]) {
   const lines: string[] = [];
   const logger: Logger = {
@@ -77,7 +76,7 @@ test("no password and no token is in any file, log line, metric or error", async
     "etcdserver: invalid auth token",
   ]);
   const metrics = await (await fetch(`${endpoint}/metrics`)).text();
-  // What has not reached the store yet does so now.
+  // Closing flushes pending writes to the store.
   await member.close();
   const canaries = [...passwords, root.slice(0, 16), alice.slice(0, 16), "canaryTokenOfLie"];
   const places = [...filesBelow(dataDir), { name: "log", text: lines.join("\n") }, { name: "metrics", text: metrics }];
@@ -91,7 +90,7 @@ test("no password and no token is in any file, log line, metric or error", async
   assert.deepEqual(found, []);
 });
 
-test("a JSON web token lets its user in until accounts change", async (t) => {
+test("a JWT authenticates its user until the auth revision changes", async (t) => {
   const folder = tempDir(t);
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const [privateFile, publicFile] = [join(folder, "jwt.key"), join(folder, "jwt.pub")];
@@ -128,7 +127,7 @@ test("a JSON web token lets its user in until accounts change", async (t) => {
   assert("header" in (await call("KV/Put", { key, value: key }, await login("root", "r"))));
 });
 
-test("a member without tokens lets nobody in by password", async (t) => {
+test("password login fails without a token provider", async (t) => {
   const { call } = await open(t, tempDir(t), ["--auth-token="]);
   await call("Auth/UserAdd", { name: "root", password: "r" });
   await call("Auth/UserGrantRole", { user: "root", role: "root" });

@@ -1,13 +1,13 @@
-// Everybody who calls in the matrix, and what each may do.
+// The callers of the permission matrix and their permissions.
 import type { Keys, Need } from "./requests.ts";
 
 export interface Principal {
   readonly name: string;
-  /** Keys that may be read, and written. */
+  /** Readable key ranges. */
   readonly reads: readonly Keys[];
   readonly writes: readonly Keys[];
   readonly isRoot: boolean;
-  /** What it hears when it may not do something: those who are nobody hear that. */
+  /** The error message expected when this caller is denied. */
   readonly rejection: string;
 }
 
@@ -29,7 +29,7 @@ const user = (name: string, reads: readonly Keys[], writes: readonly Keys[]): Pr
 
 const some: Keys = ["a", "c"];
 const all: Keys = ["\0", "\0"];
-/** What is below `/b` in the old API's tree. */
+/** The subtree `/b` of the v2 API. */
 const tree: Keys = ["/v2/keys/b/", "/v2/keys/b0"];
 
 export const anonymousPrincipals: readonly Principal[] = [
@@ -67,7 +67,7 @@ export const users: readonly Principal[] = [
   user("tree-both", [tree], [tree]),
 ];
 
-/** Keys that tell the ranges of this matrix apart. */
+/** Keys that distinguish the ranges of the matrix. */
 const probes = [
   "\0",
   "/v2/keys/",

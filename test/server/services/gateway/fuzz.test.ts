@@ -1,4 +1,4 @@
-// A few thousand requests of the fuzzer; `npm run fuzz:gateway` sends as many as one likes.
+// A short fuzzer run. Use `npm run fuzz:gateway` for longer ones.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { iterations } from "../../../support/iterations.ts";
@@ -8,12 +8,12 @@ import { runFuzz } from "./fuzz/run.ts";
 
 const requests = iterations(800, 20_000);
 
-test("fuzz: no request by plain HTTP crashes a member or gets a wrong answer", async (t) => {
+test("fuzz: no HTTP request crashes a member or gets an invalid response", async (t) => {
   const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const { statuses } = await runFuzz(tempDir(t), requests, seed);
   t.diagnostic([...statuses].join(" "));
-  // A fuzzer whose requests all fail alike finds nothing.
+  // Check that enough requests succeed for the run to be meaningful.
   assert((statuses.get(200) ?? 0) > requests / 20);
   assert((statuses.get(400) ?? 0) > requests / 20);
 });

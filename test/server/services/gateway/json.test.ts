@@ -1,4 +1,4 @@
-// JSON to messages and back. The rejections are what etcd 3.5.30 answered to the same text.
+// Tests conversion between JSON and protobuf. The expected errors were recorded from etcd 3.5.30.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -12,7 +12,7 @@ import { JsonError, JsonValues } from "../../../../server/services/gateway/json-
 import { messageFromJson } from "../../../../server/services/gateway/message-from-json.ts";
 import { JsonWriter } from "../../../../server/services/gateway/message-to-json.ts";
 
-/** The messages in a body that comes in one piece. */
+/** Parses the messages of a single-chunk body. */
 function read(type: string, body: string): Uint8Array[] {
   const values = new JsonValues();
   const complete = values.push(Buffer.from(body).toString("latin1"));
@@ -96,18 +96,18 @@ const rejections: readonly (readonly [type: string, body: string, message: strin
   ["MemberAddRequest", '{"peerURLs":[1]}', "proto: (line 1:14): invalid value for string field peerURLs: 1"],
 ];
 
-test("what is no message is refused in etcd's words", () => {
+test("invalid JSON is rejected with etcd's messages", () => {
   for (const [type, body, message] of rejections) {
     assert.throws(() => read(type, body), new JsonError(message), body.slice(0, 100));
   }
 });
 
-test("half a surrogate pair is no text", () => {
+test("a lone surrogate is rejected", () => {
   const message = 'proto: syntax error (line 1:9): invalid escape code "\\udc00" in string';
   assert.throws(() => read("AuthUserAddRequest", '{"name":"a\\udc00b"}'), new JsonError(message));
 });
 
-test("a message is read whichever way it is spelt", () => {
+test("all JSON spellings of a message are accepted", () => {
   const range = (body: string): RangeRequest => RangeRequest.decode(read("RangeRequest", body)[0]!);
   assert.equal(range('{"limit":1e1}').limit, 10n);
   assert.equal(range('{"limit":"100e-1"}').limit, 10n);
@@ -135,7 +135,7 @@ test("a message is read whichever way it is spelt", () => {
   assert.equal(txn.success[0]?.request?.$case, "requestRange");
 });
 
-test("a body in pieces holds the same messages", () => {
+test("chunk boundaries do not affect parsing", () => {
   const body = ' {"a":[1.5e3,"\\u0041\\"",{}]}\n12 {"b":null}{} -0.5e-1 "x" [] true ';
   const whole = ['{"a":[1.5e3,"\\u0041\\"",{}]}', "12", '{"b":null}', "{}", "-0.5e-1", '"x"', "[]", "true"];
   for (let size = 1; size <= body.length; size++) {
@@ -147,7 +147,7 @@ test("a body in pieces holds the same messages", () => {
   }
 });
 
-test("an answer leaves out what is zero", () => {
+test("responses omit zero values", () => {
   const write = (type: string, wire: readonly number[]): string =>
     new JsonWriter(`etcdserverpb.${type}`, Uint8Array.from(wire)).next();
   assert.equal(write("RangeResponse", []), "{}");

@@ -1,4 +1,4 @@
-// The gateway on a member: many streams, clients that vanish, long answers, and a stop among all of it.
+// Tests gateway streams: many watchers, disconnects, large responses and shutdown.
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
@@ -11,12 +11,12 @@ const base64 = (text: string): string => Buffer.from(text).toString("base64");
 
 interface Stream {
   readonly socket: Socket;
-  /** Resolves when the answer so far has the text. */
+  /** Resolves when the response contains `text`. */
   has(text: string): Promise<void>;
   readonly ended: Promise<void>;
 }
 
-/** A request as curl sends it, whose answer is looked at while it comes. */
+/** Sends a raw HTTP/1.1 request and exposes the response as it streams. */
 function open(url: string, path: string, body: string | undefined, fields = ""): Stream {
   const { hostname, port } = new URL(url);
   const socket = connect(Number(port), hostname);
@@ -60,7 +60,7 @@ test("a member's gateway", async (t) => {
   const watchers = async (): Promise<string | undefined> =>
     /^etcd_debugging_mvcc_watcher_total (\d+)$/m.exec(await (await fetch(`${url}/metrics`)).text())?.[1];
 
-  await t.test("1,000 watches at once hear of a change, and are forgotten when they vanish", async () => {
+  await t.test("1,000 watches receive a change and are removed on disconnect", async () => {
     const body = `{"create_request":{"key":"${base64("many")}"}}`;
     const streams = Array.from({ length: 1_000 }, () => open(url, "/v3/watch", body));
     await Promise.all(streams.map(({ has }) => has('"created":true')));
@@ -70,7 +70,7 @@ test("a member's gateway", async (t) => {
     await waitFor("the watcher is removed", async () => (await watchers()) === "0");
   });
 
-  await t.test("a long list comes whole, a long request is refused", async () => {
+  await t.test("a large response is complete, and an oversized request is rejected", async () => {
     const value = "v".repeat(100_000);
     for (let key = 0; key < 12; key++) await put(`long/${key}`, value);
     const { json } = await ask("kv/range", { key: base64("long/"), range_end: base64("long0") });
@@ -85,7 +85,7 @@ test("a member's gateway", async (t) => {
     assert.equal((await ask("kv/put", `{"a":"${"A".repeat(3_000_000)}"}`)).status, 429);
   });
 
-  await t.test("events begin with what is there, and go on where a client was cut off", async () => {
+  await t.test("/events starts with the current keys and resumes after a disconnect", async () => {
     await put("follow/a", "1");
     const first = open(url, "/events?prefix=follow/", undefined);
     await first.has('"key":"follow/a","value":"1"');
@@ -101,7 +101,7 @@ test("a member's gateway", async (t) => {
     });
     const revision = Number((json as { readonly header: { readonly revision: string } }).header.revision);
     const second = open(url, "/events?prefix=follow/", undefined, `Last-Event-ID: ${revision - 1}\r\n`);
-    // Only the last change of a revision has its id. What comes in one piece begins behind \r\n.
+    // Only the last change of a revision has an ID. Each HTTP chunk starts after \r\n.
     await second.has(`\r\ndata: {"type":"put","key":"follow/b","value":"3"`);
     await second.has(`id: ${revision}\ndata: {"type":"delete","key":"follow/a","mod_revision":${revision}}\n\n`);
     second.socket.destroy();
@@ -117,7 +117,7 @@ test("a member's gateway", async (t) => {
     }
   });
 
-  await t.test("a member that stops ends the streams", async () => {
+  await t.test("shutdown ends the streams", async () => {
     const watch = open(url, "/v3/watch", `{"create_request":{"key":"${base64("a")}"}}`);
     const events = open(url, "/events?prefix=", undefined);
     await watch.has('"created":true');

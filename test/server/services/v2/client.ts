@@ -1,5 +1,4 @@
-// Types a session at a server, and makes the answers comparable: indices count from where the session began, and times that
-// pass are only there or not.
+// Runs a session against a server, and normalizes indexes and times so that responses can be compared.
 import type { Line, V2Session } from "./sessions.ts";
 
 export interface Answer {
@@ -14,7 +13,7 @@ export async function ask(endpoint: string, { lines }: V2Session): Promise<reado
   const keys = `${endpoint}/v2/keys`;
   const first = await fetch(`${keys}/?recursive=true`);
   const { node } = (await first.json()) as { readonly node: { readonly nodes?: readonly { readonly key: string }[] } };
-  // Hidden ones are not listed.
+  // Hidden nodes are not listed.
   for (const key of [...(node.nodes ?? []).map((found) => found.key), "/_message", "/_dir"]) {
     await (await fetch(`${keys}${encodeURI(key)}?recursive=true`, { method: "DELETE" })).text();
   }
@@ -41,7 +40,7 @@ async function drained(response: Response): Promise<Response> {
 
 interface Frame {
   readonly base: number;
-  /** Otherwise a list comes in any order. */
+  /** If false, listings may be in any order. */
   readonly isSorted: boolean;
 }
 
@@ -66,10 +65,7 @@ function normalise(value: unknown, frame: Frame, field = ""): unknown {
     .replace(/\[(\d+) != (\d+)\]/g, (_, asked: string, found: string) => `[+${+asked - base} != +${+found - base}]`);
 }
 
-/**
- * Where our answer differs from etcd's. A node's `createdIndex` may be lower: a `set` over a node keeps it, where etcd counts
- * anew.
- */
+/** Returns the differences from etcd's response. `createdIndex` may be lower, because `set` preserves it. */
 export function differences(etcd: unknown, ours: unknown, aside: readonly string[], at = ""): readonly string[] {
   const field = at.slice(at.lastIndexOf(".") + 1);
   if (aside.includes(field)) return [];

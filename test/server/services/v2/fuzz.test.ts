@@ -1,4 +1,4 @@
-// Some thousand random requests; fuzz-main.js makes as many as one likes.
+// A short fuzzer run. Use fuzz-main.js for longer ones.
 import { test } from "node:test";
 import { iterations } from "../../../support/iterations.ts";
 import { startLocalMember } from "../../../support/local-member.ts";
@@ -6,7 +6,7 @@ import { searchSeed } from "../../../support/seed.ts";
 import { tempDir } from "../../../support/temp-dir.ts";
 import { KeysFuzzer } from "./fuzz.ts";
 
-test("fuzz: /v2/keys does what a naive tree does, and answers whatever it is asked", async (t) => {
+test("fuzz: /v2/keys matches a reference model and responds to every request", async (t) => {
   const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   await using member = await startLocalMember(tempDir(t));

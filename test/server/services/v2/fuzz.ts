@@ -1,5 +1,5 @@
-// Random requests to `/v2/keys`: sensible ones, whose results a naive tree foretells, and mutilated ones, which may be
-// refused but must be answered. `node dist/test/server/services/v2/fuzz-main.js [REQUESTS] [SEED]` makes as many as one likes.
+// Fuzzes `/v2/keys`. Valid requests are checked against a model. Malformed ones may be rejected but must get a
+// response.
 import assert from "node:assert/strict";
 import { Agent, request as httpRequest } from "node:http";
 import { createRandom, type Random } from "../../../../server/lib/random.ts";
@@ -61,12 +61,12 @@ export class KeysFuzzer {
     this.#agent.destroy();
   }
 
-  /** A sensible request, and two broken ones beside it. */
+  /** Sends one valid and two malformed requests. */
   async askThree(): Promise<void> {
     await Promise.all([this.#compareOne(), this.#mutilateOne(), this.#mutilateOne()]);
   }
 
-  /** One sensible request, compared; the tree must have been empty at first. */
+  /** Sends a valid request and compares the result with the model. The tree must have started empty. */
   async #compareOne(): Promise<void> {
     const asked = drawRequest(this.#random);
     const query = new URLSearchParams(asked.fields).toString();
@@ -76,7 +76,7 @@ export class KeysFuzzer {
     assert.deepEqual(resultOf(asked, text), this.#model.apply(asked), `${asked.method} ${target} ${query}: ${text}`);
   }
 
-  /** One request that is broken somewhere. Whatever it changes, it stays below `/_broken`, which no list shows. */
+  /** Sends a malformed request. Its writes stay below the hidden directory `/_broken`. */
   async #mutilateOne(): Promise<void> {
     const random = this.#random;
     const { method, path, fields } = drawRequest(random);
@@ -114,7 +114,7 @@ export class KeysFuzzer {
           resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString() });
           response.destroy();
         };
-        // A long poll may have nothing to tell.
+        // A long poll may never return.
         const timer = path.includes("wait=") ? setTimeout(finish, 20) : undefined;
         response.on("data", (chunk: Buffer) => chunks.push(chunk)).on("error", reject);
         response.on("end", () => {

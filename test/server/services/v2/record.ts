@@ -1,5 +1,5 @@
-// Asks a real etcd 3.5 the sessions: `node dist/test/server/services/v2/record.js`, with etcd on PATH or in $QUORATE_ETCD_DIR.
-// Later ones have no `/v2/` any more.
+// Records the sessions from etcd 3.5, the last version with `/v2/`. Run `node dist/test/server/services/v2/record.js`
+// with etcd on PATH or in $QUORATE_ETCD_DIR.
 import { freePorts } from "../../../support/free-ports.ts";
 import { findEtcd, ServerUnderTest } from "../../../support/server-under-test.ts";
 import { ask } from "./client.ts";

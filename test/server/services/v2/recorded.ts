@@ -1,4 +1,4 @@
-// A real etcd's answers to the sessions.
+// Reads and writes the responses recorded from etcd.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryRoot } from "../../../support/paths.ts";
@@ -12,7 +12,7 @@ export interface Recorded {
 
 export const readRecorded = (): Recorded => JSON.parse(readFileSync(path, "utf8")) as Recorded;
 
-/** One answer a line, so that a change shows. */
+/** Writes one response per line, for readable diffs. */
 export function writeRecorded(recorded: Recorded): string {
   const sessions = Object.entries(recorded).map(
     ([name, answers]) =>

@@ -1,12 +1,11 @@
-// What people type at `/v2/keys`: sessions of tutorials, then each option by itself. Data, so that a real etcd can be asked
-// the same (record.ts).
+// Request sequences for `/v2/keys`, as data so that record.ts can replay them against etcd.
 
-/** One request: `GET /a?recursive=true`, with the form's fields behind a space. */
+/** A request such as `GET /a?recursive=true`, optionally followed by a space and form fields. */
 export type Line = string;
 
 export interface V2Session {
   readonly name: string;
-  /** Where we mean to answer otherwise: these fields are not compared. */
+  /** Intentional differences from etcd. These fields are not compared. */
   readonly aside?: { readonly fields: readonly string[]; readonly reason: string };
   readonly lines: readonly Line[];
 }

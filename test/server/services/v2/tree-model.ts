@@ -1,13 +1,13 @@
-// The old API's tree as a few maps, to hold the real one against. It knows no indices and no time.
+// A reference model of the v2 tree, without indexes or time.
 
-/** What a request does; every field as the client sends it. */
+/** A request's parameters, as the client sends them. */
 export interface Request {
   readonly method: "GET" | "PUT" | "POST" | "DELETE";
   readonly path: string;
   readonly fields: { readonly [name: string]: string };
 }
 
-/** The number of an error, or what was found or left: a value, or the names in a directory. */
+/** An error code, a value, or the names in a directory. */
 export type Result = number | string | readonly string[];
 
 const isInside = (path: string, directory: string): boolean => path.startsWith(`${directory}/`);
@@ -15,7 +15,7 @@ const isInside = (path: string, directory: string): boolean => path.startsWith(`
 export class TreeModel {
   readonly #files = new Map<string, string>();
   readonly #directories = new Set<string>([""]);
-  /** Directories with a time of their own, which may be given it again. All times are equal here, and none ends. */
+  /** Directories with their own TTL, which can be refreshed. All TTLs are equal and never expire. */
   readonly #timed = new Set<string>();
 
   apply({ method, path, fields }: Request): Result {
@@ -71,7 +71,7 @@ export class TreeModel {
       return value;
     }
     this.#directories.add(path);
-    // Below a directory that ends, a new one ends with it.
+    // A directory inherits the TTL of an ancestor that has one.
     if (ttl !== undefined && ![...this.#timed].some((above) => isInside(path, above))) this.#timed.add(path);
     return [];
   }

@@ -1,4 +1,4 @@
-// etcd's first API, `/v2/keys`: the sessions of tutorials beside a recorded etcd, then what a table cannot show.
+// Tests the v2 API against recorded etcd sessions, and its watches, TTLs and auth.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, op } from "../../../../sdk/index.ts";
@@ -52,7 +52,7 @@ test("/v2/keys", async (t) => {
     });
   }
 
-  await t.test("a long poll hears of the next change, a stream of each", async () => {
+  await t.test("a long poll returns the next change, and a stream returns every change", async () => {
     const poll = request("GET", "/waited?wait=true");
     const stream = new AbortController();
     const lines: EventJson[] = [];
@@ -64,7 +64,7 @@ test("/v2/keys", async (t) => {
         for (const line of Buffer.from(chunk).toString().trim().split("\n")) lines.push(JSON.parse(line) as EventJson);
       }
     })();
-    // The header comes at once, and says from where on.
+    // The headers arrive immediately and contain the start index.
     const index = Number((await poll).headers.get("x-etcd-index"));
     await call("PUT", "/other/x", { value: "1" });
     const put = await call("PUT", "/waited", { value: "now" });
@@ -84,7 +84,7 @@ test("/v2/keys", async (t) => {
     await assert.rejects(read, { name: "AbortError" });
   });
 
-  await t.test("nodes end when their time is over, a directory with all that is in it", async () => {
+  await t.test("nodes expire after their TTL, and a directory expires with its contents", async () => {
     const { node } = await call("PUT", "/short", { value: "1", ttl: "1" });
     await call("PUT", "/dir", { dir: "true", ttl: "1" });
     await call("PUT", "/dir/a/b", { value: "1" });
@@ -95,20 +95,20 @@ test("/v2/keys", async (t) => {
     assert.deepEqual((await client.kv.list({ prefix: "/v2/keys/dir" })).items, []);
   });
 
-  await t.test("a time to live that no lease can have is refused", async () => {
+  await t.test("a TTL above the lease maximum is rejected", async () => {
     for (const ttl of ["9000000001", "99999999999999"]) {
       assert.equal((await call("PUT", "/eternal", { value: "1", ttl })).errorCode, 202, ttl);
     }
     assert.equal((await request("GET", "/eternal")).status, 404);
   });
 
-  await t.test("a node that is refreshed in time stays, and nobody hears of it", async () => {
+  await t.test("a refreshed node does not expire and produces no event", async () => {
     const { node } = await call("PUT", "/kept", { value: "1", ttl: "2" });
     const poll = request("GET", `/kept?wait=true&waitIndex=${node.modifiedIndex + 1}`);
     const endMs = performance.now() + 4000;
     while (performance.now() < endMs) {
       const refreshed = await call("PUT", "/kept", { ttl: "2", refresh: "true", prevExist: "true" });
-      // A machine that stands still for two seconds is none of our affair.
+      // Tolerate expiry if the machine stalled for two seconds.
       if (refreshed.errorCode === 100) return;
       await sleep(200);
     }
@@ -116,7 +116,7 @@ test("/v2/keys", async (t) => {
     assert.deepEqual(((await (await poll).json()) as EventJson).node, last.node);
   });
 
-  await t.test("v3 clients see plain values, and theirs are nodes", async () => {
+  await t.test("v2 and v3 clients see each other's writes", async () => {
     await call("PUT", "/app/config/port", { value: "8080" });
     assert.equal((await client.kv.get("/v2/keys/app/config/port"))?.value, "8080");
     await client.kv.put("/v2/keys/app/other/host", "example.org");
@@ -132,7 +132,7 @@ test("/v2/keys", async (t) => {
     assert.equal((await call("DELETE", "/app/other?recursive=true")).action, "delete");
   });
 
-  await t.test("of many at once each change is one, whole, and in its order", async () => {
+  await t.test("concurrent writes are atomic and ordered", async () => {
     const count = 40;
     await call("PUT", "/counter", { value: "0" });
     const increase = async (): Promise<void> => {
@@ -154,7 +154,7 @@ test("/v2/keys", async (t) => {
     );
   });
 
-  await t.test("a directory is listed without looking into those in it, however large", async () => {
+  await t.test("a non-recursive listing skips the contents of subdirectories", async () => {
     const part = (from: number) =>
       Array.from({ length: 100 }, (_, offset) => op.put(`/v2/keys/wide/a/${from + offset}`, "x"));
     for (let from = 0; from < 3000; from += 100)
@@ -171,7 +171,7 @@ test("/v2/keys", async (t) => {
     assert.equal((await call("GET", "/wide/a")).node.nodes?.length, 3000);
   });
 
-  await t.test("history that is forgotten cannot be waited for", async () => {
+  await t.test("waiting on a compacted index fails", async () => {
     const { node } = await call("PUT", "/old", { value: "1" });
     await call("PUT", "/old", { value: "2" });
     const { revision } = await client.kv.put("after", "");
@@ -181,7 +181,7 @@ test("/v2/keys", async (t) => {
     assert.equal(((await response.json()) as EventJson).errorCode, 401);
   });
 
-  await t.test("what old clients ask first", async () => {
+  await t.test("the member discovery endpoints respond", async () => {
     const get = async (path: string): Promise<string> => (await fetch(`${endpoint}/v2/${path}`)).text();
     const id = member.memberId.toString(16);
     const { members } = JSON.parse(await get("members")) as { members: { id: string; clientURLs: string[] }[] };
@@ -197,7 +197,7 @@ test("/v2/keys", async (t) => {
   });
 });
 
-test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) => {
+test("/v2/keys: HTTP Basic authentication", async (t) => {
   await using member = await startLocalMember(tempDir(t));
   const endpoint = member.clientUrls[0]!;
   const put = async (key: string, user?: string): Promise<number> => {
@@ -208,7 +208,7 @@ test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) =
     else await response.text();
     return response.status;
   };
-  // As long as there are no accounts, names do not matter.
+  // Credentials are ignored while auth is disabled.
   assert.equal(await put("/free", "anybody:at all"), 201);
   const call = async (path: string, body: object): Promise<void> => {
     const response = await fetch(`${endpoint}/v3/auth/${path}`, { method: "POST", body: JSON.stringify(body) });
@@ -227,12 +227,12 @@ test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) =
   await call("enable", {});
   assert.equal(await put("/app/x", "app:a:b"), 201);
   assert.equal(await put("/app/x", "app:a:b"), 200);
-  // `curl -u` follows keys, too.
+  // Basic auth also works for /events.
   const as = (user: string) => ({ headers: { authorization: `Basic ${Buffer.from(user).toString("base64")}` } });
   const follow = async (key: string, user?: string): Promise<number> => {
     const response = await fetch(`${endpoint}/events?key=${key}`, user === undefined ? {} : as(user));
     await response.body?.cancel();
-    // Browsers show a form for name and password then.
+    // This header makes browsers prompt for credentials.
     assert.equal(response.headers.has("www-authenticate"), response.status === 401);
     return response.status;
   };
@@ -240,7 +240,7 @@ test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) =
   assert.equal(await follow("/v2/keys/other", "app:a:b"), 403);
   assert.equal(await follow("/v2/keys/app/x", "app:wrong"), 401);
   assert.equal(await follow("/v2/keys/app/x"), 401);
-  // Rights to a part of the tree suffice for it.
+  // Permissions on a subtree are sufficient.
   assert.equal(await put("/team/app/x", "app:a:b"), 201);
   assert.equal(await put("/team/other", "app:a:b"), 401);
   assert.equal(await put("/other", "app:a:b"), 401);
@@ -249,7 +249,7 @@ test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) =
   assert.equal(await put("/app/x", "nobody:x"), 401);
   assert.equal(await put("/app/x"), 401);
 
-  // Whoever waits when the right is taken away is told so, though the status was sent before.
+  // A revocation ends a long poll with an error in the body.
   const waiting = await fetch(`${endpoint}/v2/keys/app/x?wait=true`, as("app:a:b"));
   assert.equal(waiting.status, 200);
   await using client = await connect({ endpoints: endpoint, credentials: { username: "root", password: "r" } });
@@ -257,7 +257,7 @@ test("/v2/keys: names and passwords by HTTP's basic authentication", async (t) =
   assert.deepEqual(await waiting.json(), { message: "Insufficient credentials" });
 });
 
-test("/v2/keys: a password that cannot be checked now is an error that old clients know", async (t) => {
+test("/v2/keys: a failure to verify a password is reported as a v2 error", async (t) => {
   const services = await InProcessServices.open(t);
   const tell = (path: string, body: object): Promise<string> =>
     services.ask({ method: "POST", target: `/v3/auth/${path}`, body: JSON.stringify(body) });

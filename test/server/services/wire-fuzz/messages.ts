@@ -1,5 +1,4 @@
-// Requests to every RPC, made from a seed: messages of the .proto files with likely and unlikely values, many of them broken
-// afterwards byte by byte.
+// Generates seeded requests for every RPC from the protobuf descriptors, and corrupts many of them.
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { enumShapes, type FieldShape, messageShapes, methodShapes } from "../../../../proto/gen/descriptors.ts";
 import type { Random } from "../../../../server/lib/random.ts";
@@ -9,7 +8,7 @@ export interface WireCall {
   readonly message: Buffer;
 }
 
-/** With accounts, an alarm or a second member that never starts, nothing that comes after would be served. */
+/** Skipped, because enabling auth, raising an alarm or adding a member would block all later requests. */
 const spared = /\/(AuthEnable|Alarm|MemberAdd)$/;
 const paths = Object.keys(methodShapes).filter((path) => !spared.test(path));
 
@@ -19,7 +18,7 @@ const bytes = ["", "a", "b", "k", "\0", "\xff", "a\0", "root", "\xff\xfe", "k".r
 );
 const texts = ["", "a", "root", "3.5.0", "http://127.0.0.1:1", "é", "\0"];
 
-/** The client that sends them knows messages of one frame only. */
+/** The test client sends each message in a single frame. */
 const messageBytesMax = 16_000;
 
 const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
@@ -44,7 +43,7 @@ function messageOf(random: Random, type: string, depth: number): Uint8Array {
   return writer.finish();
 }
 
-/** Flips bits, cuts pieces out and puts pieces in. */
+/** Flips bits, and deletes and inserts bytes. */
 function broken(random: Random, message: Uint8Array): Buffer {
   let result = Buffer.from(message);
   for (let times = 1 + random.below(3); times > 0; times--) {

@@ -1,4 +1,4 @@
-// Sends made-up gRPC requests to a member in this process, and looks at the member all the while.
+// Sends random gRPC requests to an in-process member while monitoring it.
 import assert from "node:assert/strict";
 import { createRandom } from "../../../../server/lib/random.ts";
 import { H2Client } from "../../../bench/load/h2-client.ts";
@@ -7,12 +7,12 @@ import { withWatchedMember } from "../watched-member.ts";
 import { createCall, type WireCall } from "./messages.ts";
 
 export interface WireFuzzOutcome {
-  /** How calls ended, by what was said; "" for success. Calls that have no end are not among them. */
+  /** Number of completed calls by error message. The empty string means success. */
   readonly endings: ReadonlyMap<string, number>;
   readonly residentBytesMax: number;
 }
 
-/** Calls that have no end, or wait for somebody: they end with their connection. */
+/** Streaming and blocking calls, which end with their connection. */
 const endless = /\/(Watch|Observe|Campaign|Lock)$/;
 const connections = 4;
 const callsPerConnection = 400;
@@ -56,7 +56,7 @@ export async function runWireFuzz(
   return { endings, residentBytesMax };
 }
 
-/** Sends calls over one connection and resolves when all that have an end have come to it. */
+/** Sends calls on one connection and resolves when all non-blocking ones have finished. */
 async function sendAll(url: string, calls: readonly WireCall[], onEnding: (said: string) => void): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
   let client: H2Client | undefined;

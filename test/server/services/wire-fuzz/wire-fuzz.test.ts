@@ -1,4 +1,4 @@
-// Some thousand requests of the fuzzer; `npm run fuzz:wire` sends as many as one likes.
+// A short fuzzer run. Use `npm run fuzz:wire` for longer ones.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { iterations } from "../../../support/iterations.ts";
@@ -8,11 +8,11 @@ import { runWireFuzz } from "./run.ts";
 
 const requests = iterations(4_000, 100_000);
 
-test("fuzz: no request to any RPC crashes a member, nor is one answered as a fault of ours", async (t) => {
+test("fuzz: no gRPC request crashes a member or causes an internal error", async (t) => {
   const seed = searchSeed();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const { endings } = await runWireFuzz(tempDir(t), requests, seed);
-  // A fuzzer whose requests all end alike finds nothing.
+  // Check that enough requests succeed for the run to be meaningful.
   assert((endings.get("") ?? 0) > requests / 20);
   assert(endings.size > 30, [...endings.keys()].join("\n"));
 });

@@ -1,5 +1,5 @@
-// Everybody who means harm, in a process of their own: `node attackers.js PLAIN_PORT TLS_PORT [NAME]` attacks a member that
-// has the keys of run.ts until it is ended, with all attacks or those whose name has NAME in it. Each attack has one connection at a time, and a new one when it is closed.
+// The attacker process: `node attackers.js PLAIN_PORT TLS_PORT [NAME]`. Runs all attacks, or those matching NAME, until
+// terminated. Each attack reconnects when it is closed. The member must have the keys from run.ts.
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { RangeRequest, WatchCreateRequest, WatchRequest } from "../../../../proto/gen/etcdserverpb/rpc.ts";
@@ -37,10 +37,10 @@ const attacks = attacksOn({
   unread: "/etcdserverpb.KV/Nothing",
 });
 
-/** One connection of an attack. Resolves when it is over. */
+/** Runs one connection of an attack until it closes. */
 type Attacker = (plainPort: number, tlsPort: number) => Promise<void>;
 
-/** Writes what `nextPiece` gives, `everyMs`, until the connection is closed; at most as fast as it is taken. */
+/** Writes a chunk every `everyMs` until the connection closes, respecting backpressure. */
 function feed(socket: Socket, nextPiece: () => Buffer | string | undefined, everyMs: number): Promise<void> {
   return new Promise((resolve) => {
     socket.on("error", () => undefined);
@@ -55,7 +55,7 @@ function feed(socket: Socket, nextPiece: () => Buffer | string | undefined, ever
   });
 }
 
-/** Rounds of an attack on HTTP/2, twenty at a time. */
+/** Sends an HTTP/2 attack in batches of 20 rounds. */
 const flooding = (attack: Attack): Attacker => {
   return (port) => {
     const socket = connect(port, "127.0.0.1");
@@ -75,7 +75,7 @@ const flooding = (attack: Attack): Attacker => {
   };
 };
 
-/** Says `words` once and then nothing, or `drip` byte by byte. */
+/** Sends `words`, and then either nothing or `drip` byte by byte. */
 const dawdling =
   (words: Buffer | string, drip: Buffer | string = ""): Attacker =>
   (port) => {
@@ -129,7 +129,7 @@ const rawAttacks: { readonly [name: string]: Attacker } = {
     return feed(socket, () => undefined, 1_000);
   },
   "large answers that are not read": (port) => {
-    // No resume(): the kernel's buffers fill up, then the member's.
+    // Never read, so that the kernel's buffers fill up and then the member's.
     let id = -1;
     return feed(
       connect(port, "127.0.0.1"),
@@ -182,7 +182,7 @@ async function main([plainPort = "", tlsPort = "", wanted = ""]: readonly string
       for (;;) {
         connections.set(name, (connections.get(name) ?? 0) + 1);
         await attacker(Number(plainPort), Number(tlsPort));
-        // The next one comes soon, and not in a busy loop.
+        // Avoid a busy loop when reconnecting.
         await sleep(20);
       }
     }),

@@ -1,4 +1,4 @@
-// A runDos for as long as one likes: `node dist/test/server/transport/dos/main.js [SECONDS]`.
+// Runs the DoS test: `node dist/test/server/transport/dos/main.js [SECONDS]`.
 import { formatTable } from "../../../bench/lib/text-table.ts";
 import { runDos } from "./run.ts";
 

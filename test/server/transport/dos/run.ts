@@ -1,5 +1,5 @@
-// A runDos: every attack at once against a real member, and honest clients that put, get and watch all along, by plain
-// HTTP/2, TLS and a unix socket. Says how they fared and how much memory the member took.
+// Runs all attacks against a real member while normal clients put, get and watch. Reports their latency and the
+// member's memory.
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -12,16 +12,16 @@ import { TestPki } from "../support/certificates.ts";
 import { startMember } from "../support/member.ts";
 
 export interface DosReport {
-  /** Connections that each attack made, by its name. */
+  /** Number of connections, by attack name. */
   readonly connections: ReadonlyMap<string, number>;
-  /** Puts, gets and events of honest clients, each of which was answered and right. */
+  /** Number of successful puts, gets and events of normal clients. */
   readonly served: number;
-  /** What honest clients were told that they should not have been. */
+  /** Unexpected errors of normal clients. */
   readonly faults: readonly string[];
-  /** Of honest puts and gets, in ascending order. */
+  /** Latencies of normal puts and gets, sorted. */
   readonly latenciesMs: readonly number[];
   readonly memoryBytes: { readonly before: number; readonly most: number };
-  /** What the member wrote to its log, in lines a second. */
+  /** The member's log rate. */
   readonly logLinesPerSecond: number;
 }
 
@@ -29,7 +29,7 @@ const attackersProgram = fileURLToPath(new URL("./attackers.js", import.meta.url
 const readyLine = "ready\n";
 const largeKeys = 30;
 
-/** Attackers and member share the machine's cores, so honest clients may wait; they must be served all the same. */
+/** Generous timeouts, because the attackers compete with the member for CPU. */
 const patience = {
   requestTimeout: "60s",
   connectTimeout: "60s",
@@ -56,7 +56,7 @@ export async function runDos(durationMs: number): Promise<DosReport> {
   try {
     await prepare(clients[0]!);
     const honest = clients.map((client, index) => new HonestClient(client, `honest/${index}`));
-    // Compilers and caches warm up first: what counts is what the attacks add.
+    // Warm up first, so that only the attacks' memory is measured.
     await live(honest, 1_000);
     const before = memoryOf(member);
     const filesBefore = await openFilesOf(endpoints[0]!);
@@ -84,7 +84,7 @@ export async function runDos(durationMs: number): Promise<DosReport> {
   }
 }
 
-/** What the attackers ask for. */
+/** Creates the keys that the attackers read. */
 async function prepare(client: Client): Promise<void> {
   await client.kv.put("small", "s");
   for (let index = 0; index < largeKeys; index++) await client.kv.put(`large/${index}`, "l".repeat(1_000_000));
@@ -93,7 +93,7 @@ async function prepare(client: Client): Promise<void> {
 const live = (honest: readonly HonestClient[], forMs: number): Promise<unknown> =>
   Promise.all(honest.map((client) => client.live(forMs)));
 
-/** Puts, reads back what it put, and sees it come through its watch. */
+/** Puts a key, reads it back and waits for its watch event. */
 class HonestClient {
   served = 0;
   readonly faults: string[] = [];
@@ -159,7 +159,7 @@ async function startAttackers(
   tlsPort: number,
 ): Promise<{ stop(): Promise<ReadonlyMap<string, number>> }> {
   const child = launchNode([attackersProgram, String(plainPort), String(tlsPort)], { stderr: "inherit" });
-  // Before that, the signal that ends them would find nobody who answers it.
+  // Wait until the signal handler is installed.
   await child.waitForOutput(readyLine);
   return {
     async stop() {
@@ -172,7 +172,7 @@ async function startAttackers(
   };
 }
 
-/** The member's open files, connections among them. */
+/** Returns the member's number of open file descriptors. */
 async function openFilesOf(endpoint: string): Promise<number> {
   const metrics = await (await fetch(`${endpoint}/metrics`)).text();
   return Number(/^process_open_fds (\d+)$/m.exec(metrics)?.[1]);

@@ -1,5 +1,4 @@
-// What a fuzzed client does: frames that are right, nearly right or wrong, drawn from a seed. Knows the structure of the
-// protocol so that most of what it sends gets past the first check.
+// Generates seeded valid and invalid HTTP/2 frames. It is structure-aware, so most frames pass the first checks.
 import type { Random } from "../../../../server/lib/random.ts";
 import { frameFlag, frameType, settingId } from "../../../../server/transport/http2-constants.ts";
 import {
@@ -13,12 +12,12 @@ import {
   uint32,
 } from "../support/wire.ts";
 
-/** What the client believes about its connection; also what the checker knows of the windows it has granted. */
+/** The client's view of the connection, including the windows that it has granted. */
 export interface ClientView {
-  /** How rarely it does what ends a connection: 1 for a wild client, more for a tame one. */
+  /** Divides the probability of fatal actions. 1 is the most aggressive. */
   readonly tameness: number;
   nextId: number;
-  /** Streams it has opened, and whether it has said that it is done with each. */
+  /** The open streams, and whether the client has half-closed each. */
   readonly open: Map<number, { ended: boolean }>;
   connectionWindow: number;
   initialWindow: number;
@@ -36,7 +35,7 @@ export const createView = (tameness: number): ClientView => ({
 
 export const pick = <T>(random: Random, items: readonly T[]): T => items[random.below(items.length)]!;
 
-/** Something that ends the connection, or is likely to: once in `n` for a wild client. */
+/** Returns true with probability 1 / (n * tameness). */
 const fatally = (random: Random, view: ClientView, n: number): boolean => random.below(n * view.tameness) === 0;
 
 const { endHeaders, endStream, padded, priority, ack } = frameFlag;
@@ -152,7 +151,7 @@ export function sendData(random: Random, view: ClientView): Buffer {
   return frame(frameType.data, padded | (ends ? endStream : 0), id, content);
 }
 
-/** Mostly one that is open and not ended, so that what is sent on it counts. */
+/** Picks a stream, preferring one that is still open. */
 export function someStream(random: Random, view: ClientView): number {
   const usable = [...view.open].filter(([, { ended }]) => !ended).map(([id]) => id);
   if (usable.length > 0 && random.below(8) !== 0) return pick(random, usable);

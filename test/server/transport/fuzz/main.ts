@@ -17,7 +17,7 @@ for (let i = 0; i < count; i++) {
     console.error(`sequence with seed ${seed + i} failed:`, error);
     process.exit(1);
   }
-  // Sequences run on microtasks alone; what they left to other threads ends here.
+  // Sequences use only microtasks, so yield to let thread pool callbacks run.
   if (i % 100 === 99) await new Promise(setImmediate);
   if (i % 10_000 === 9_999) {
     memoryMax = Math.max(memoryMax, process.memoryUsage().rss);

@@ -1,6 +1,5 @@
-// One fuzzed connection from one seed: a client does things, handlers do things, time passes, and everything the server
-// says is held to the protocol. What must hold is in ResponseChecker and in the limits below; a seed that breaks it is
-// to become a named test.
+// Fuzzes one connection from a seed and checks the server's output against the protocol. Turn failing seeds into named
+// tests.
 import assert from "node:assert/strict";
 import { createRandom, type Random } from "../../../../server/lib/random.ts";
 import { respondsLater, type TransportCallContext } from "../../../../server/transport/call-context.ts";
@@ -22,7 +21,7 @@ import {
   windowUpdate,
 } from "./actions.ts";
 
-/** Small, so that sequences of a few dozen frames meet them. */
+/** Small limits, so that short sequences reach them. */
 const limits: Partial<TransportLimits> = {
   maxStreams: 8,
   maxReceiveMessageBytes: 100_000,
@@ -69,7 +68,7 @@ const definition = {
   chat: method("Chat", true, true),
 };
 
-/** Calls and sinks that wait for the fuzzer to do something with them. */
+/** Pending calls and sinks that the fuzzer can act on. */
 interface Waiting {
   readonly calls: TransportCallContext[];
   readonly sinks: MessageSink<Uint8Array>[];
@@ -108,12 +107,12 @@ function createService(random: Random, waiting: Waiting) {
   };
 }
 
-/** Follows what the server sends and knows what it may send. */
+/** Validates the frames that the server sends. */
 class ResponseChecker {
   readonly #states = new Map<number, "headers" | "ended">();
   #isGoingAway = false;
 
-  /** `view` undefined where the client's bytes were damaged, so that nobody knows what the server made of them. */
+  /** `view` is undefined if the client's bytes were corrupted, because the expected state is then unknown. */
   check({ type, flags, streamId, payload }: Frame, view: ClientView | undefined): void {
     assert(payload.length <= 16_384, "a frame larger than the client's limit");
     const state = this.#states.get(streamId);
@@ -129,7 +128,7 @@ class ResponseChecker {
         if (view === undefined) break;
         view.connectionWindow -= payload.length;
         assert(view.connectionWindow >= 0, "the connection's window was exceeded");
-        // A stream that an unusualFrame opened is not in the client's books.
+        // The client does not track streams opened by `unusualFrame`.
         if (!view.streamWindows.has(streamId)) break;
         view.streamWindows.set(streamId, view.streamWindows.get(streamId)! - payload.length);
         assert(view.streamWindows.get(streamId)! >= 0 || payload.length === 0, "a stream's window was exceeded");
@@ -158,7 +157,7 @@ class ResponseChecker {
   }
 }
 
-/** A response's header list: the first of a stream has a status, what ends a gRPC response has gRPC's. */
+/** Checks that response headers have `:status`, and that gRPC trailers have `grpc-status`. */
 function checkHead({ streamId, headers, endsStream }: Head, before: readonly Head[]): void {
   const first = before.find((head) => head.streamId === streamId);
   assert.equal(":status" in headers, first === undefined, "exactly the first HEADERS of a stream have a :status");
@@ -166,7 +165,7 @@ function checkHead({ streamId, headers, endsStream }: Head, before: readonly Hea
   if (isGrpc) assert.equal("grpc-status" in headers, endsStream, "a gRPC response ends with its status");
 }
 
-/** Runs the sequence of `seed`. Throws where something that must hold did not. */
+/** Runs the sequence for `seed`. Throws if an invariant is violated. */
 export async function runSequence(seed: number): Promise<Outcome> {
   const random = createRandom(seed);
   const clock = new ManualClock();
@@ -181,7 +180,7 @@ export async function runSequence(seed: number): Promise<Outcome> {
   const link = new MemoryLink(server, clock);
   const view = createView(pick(random, [1, 10, 100]));
   const checker = new ResponseChecker();
-  // Three kinds of clients: orderly ones, whose windows are checked; ones whose bytes come in any pieces; damaged ones.
+  // The client is well-behaved (its windows are checked), fragments its writes, or corrupts them.
   const kind = pick(random, ["orderly", "orderly", "chopped", "damaged"] as const);
   let checked = 0;
   const check = (): void => {
@@ -209,7 +208,7 @@ export async function runSequence(seed: number): Promise<Outcome> {
   return finish(link, waiting, check);
 }
 
-/** A connection that was not given up still answers: here with a status that needs no room in any window. */
+/** Checks that an open connection still responds, using a response that needs no flow-control window. */
 function probe(link: MemoryLink, view: ClientView): void {
   const id = 1 + 2 * Math.ceil(Math.max(view.nextId, 1_001) / 2);
   link.send(headersFrame(id, grpcHeaders("/fuzz.Fuzz/Nothing"), true));
@@ -219,7 +218,7 @@ function probe(link: MemoryLink, view: ClientView): void {
 
 function clientAction(random: Random, view: ClientView): Buffer {
   const choice = random.below(20);
-  // What there is to say about streams needs one.
+  // The other actions need an open stream.
   if (choice < 6 || view.open.size === 0) return openStream(random, view);
   if (choice < 13) return sendData(random, view);
   if (choice < 16) return windowUpdate(random, view);
@@ -227,7 +226,7 @@ function clientAction(random: Random, view: ClientView): Buffer {
   return unusualFrame(random, view);
 }
 
-/** What happens on the server's side: handlers act, time passes, the socket gets stuck, the server shuts down. */
+/** Performs a server-side event: handler progress, time passing, a blocked socket or shutdown. */
 function stepOutside(random: Random, link: MemoryLink, waiting: Waiting, kind: string): void {
   const choice = random.below(12);
   if (choice < 4 && waiting.calls.length > 0) {
@@ -259,7 +258,7 @@ async function settleMicrotasks(link: MemoryLink): Promise<void> {
   link.turn();
 }
 
-/** Ends the connection and looks whether anything is left of it. */
+/** Closes the connection and checks for leaks. */
 async function finish(link: MemoryLink, waiting: Waiting, check: () => void): Promise<Outcome> {
   const outcome = link.goawayCode === undefined ? "still open" : "goaway";
   if (link.socket.isStuck) link.socket.unstick();

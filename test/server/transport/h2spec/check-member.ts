@@ -1,8 +1,8 @@
-// A member of its own for a run of h2spec, with TLS or without.
+// Starts a member for an h2spec run, with or without TLS.
 import { startMember } from "../support/member.ts";
 import { type H2specReport, runH2spec } from "./run-h2spec.ts";
 
-/** Any page would do: a member reads requests to their end before it answers. */
+/** Any endpoint works, because each reads the whole request before responding. */
 export const checkedPath = "/health";
 
 export async function checkMember(program: string, isTls: boolean): Promise<H2specReport> {

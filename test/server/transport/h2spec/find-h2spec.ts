@@ -1,4 +1,4 @@
-// Where h2spec is, a tester of HTTP/2 servers written in Go; built where it is missing and Go is there.
+// Finds or builds h2spec, an HTTP/2 conformance tester written in Go.
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
 import { homedir } from "node:os";
@@ -19,11 +19,7 @@ export function findH2spec(): string | undefined {
   return folders.map((folder) => join(folder, "h2spec")).find(existsSync);
 }
 
-/**
- * Builds it into the user's cache folder, which takes a network the first time.
- *
- * @throws Error when there is no Go, or Go cannot build it.
- */
+/** Builds h2spec into the user's cache directory. Needs Go, and network access the first time. */
 export function buildH2spec(): string {
   const folder = cacheFolder();
   mkdirSync(folder, { recursive: true });

@@ -1,4 +1,4 @@
-// One run of h2spec, as figures: what it found, section by section, read from its JUnit report.
+// Runs h2spec and parses its JUnit report.
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ export interface Section {
 
 export interface H2specReport {
   readonly sections: readonly Section[];
-  /** What it says of the cases that failed or were skipped, in its own words. */
+  /** h2spec's messages for failed and skipped cases. */
   readonly remarks: readonly string[];
 }
 

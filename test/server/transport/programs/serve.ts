@@ -1,5 +1,5 @@
-// Serves the echo service and a page of text through the whole front mux, for tools that are not written in JavaScript:
-// `node dist/test/server/transport/programs/serve.js URL [CERT KEY]` prints the URL it listens on and runs until it is ended.
+// An echo server for external tools: `node dist/test/server/transport/programs/serve.js URL [CERT KEY]`. Prints its URL
+// and runs until terminated.
 
 import { silentLogger } from "../../../../server/lib/logger.ts";
 import { systemClock } from "../../../../server/lib/system-clock.ts";

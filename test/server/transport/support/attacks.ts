@@ -1,4 +1,4 @@
-// Clients that mean harm, as endless sources of bytes: each is a known attack on HTTP/2 servers, or on gRPC's framing.
+// Generators of known HTTP/2 and gRPC attacks.
 import { gzipSync } from "node:zlib";
 import { errorCode, frameFlag, frameType, settingId } from "../../../../server/transport/http2-constants.ts";
 import {
@@ -18,41 +18,41 @@ const { endHeaders, endStream, ack } = frameFlag;
 const reset = (id: number): Buffer => frame(frameType.rstStream, 0, id, uint32(errorCode.cancel));
 const windowUpdate = (id: number, increment: number): Buffer => frame(frameType.windowUpdate, 0, id, uint32(increment));
 
-/** The bytes of one more round, the `round`th. */
+/** Returns the bytes of the given round. */
 export type Attack = (round: number) => Buffer;
 
-/** A request to the server that is attacked. */
+/** A request to the target server. */
 export interface Ask {
   readonly path: string;
   readonly message: Buffer;
 }
 
-/** What the server has that attacks can abuse. */
+/** The target server's methods that the attacks use. */
 export interface Victim {
-  /** A unary call that is answered soon. */
+  /** A fast unary call. */
   readonly quick: Ask;
-  /** A call that goes on until it is given up. */
+  /** A call that blocks until it is cancelled. */
   readonly hanging: Ask;
-  /** A unary call with an answer of a megabyte. */
+  /** A unary call with a 1 MB response. */
   readonly large: Ask;
-  /** A call with answers without end, or nearly so. */
+  /** A call with a practically endless response stream. */
   readonly endless: Ask;
-  /** A call that takes as many requests as there are. */
+  /** A client-streaming call. */
   readonly collecting: Ask;
-  /** A call that is answered without being read. */
+  /** A call that gets its response before the request is read. */
   readonly unread: string;
 }
 
 export interface Attacks {
-  /** Each of these is stopped by the limit on nuisances: GOAWAY ENHANCE_YOUR_CALM. */
+  /** Attacks that the abuse limit stops with GOAWAY ENHANCE_YOUR_CALM. */
   readonly nuisances: { readonly [name: string]: Attack };
-  /** These are stopped by another limit, at once or nearly so, with this code of GOAWAY. */
+  /** Attacks that another limit stops immediately, with the expected GOAWAY code. */
   readonly stoppedAtOnce: { readonly [name: string]: readonly [Attack, number] };
-  /** These are allowed to go on, within bounds: each request is answered or refused, and nothing grows. */
+  /** Attacks that may continue, but must use bounded memory. */
   readonly bounded: { readonly [name: string]: Attack };
 }
 
-/** Stream id of a round. */
+/** Returns the stream ID for a round. */
 const idOf = (round: number): number => 1 + 2 * round;
 
 const call = (id: number, { path, message }: Ask, endsStream = true): Buffer =>

@@ -1,4 +1,4 @@
-// A certificate authority for tests: makes authorities, certificates and revocation lists as files in a folder.
+// A test PKI that writes CAs, certificates and CRLs to a temporary directory.
 import { createPublicKey, generateKeyPairSync, type KeyObject, randomBytes, sign } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
@@ -39,7 +39,7 @@ export interface LeafOptions {
   readonly hosts?: readonly string[];
   readonly validFromMs?: number;
   readonly validUntilMs?: number;
-  /** What alone it is good for. Default: anything. */
+  /** The extended key usage. Default: unrestricted. */
   readonly usage?: "server" | "client";
   /** Overwrite these files instead of making new ones. */
   readonly into?: { readonly certFile: string; readonly keyFile: string };
@@ -70,7 +70,7 @@ interface Issuer {
 const extension = (id: string, value: Buffer, isCritical = false): Buffer =>
   derSequence(derObjectId(id), ...(isCritical ? [derBoolean(true)] : []), derValue(derTag.octetString, value));
 
-/** A scratch folder with authorities and certificates, removed by `Symbol.dispose`. */
+/** A temporary directory of certificates, removed on disposal. */
 export class TestPki {
   readonly folder = mkdtempSync(join(tmpdir(), "quorate-pki-"));
   #count = 0;

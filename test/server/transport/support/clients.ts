@@ -1,4 +1,4 @@
-// Small clients that tests share: HTTP/1.1 and HTTP/2 requests by Node's own modules, and bare sockets.
+// Minimal HTTP/1.1, HTTP/2 and raw socket clients for tests.
 import { request as httpRequest } from "node:http";
 import { type ClientHttp2Session, connect as connectHttp2, type IncomingHttpHeaders } from "node:http2";
 import { request as httpsRequest } from "node:https";
@@ -73,7 +73,7 @@ export async function http2(url: string, ask: Ask = {}, options: ConnectionOptio
   }
 }
 
-/** A bare connection that remembers all it receives. */
+/** A raw connection that records the bytes that it receives. */
 export class BareSocket {
   readonly socket: Socket;
   /** Everything received so far. */
@@ -86,7 +86,7 @@ export class BareSocket {
     socket.on("data", (chunk: Buffer) => {
       this.received = Buffer.concat([this.received, chunk]);
     });
-    // A reset is a way to be closed; what matters to tests is that it was.
+    // Treat a connection reset like a normal close.
     socket.on("error", () => undefined);
     this.#closed = new Promise((resolve) => {
       socket.on("close", () => {

@@ -1,5 +1,4 @@
-// A service with one method of each kind, whose requests say what its handlers shall do. Messages are JSON, so that the
-// tests read without a schema; one ts-proto service beside it (in the tests) covers generated definitions.
+// A test service with one method of each kind. Requests are JSON and control the handler's behaviour.
 
 import type { ServiceImplementation } from "nice-grpc";
 import { type CallContext, ServerError, type Status } from "nice-grpc-common";
@@ -7,19 +6,19 @@ import { sleep } from "../../../support/wait.ts";
 
 export interface EchoMessage {
   readonly text?: string;
-  /** Answer with the request's metadata of this name. */
+  /** Echo the request metadata with this key. */
   readonly metadata?: string;
   readonly header?: readonly (readonly [string, string])[];
   readonly trailer?: readonly (readonly [string, string])[];
   /** Send headers before anything else. */
   readonly sendHeader?: boolean;
   readonly delayMs?: number;
-  /** Fail: with a code, with an AbortError, or with something that no client may see. */
+  /** Fail with a status code, an AbortError or an internal error. */
   readonly error?: number | "abort" | "bug";
   readonly errorText?: string;
-  /** Messages to answer with, where several may come. */
+  /** Number of messages in a streaming response. */
   readonly count?: number;
-  /** Size of the text of each. */
+  /** Size of each message's text. */
   readonly sizeBytes?: number;
   /** Wait until the call is aborted. */
   readonly waitForAbort?: boolean;
@@ -52,11 +51,11 @@ export const EchoDefinition = {
   chat: method("Chat", true, true),
 } as const;
 
-/** What happened to calls, for tests that look from the server's side. */
+/** A server-side record of call events. */
 export interface EchoJournal {
   readonly events: string[];
   note(event: string): void;
-  /** Resolves once `event` has been noted. */
+  /** Resolves once `event` has been recorded. */
   until(event: string): Promise<void>;
 }
 

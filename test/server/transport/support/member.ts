@@ -1,5 +1,4 @@
-// A member as its own process, with the listeners and flags that a test of the transport wants, and clients of it as
-// other processes: etcdctl and curl where they are found, and our own program.
+// Starts member processes and CLI clients for transport tests.
 import { spawnSync } from "node:child_process";
 import type { TestContext } from "node:test";
 import { type Ended, runProgram, runQuorate } from "../../../e2e/cli/run-program.ts";
@@ -7,23 +6,23 @@ import { freePorts } from "../../../support/free-ports.ts";
 import { quorateProgram } from "../../../support/paths.ts";
 import { findEtcd, ServerUnderTest } from "../../../support/server-under-test.ts";
 
-/** Short elections: a member serves sooner. */
+/** Short election timeouts speed up startup. */
 const fastArgs = ["--heartbeat-interval", "20", "--election-timeout", "200"] as const;
 
 export interface MemberOptions {
   readonly args?: readonly string[];
   readonly env?: { readonly [name: string]: string };
   readonly name?: string;
-  /** Where it listens for clients, with commas between. Default: a free port. */
+  /** Comma-separated client listen URLs. Default: a free port. */
   readonly clientUrls?: string;
-  /** Of the free port. Default: `http`. */
+  /** The scheme of the default client URL. Default: `http`. */
   readonly clientScheme?: "http" | "https";
   readonly peerUrl?: string;
   readonly initialCluster?: string;
   readonly dataDir?: string;
 }
 
-/** A member that is not started yet. */
+/** Configures a member without starting it. */
 export async function planMember(options: MemberOptions = {}): Promise<ServerUnderTest> {
   return memberAt(await freePorts(2), options);
 }
@@ -62,21 +61,21 @@ export async function startMember(options: MemberOptions = {}): Promise<ServerUn
 
 export interface ClusterOptions {
   readonly size: number;
-  /** How clients call. Default: plainly. */
+  /** Default: `http`. */
   readonly clientScheme?: "http" | "https";
-  /** How members call each other. Default: plainly. */
+  /** Default: `http`. */
   readonly peerScheme?: "http" | "https";
   readonly args?: (index: number) => readonly string[];
-  /** Those that are started; the others stay plans, with their places in the cluster. Default: all. */
+  /** Number of members to start. The rest are only configured. Default: all. */
   readonly started?: number;
 }
 
-/** Who says when it is over: a test, or a program that has no tests. */
+/** Registers cleanup callbacks. A test context satisfies this interface. */
 export interface TestOwner {
   after(end: () => Promise<unknown>): void;
 }
 
-/** Members of one cluster, named m1, m2 and so on, that end with their owner. */
+/** Starts a cluster of members m1, m2, ... that stop with their owner. */
 export async function startCluster(owner: TestOwner, options: ClusterOptions): Promise<readonly ServerUnderTest[]> {
   const { size, started = size } = options;
   for (let attempt = 1; ; attempt++) {
@@ -93,7 +92,7 @@ export async function startCluster(owner: TestOwner, options: ClusterOptions): P
 
 async function planCluster(options: ClusterOptions): Promise<readonly ServerUnderTest[]> {
   const { size, clientScheme = "http", peerScheme = "http", args } = options;
-  // All at once: ports that are looked for one after the other may be the same.
+  // Allocate all ports in one call, because separate calls may return the same port.
   const ports = await freePorts(size * 2);
   const names = Array.from({ length: size }, (_, index) => `m${index + 1}`);
   const peerUrls = names.map((_, index) => `${peerScheme}://127.0.0.1:${ports[size + index]}`);
@@ -109,7 +108,7 @@ async function planCluster(options: ClusterOptions): Promise<readonly ServerUnde
   );
 }
 
-/** The lines of its log that tell this, so far. */
+/** Returns the member's log lines with this message. */
 export function logLines(member: ServerUnderTest, message: string): readonly { readonly [field: string]: unknown }[] {
   return member.log
     .split("\n")
@@ -118,7 +117,7 @@ export function logLines(member: ServerUnderTest, message: string): readonly { r
     .filter(({ msg }) => msg === message);
 }
 
-/** The program's path, or undefined and a word in the test's report that it goes without. */
+/** Returns the program's path, or reports that it is missing and returns undefined. */
 export function findProgram(t: TestContext, name: "etcdctl" | "curl"): string | undefined {
   const found = name === "etcdctl" ? findEtcd("etcdctl") : name;
   if (found !== undefined && spawnSync(found, [name === "curl" ? "--version" : "version"]).error === undefined) {
@@ -128,7 +127,7 @@ export function findProgram(t: TestContext, name: "etcdctl" | "curl"): string | 
   return undefined;
 }
 
-/** A command line client: takes arguments, says what came of it. */
+/** Runs a CLI client and returns its result. */
 export type Command = (...args: readonly string[]) => Promise<Ended>;
 
 export const quorate: Command = (...args) => runQuorate(args);

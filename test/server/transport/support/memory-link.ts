@@ -1,5 +1,4 @@
-// A server and one client of it in the same process, without network or real time: the client writes frames, the server
-// reads them at once, and time passes when the test says so.
+// An in-memory connection to a GrpcServer, with a manual clock.
 import type { Clock, Timer } from "../../../../server/lib/clock.ts";
 import type { ByteSocket } from "../../../../server/transport/byte-socket.ts";
 import {
@@ -38,12 +37,12 @@ export class ManualClock implements Clock {
     this.#turns.push(callback);
   }
 
-  /** Runs what waits for the next turn, and what that makes wait in turn. */
+  /** Runs pending `nextTurn` callbacks, including those that they schedule. */
   runTurns(): void {
     while (this.#turns.length > 0) for (const callback of this.#turns.splice(0)) callback();
   }
 
-  /** Lets time pass, timer by timer. */
+  /** Advances the clock, firing timers in order. */
   advance(ms: number): void {
     const untilMs = this.#nowMs + ms;
     for (;;) {
@@ -76,9 +75,9 @@ type Listeners = {
 
 /** The server's end of the connection. */
 export class MemorySocket implements ByteSocket {
-  /** Bytes the server wrote and that "the kernel" has taken. */
+  /** Bytes that the simulated kernel has accepted. */
   readonly taken: Uint8Array[] = [];
-  /** Where true, what the server writes stays in the socket. */
+  /** If true, writes stay in the socket's buffer. */
   isStuck = false;
   isPaused = false;
   isEnded = false;
@@ -98,7 +97,7 @@ export class MemorySocket implements ByteSocket {
     if (this.isEnded || this.isDestroyed) return false;
     this.writeCount += 1;
     if (!this.isStuck) {
-      // As a kernel would: what was taken belongs to the writer again.
+      // Copy like a kernel, so that the writer can reuse its buffer.
       this.taken.push(Buffer.from(bytes));
       return true;
     }
@@ -132,14 +131,14 @@ export class MemorySocket implements ByteSocket {
     for (const chunk of unread) this.deliver(chunk);
   }
 
-  /** The client's bytes arrive. */
+  /** Delivers bytes from the client. */
   deliver(chunk: Buffer): void {
     if (this.isDestroyed) return;
     if (this.isPaused) this.#unread.push(chunk);
     else this.#listeners.data?.(chunk);
   }
 
-  /** The kernel takes all that is stuck. */
+  /** Flushes the blocked writes. */
   unstick(): void {
     this.isStuck = false;
     this.taken.push(...this.#stuck.splice(0));
@@ -160,7 +159,7 @@ export interface Head {
   readonly endsStream: boolean;
 }
 
-/** The client's end: sends bytes, and keeps what the server answered. */
+/** The client side of the connection. Sends bytes and records the server's frames. */
 export class MemoryLink {
   readonly clock: ManualClock;
   readonly socket = new MemorySocket();
@@ -178,7 +177,7 @@ export class MemoryLink {
     server.accept(this.socket, { peer: "memory:1", isTls: false, clientCertificate: undefined });
   }
 
-  /** A link to a server of its own that has been greeted. */
+  /** Connects to a new server and sends the client preface. */
   static open(options: GrpcServerOptions, addTo: (server: GrpcServer) => unknown): MemoryLink {
     const clock = new ManualClock();
     const server = new Server({ onError: () => undefined, ...options, clock });
@@ -189,13 +188,13 @@ export class MemoryLink {
     return link;
   }
 
-  /** Sends bytes in one read, and lets the turn end. */
+  /** Delivers the bytes in one read and finishes the event loop iteration. */
   send(...pieces: readonly Uint8Array[]): void {
     this.socket.deliver(Buffer.concat(pieces));
     this.turn();
   }
 
-  /** Ends the turn of the event loop and takes in what the server wrote. */
+  /** Finishes the event loop iteration and reads the server's output. */
   turn(): void {
     this.clock.runTurns();
     if (this.socket.taken.length === 0) return;
@@ -204,7 +203,7 @@ export class MemoryLink {
     for (const frame of frames) this.#take(frame);
   }
 
-  /** Lets promises settle, then ends the turn; a few times, since answers may take several. */
+  /** Runs several iterations, letting promises settle in between. */
   async settle(): Promise<void> {
     for (let i = 0; i < 5; i++) {
       await new Promise(setImmediate);
@@ -237,12 +236,12 @@ export class MemoryLink {
     return this.of(frameType.rstStream, streamId).at(-1)?.payload.readUInt32BE(0);
   }
 
-  /** The DATA of a stream, put together. */
+  /** Returns the concatenated DATA of a stream. */
   body(streamId: number): Buffer {
     return Buffer.concat(this.of(frameType.data, streamId).map(({ payload }) => payload));
   }
 
-  /** All header fields that a stream's response has brought, trailers included. */
+  /** Returns a stream's response headers and trailers. */
   headersOf(streamId: number): { readonly [name: string]: string } {
     return Object.assign({}, ...this.heads.filter((head) => head.streamId === streamId).map(({ headers }) => headers));
   }

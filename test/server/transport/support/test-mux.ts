@@ -1,4 +1,4 @@
-// A front mux with the echo service and a few pages behind it, and a logger that remembers what was said.
+// A ConnectionMux with the echo service, test HTTP endpoints and an in-memory logger.
 import type { LogFields, Logger, LogLevel } from "../../../../server/lib/logger.ts";
 import { systemClock } from "../../../../server/lib/system-clock.ts";
 import {
@@ -21,7 +21,7 @@ export interface LogLine {
 
 export interface MemoryLogger extends Logger {
   readonly lines: LogLine[];
-  /** Resolves with the first line for which `matches` holds, said already or still to come. */
+  /** Resolves with the first past or future log line that matches. */
   until(matches: (line: LogLine) => boolean): Promise<LogLine>;
 }
 
@@ -45,7 +45,7 @@ export function createMemoryLogger(): MemoryLogger {
   return logger;
 }
 
-/** `/page` a text, `/echo` the request back, `/stream` numbers, `/wait` until aborted, `/fail` an error. */
+/** Serves `/page` (text), `/echo`, `/stream` (numbers), `/wait` (until aborted) and `/fail`. */
 export function createTestHandler(journal: EchoJournal): HttpHandler {
   return async (request) => {
     switch (request.target.split("?")[0]) {
@@ -98,7 +98,7 @@ export interface TestMux {
   readonly journal: EchoJournal;
   readonly logger: MemoryLogger;
   readonly errors: unknown[];
-  /** Connections turned away, by kind. */
+  /** The kind of each rejected connection. */
   readonly rejections: RejectionKind[];
   readonly tls: TlsContext | undefined;
   listen(url: string, serves?: ServedProtocols): Promise<Listener>;

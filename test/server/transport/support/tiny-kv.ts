@@ -1,5 +1,4 @@
-// Just enough of an etcd for its clients to talk to: keys in a map, watches of single keys, leases that never expire.
-// Only for tests of how calls travel; the real services have tests of their own.
+// A minimal in-memory fake of etcd's KV, Watch and Lease services, for transport tests with real clients.
 import {
   KVDefinition,
   LeaseDefinition,

@@ -1,5 +1,4 @@
-// The two servers that can carry our services: this transport, and nice-grpc's. Tests of what a service may rely on run
-// over both.
+// Starts this transport or a nice-grpc server, so that tests can run against both.
 
 import type { AddressInfo, Socket } from "node:net";
 import { createServer } from "node:net";

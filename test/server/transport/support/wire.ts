@@ -1,5 +1,4 @@
-// HTTP/2 from the client's side, byte by byte, for tests that say what a well-behaved library would not. The encoder
-// here is the naive one: literals only, Huffman on request.
+// Builds raw HTTP/2 frames, including invalid ones. The HPACK encoder uses only literals, with optional Huffman coding.
 import { huffmanCodes } from "../../../../server/transport/hpack/hpack-huffman.ts";
 import { clientPreface, frameFlag, frameType } from "../../../../server/transport/http2-constants.ts";
 
@@ -36,7 +35,7 @@ export function settings(...values: readonly (readonly [id: number, value: numbe
   return frame(frameType.settings, 0, 0, payload);
 }
 
-/** Preface and empty SETTINGS: the shortest honest preface. */
+/** The client preface followed by an empty SETTINGS frame. */
 export const preface = Buffer.concat([clientPreface, settings()]);
 
 export function hpackInteger(pattern: number, prefixBits: number, value: number): Buffer {
@@ -69,7 +68,7 @@ export function huffmanEncode(bytes: Uint8Array): Buffer {
   return Buffer.from((bits.match(/.{8}/g) ?? []).map((byte) => Number.parseInt(byte, 2)));
 }
 
-/** How a literal is to be remembered by the decoder. */
+/** The indexing mode of an HPACK literal. */
 export type Indexing = "incremental" | "none" | "never";
 
 export function hpackLiteral(name: string, value: string, indexing: Indexing = "none"): Buffer {
@@ -105,7 +104,7 @@ export const dataFrame = (streamId: number, payload: Uint8Array, endsStream: boo
 export const grpcMessage = (bytes: Uint8Array, flag = 0): Buffer =>
   Buffer.concat([Buffer.from([flag]), uint32(bytes.length), bytes]);
 
-/** Cuts bytes into frames; what is left over is an incomplete frame. */
+/** Splits bytes into frames. `rest` is a trailing incomplete frame. */
 export function parseFrames(bytes: Buffer): { frames: Frame[]; rest: Buffer } {
   const frames: Frame[] = [];
   let at = 0;

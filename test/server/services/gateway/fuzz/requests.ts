@@ -1,5 +1,4 @@
-// Requests to a member's plain HTTP, made from a seed: messages of the .proto files with likely and unlikely values, most of
-// them broken afterwards in text or path.
+// Generates seeded HTTP requests from the protobuf descriptors, and corrupts most of them.
 import { enumShapes, type FieldShape, messageShapes, methodShapes } from "../../../../../proto/gen/descriptors.ts";
 import type { Random } from "../../../../../server/lib/random.ts";
 import { gatewayMethods } from "../../../../../server/services/gateway/gateway-paths.ts";
@@ -48,7 +47,7 @@ const splinters = [
 ];
 
 const methods = ["POST", "POST", "POST", "POST", "POST", "POST", "POST", "GET", "PUT", "DELETE", "OPTIONS", "HEAD"];
-/** With accounts, an alarm or a second member that never starts, nothing that comes after would be served. */
+/** Skipped, because enabling auth, raising an alarm or adding a member would block all later requests. */
 const spared = new Set(["auth/enable", "maintenance/alarm", "cluster/member/add"]);
 const paths = Object.keys(gatewayMethods).filter((path) => !spared.has(path));
 
@@ -76,7 +75,7 @@ function messageOf(random: Random, type: string, depth: number): string {
   return `{${members.join()}}`;
 }
 
-/** Cuts, doubles and splinters. */
+/** Corrupts the text at random. */
 function broken(random: Random, text: string): string {
   let result = text;
   for (let times = random.below(4); times > 0; times--) {

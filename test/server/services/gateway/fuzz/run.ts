@@ -1,13 +1,13 @@
-// Sends made-up requests to a member in this process and looks at every answer, and at the member when it is over.
+// Sends random HTTP requests to an in-process member, and checks each response and the member's final state.
 import assert from "node:assert/strict";
 import { Agent, request } from "node:http";
 import { createRandom } from "../../../../../server/lib/random.ts";
 import { type WatchedMember, withWatchedMember } from "../../watched-member.ts";
 import { createRequest, type FuzzRequest } from "./requests.ts";
 
-/** Requests at once. */
+/** Number of concurrent requests. */
 const clients = 16;
-/** Answers that have no end, or wait for somebody: those are hung up on. */
+/** Streaming and blocking endpoints. The client disconnects from these. */
 const endless = /events|watch|observe|snapshot|campaign|lock/;
 const patienceMs = { endless: 40, others: 60_000 };
 
@@ -54,7 +54,7 @@ export async function runFuzz(
   return { statuses, residentBytesMax };
 }
 
-/** Status 0 for what did not answer in time. */
+/** Returns status 0 on timeout. */
 function ask(url: string, agent: Agent, { method, path, body, headers }: FuzzRequest) {
   return new Promise<{ readonly status: number; readonly text: string }>((resolve, reject) => {
     const { hostname, port } = new URL(url);
