@@ -110,7 +110,7 @@ traffic: 2.45MB (2567385) total, 81.41KB (83366) headers (space savings 94.61%),
     failed: 6,
     bodyBytes: 1338447,
   });
-  assert.throws(() => parseH2load("could not connect to host"), /unexpected/);
+  assert.throws(() => parseH2load("could not connect to host"), /failed to parse/);
 });
 
 test("h2load's request log is parsed, ignoring an incomplete last line", () => {

@@ -12,7 +12,7 @@ const profile: CpuProfile = {
     { id: 2, callFrame: frame("put", "file:///top/dist/server/state/apply-kv.js", 9) },
     // The same function, called from elsewhere.
     { id: 3, callFrame: frame("put", "file:///top/dist/server/state/apply-kv.js", 9) },
-    { id: 4, callFrame: frame("", "file:///top/dist/server/log/log-store.js", 4) },
+    { id: 4, callFrame: frame("", "file:///top/dist/server/wal/wal.js", 4) },
     { id: 5, callFrame: frame("inc", "file:///top/node_modules/prom-client/lib/counter.js", 1) },
     { id: 6, callFrame: frame("(garbage collector)", "") },
     { id: 7, callFrame: frame("writeBuffer", "") },
