@@ -1,17 +1,16 @@
 // The SDK on nice-grpc and grpc-js: middleware, channel options, proxies, OpenTelemetry, and how errors that grpc-js
 // generates itself are classified.
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { constants } from "node:http2";
 import { type AddressInfo, connect as connectTcp, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
-import { promisify } from "node:util";
 import { type ClientMiddleware, Metadata } from "nice-grpc";
 import { PutResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
 import { type ClientOptions, connect } from "../../sdk/index.ts";
 import { repositoryRoot } from "../support/paths.ts";
+import { mustRun } from "../support/process.ts";
 import { waitFor } from "../support/wait.ts";
 import { eachTarget, patient } from "./harness.ts";
 import { type Script, ScriptedServer } from "./scripted-server.ts";
@@ -93,7 +92,7 @@ eachTarget((world) => {
       await provider.forceFlush();
       console.log(exporter.getFinishedSpans().map((span) => span.name).join("\\n"));`;
     const args = ["--input-type=module", "-e", program, world.server.endpoint];
-    const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: repositoryRoot });
+    const { stdout } = await mustRun(process.execPath, args, { cwd: repositoryRoot });
     assert.match(stdout, /^grpc\.etcdserverpb\.KV\/Put$/m);
   });
 });
