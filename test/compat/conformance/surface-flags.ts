@@ -136,6 +136,6 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
   ],
   [
     "console console-addr console-write registry-dns-addr registry-http-addr registry-domain",
-    inFile("e2e/cli/companions")("what was asked for runs beside the member"),
+    inFile("e2e/cli/sidecars")("what was asked for runs beside the member, and is gone when that was killed"),
   ],
 ];
