@@ -18,7 +18,7 @@ const endings = [`.${kind}test.js`];
 if (isLong) endings.push(".stress-test.js");
 const words = process.argv.slice(2).filter((word) => !word.startsWith("--"));
 if (isBrowser) {
-  const { findChromium } = await import("../dist/test/console/pages/chromium.js");
+  const { findChromium } = await import("../dist/test/server/console/pages/chromium.js");
   if (findChromium() === undefined) {
     process.stderr.write(
       "left out: no Chromium to look at the console with. Install it, or name it in QUORATE_CHROMIUM\n",

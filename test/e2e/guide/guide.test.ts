@@ -11,7 +11,7 @@ import { repositoryRoot } from "../../support/paths.ts";
 import { type ServerUnderTest, targets } from "../../support/server-under-test.ts";
 import { type Compiled, compile } from "./compile.ts";
 import { followPage } from "./follow-page.ts";
-import { frontPage, guideFolder, guidePages, linksOf, sourceName, sourceOf } from "./pages.ts";
+import { authPage, frontPage, guideFolder, guidePages, linksOf, sourceName, sourceOf } from "./pages.ts";
 
 /** Whether an entry of `files` in package.json, a file, a folder or a pattern, has a file in it. */
 function covers(shipped: string, path: string): boolean {
@@ -23,7 +23,7 @@ function covers(shipped: string, path: string): boolean {
 }
 
 const guide = guidePages();
-const pages = [frontPage(), ...guide];
+const pages = [frontPage(), authPage(), ...guide];
 
 const etcd = isLongRun ? targets().find(({ name }) => name === "etcd") : undefined;
 /** What pages are tried on. Pages must not meet in the store: each has a server to itself, as its reader has. */

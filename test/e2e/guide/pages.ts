@@ -40,6 +40,9 @@ export const guidePages = (): readonly Page[] =>
       .map((name) => readPage(`${dir}/${name}`)),
   );
 
+/** The one operations page whose commands run against a single member. */
+export const authPage = (): Page => readPage("docs/operations/auth.md");
+
 /** The first page that anybody reads. Its commands start and change whole clusters; they are tested elsewhere. */
 export function frontPage(): Page {
   const page = readPage("README.md");
