@@ -1,5 +1,5 @@
-// Holds the tree to its own rules: floors, homes of packages, purity of the core, sizes, words that must not appear,
-// generated code that is current. The rules are data at the top; the page they come from is server/DESIGN.md.
+// Enforces the structure of the source tree: layers (see server/DESIGN.md), purity of the core, file length, links,
+// lint and up-to-date generated code.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
@@ -10,11 +10,11 @@ import { repositoryRoot } from "./support/paths.ts";
 
 type Rule = { readonly prefix: string; readonly may: readonly string[] };
 
-// The first rule whose prefix matches a file decides what it may import of ours (path prefixes) and from outside
-// ("package:NAME", "node:" for every built-in, "node:NAME" for one). A file may always import its own floor.
+// The first rule whose prefix matches a file lists what the file may import: path prefixes, "package:NAME",
+// "node:NAME", or "node:" for all built-in modules. A file may always import from its own module.
 const rules: readonly Rule[] = [
   { prefix: "server/lib/system-", may: ["server/lib/", "node:"] },
-  // zlib's crc32 is a pure function; all else of Node stays behind a system- file.
+  // zlib's crc32 is a pure function. Other Node.js APIs are used only in system-* files.
   { prefix: "server/lib/crc32.ts", may: ["node:zlib"] },
   { prefix: "server/lib/", may: ["server/lib/"] },
   { prefix: "server/raft/", may: ["server/lib/"] },
@@ -221,7 +221,7 @@ const rules: readonly Rule[] = [
     prefix: "sdk/",
     may: ["proto/gen/", "package:@grpc/grpc-js", "package:nice-grpc", "package:nice-grpc-common", "node:"],
   },
-  // Programs as users write them: by the names that the package exports.
+  // Examples import the package by name, as users do.
   { prefix: "recipes/examples/", may: ["package:quorate", "package:zod", "node:"] },
   { prefix: "recipes/jobs/", may: ["sdk/index.ts", "sdk/internal/", "recipes/", "package:croner", "node:"] },
   { prefix: "recipes/", may: ["sdk/index.ts", "sdk/internal/", "package:@grpc/grpc-js", "node:"] },
@@ -229,7 +229,7 @@ const rules: readonly Rule[] = [
   { prefix: "test/", may: ["server/", "sdk/", "recipes/", "proto/gen/", "package:", "node:"] },
 ];
 
-/** gRPC packages have few homes within their floors; the rest of the floor goes through these files. */
+/** Packages that only the listed files may import. */
 const packageHomes: { readonly [name: string]: readonly string[] } = {
   bcryptjs: ["server/services/auth/password-worker.ts"],
   jose: ["server/services/auth/jwt-tokens.ts"],
@@ -239,12 +239,12 @@ const packageHomes: { readonly [name: string]: readonly string[] } = {
   yaml: ["server/cli/", "server/console/"],
 };
 
-const pureFloors = ["server/raft/", "server/state/", "server/watch/"];
+const pureModules = ["server/raft/", "server/state/", "server/watch/"];
 const impure =
   /\b(async|await|Promise|Date|setTimeout|setInterval|setImmediate|queueMicrotask|performance)\b|Math\.random|process\./;
 
-/** Rooms whose files lie in folders of their own; what lies beside the folders belongs to all of them. */
-const roomsWithFolders = ["server/transport", "sdk", "recipes"];
+/** Modules whose subdirectories must not depend on each other cyclically. */
+const modulesWithSubdirs = ["server/transport", "sdk", "recipes"];
 
 /** A longer file usually has two responsibilities. One that does not is listed here with the reason, not split to fit. */
 const maxFileLines = 500;
@@ -273,8 +273,8 @@ const topLevel = [
   "CHANGELOG.md",
 ];
 
-function filesBelow(folder: string): string[] {
-  return readdirSync(join(repositoryRoot, folder), { withFileTypes: true, recursive: true })
+function filesBelow(dir: string): string[] {
+  return readdirSync(join(repositoryRoot, dir), { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile())
     .map((entry) =>
       relative(repositoryRoot, join(entry.parentPath ?? entry.path, entry.name))
@@ -292,14 +292,14 @@ const textOf = new Map(sources.map((file) => [file, readFileSync(join(repository
 const withoutComments = (text: string): string =>
   text.replace(/\/\*[\s\S]*?\*\//g, "").replace(/(^|[^:"'`])\/\/.*$/gm, "$1");
 
-/** What a file imports: "node:x" and "package:x" for what is not ours, a path from the top for what is. */
+/** Returns a file's imports as "node:NAME", "package:NAME" or a path from the repository root. */
 function importsOf(file: string): string[] {
   const found: string[] = [];
   const pattern =
     /(?:^|\n|;)\s*(?:import|export)\s(?:[^;"']*?\sfrom\s*)?["']([^"']+)["']|import\(\s*["']([^"']+)["']\s*\)/g;
   for (const match of withoutComments(textOf.get(file) ?? "").matchAll(pattern)) {
     const specifier = match[1] ?? match[2] ?? "";
-    // Styles are the bundler's, which misses one that is not there.
+    // The bundler checks style imports.
     if (specifier.endsWith(".css")) continue;
     if (specifier.startsWith(".")) found.push(join(dirname(file), specifier).split(sep).join("/"));
     else if (specifier.startsWith("node:")) found.push(specifier);
@@ -314,14 +314,16 @@ function importsOf(file: string): string[] {
   return found;
 }
 
-/** `server/raft` for a file anywhere below it, `sdk`, `test`; `server` alone for the files on its top. */
-function floorOf(file: string): string {
+/**
+ * Returns the module of a file, such as `server/raft`, `sdk` or `test`. Files directly in server/ belong to `server`.
+ */
+function moduleOf(file: string): string {
   const parts = dirname(file).split("/");
   return parts[0] === "server" ? parts.slice(0, 2).join("/") : (parts[0] ?? "");
 }
 
 function allows(rule: Rule, file: string, target: string): boolean {
-  if (!target.includes(":") && floorOf(target) === floorOf(file)) return true;
+  if (!target.includes(":") && moduleOf(target) === moduleOf(file)) return true;
   if (target === "sdk/internal/backoff.ts") return true;
   if (target === "sdk/internal/sleep.ts" && rule.may.includes("sdk/index.ts")) return true;
   return rule.may.some((allowed) => {
@@ -331,7 +333,7 @@ function allows(rule: Rule, file: string, target: string): boolean {
   });
 }
 
-test("imports follow the floors", () => {
+test("imports follow the layers", () => {
   const broken: string[] = [];
   for (const file of sources) {
     const rule = rules.find((candidate) => file.startsWith(candidate.prefix));
@@ -344,7 +346,7 @@ test("imports follow the floors", () => {
   assert.deepEqual(broken, []);
 });
 
-test("each outside package has one home", () => {
+test("restricted packages are imported only by their home files", () => {
   const broken: string[] = [];
   for (const file of sources.filter((name) => !name.startsWith("test/"))) {
     for (const target of importsOf(file)) {
@@ -371,57 +373,57 @@ test("no import cycles", () => {
   assert.deepEqual(cycles, []);
 });
 
-test("folders of a room do not import one another in a circle", () => {
+test("subdirectories of a module have no import cycles", () => {
   const found: string[] = [];
-  for (const room of roomsWithFolders) {
-    const folderOf = (file: string): string => dirname(file).slice(room.length + 1);
-    const files = sources.filter((file) => file.startsWith(`${room}/`));
-    // What lies beside the folders is everybody's: a folder that uses it uses whatever that imports.
+  for (const module of modulesWithSubdirs) {
+    const subdirOf = (file: string): string => dirname(file).slice(module.length + 1);
+    const files = sources.filter((file) => file.startsWith(`${module}/`));
+    // A subdirectory that imports a top-level file of the module also depends on that file's imports.
     const used = new Map<string, Set<string>>();
-    for (const file of files.filter((candidate) => folderOf(candidate) !== "")) {
-      const own = folderOf(file);
-      const folders = used.get(own) ?? new Set<string>();
-      used.set(own, folders);
+    for (const file of files.filter((candidate) => subdirOf(candidate) !== "")) {
+      const own = subdirOf(file);
+      const dirs = used.get(own) ?? new Set<string>();
+      used.set(own, dirs);
       const open = [file];
       const seen = new Set(open);
       for (let at = open.pop(); at !== undefined; at = open.pop()) {
-        for (const target of importsOf(at).filter((candidate) => candidate.startsWith(`${room}/`))) {
-          const folder = folderOf(target);
-          if (folder !== "" && folder !== own) folders.add(folder);
-          else if (folder === "" && !seen.has(target)) open.push(target);
+        for (const target of importsOf(at).filter((candidate) => candidate.startsWith(`${module}/`))) {
+          const dir = subdirOf(target);
+          if (dir !== "" && dir !== own) dirs.add(dir);
+          else if (dir === "" && !seen.has(target)) open.push(target);
           seen.add(target);
         }
       }
     }
-    const visit = (folder: string, trail: readonly string[]): void => {
-      if (trail[0] === folder) found.push(`${room}: ${[...trail, folder].join(" -> ")}`);
-      if (!trail.includes(folder)) for (const next of used.get(folder) ?? []) visit(next, [...trail, folder]);
+    const visit = (dir: string, trail: readonly string[]): void => {
+      if (trail[0] === dir) found.push(`${module}: ${[...trail, dir].join(" -> ")}`);
+      if (!trail.includes(dir)) for (const next of used.get(dir) ?? []) visit(next, [...trail, dir]);
     };
-    for (const folder of used.keys()) visit(folder, []);
+    for (const dir of used.keys()) visit(dir, []);
   }
   assert.deepEqual(found, []);
 });
 
-test("the pure floors know no time, no promises and no chance", () => {
+test("pure modules use no clocks, promises or randomness", () => {
   const broken: string[] = [];
-  for (const file of sources.filter((name) => pureFloors.some((floor) => name.startsWith(floor)))) {
+  for (const file of sources.filter((name) => pureModules.some((dir) => name.startsWith(dir)))) {
     const lines = withoutComments(textOf.get(file) ?? "").split("\n");
     for (const line of lines) if (impure.test(line)) broken.push(`${file}: ${line.trim()}`);
   }
   assert.deepEqual(broken, []);
 });
 
-test("the server's timers take any delay", () => {
-  // A browser has its own, and no pages are open for that long.
+test("the server uses timers that support delays above 2^31 ms", () => {
+  // The console's pages use the browser's timers, with short delays.
   const others = ["server/lib/system-timer.ts", "server/console/app/"];
   const files = sources.filter((name) => name.startsWith("server/") && !others.some((other) => name.startsWith(other)));
   const bare = files.filter((file) =>
     /(?<!socket\.)\b(setTimeout|setInterval)\b/.test(withoutComments(textOf.get(file) ?? "")),
   );
-  assert.deepEqual(bare, [], "use a Clock, or SystemTimer: Node's own fire at once when they should take 25 days");
+  assert.deepEqual(bare, [], "use a Clock, or SystemTimer: Node.js timers fire immediately for delays above 24.8 days");
 });
 
-test("the product does not know of the bugs that tests plant in it", () => {
+test("product code contains no mutant switches", () => {
   const found = sources.filter((file) => !file.startsWith("test/") && /mutant/i.test(textOf.get(file) ?? ""));
   assert.deepEqual(found, []);
 });
@@ -438,7 +440,7 @@ test("tests start asynchronous child processes only through the launcher", () =>
   assert.deepEqual(found, [], "use launch or run from test/support/process.ts");
 });
 
-test("files stay readable at a sitting", () => {
+test("files stay within the line limit or are listed as exceptions", () => {
   const long = sources
     .filter((file) => !file.startsWith("proto/gen/"))
     .map((file) => ({ file, lines: (textOf.get(file) ?? "").split("\n").length }))
@@ -447,7 +449,7 @@ test("files stay readable at a sitting", () => {
   assert.deepEqual(long, []);
 });
 
-test("every file of the product is reached from an entry point", () => {
+test("every product file is reachable from an entry point", () => {
   const reached = new Set<string>();
   const visit = (file: string): void => {
     if (reached.has(file) || !textOf.has(file)) return;
@@ -464,10 +466,10 @@ test("every file of the product is reached from an entry point", () => {
     "recipes/everything.ts",
     "server/console/app/main.tsx",
   ];
-  // People start the examples, and tests theirs.
+  // Examples and tests are entry points.
   const programs = ["recipes/examples/", "test/"];
   for (const file of sources) {
-    const isStarted = programs.some((folder) => file.startsWith(folder));
+    const isStarted = programs.some((dir) => file.startsWith(dir));
     if (entries.includes(file) || file.endsWith("-worker.ts") || isStarted) visit(file);
   }
   assert.deepEqual(
@@ -476,18 +478,18 @@ test("every file of the product is reached from an entry point", () => {
   );
 });
 
-test("no test is left out or runs alone", () => {
+test("no test is marked skip, todo or only", () => {
   const pattern = /\b(?:test|it|describe)\.(?:skip|todo|only)\b|\{\s*(?:skip|todo|only):\s*true/;
   const found = sources.filter((file) => file !== "test/tidy.test.ts" && pattern.test(textOf.get(file) ?? ""));
   assert.deepEqual(found, []);
 });
 
-test("the top level holds what it should and nothing else", () => {
+test("the top level contains only the expected entries", () => {
   const listed = spawnSync("git", ["ls-files", "--cached", "--others", "--exclude-standard"], {
     cwd: repositoryRoot,
     encoding: "utf8",
   });
-  // An unpacked archive has no git; the rule is about what is committed.
+  // The rule applies to committed files, so it is vacuous in an unpacked archive.
   const names = listed.status === 0 ? listed.stdout.split("\n").filter((name) => name !== "") : [];
   const strange = new Set(
     names.map((name) => name.split("/")[0] ?? "").filter((name) => !name.startsWith(".") && !topLevel.includes(name)),
@@ -495,7 +497,7 @@ test("the top level holds what it should and nothing else", () => {
   assert.deepEqual([...strange], []);
 });
 
-test("links in pages lead to files that are there", () => {
+test("links in Markdown files resolve", () => {
   const pages = ["README.md", ...["server", "sdk", "recipes", "test", "docs"].flatMap(filesBelow)].filter((file) =>
     file.endsWith(".md"),
   );
@@ -503,7 +505,7 @@ test("links in pages lead to files that are there", () => {
     [...readFileSync(join(repositoryRoot, page), "utf8").matchAll(/\]\((?!https?:)([^)#]+)/g)]
       .map(([, target]) => join(dirname(page), target ?? ""))
       .filter((target) => !existsSync(join(repositoryRoot, target)))
-      .map((target) => `${page} leads to ${target}`),
+      .map((target) => `${page} links to ${target}`),
   );
   assert.deepEqual(broken, []);
 });
