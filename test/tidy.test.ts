@@ -136,7 +136,7 @@ const rules: readonly Rule[] = [
   },
   {
     prefix: "server/discovery/dns/",
-    may: ["sdk/index.ts", "server/discovery/", "server/lib/", "package:dns-packet", "node:"],
+    may: ["sdk/index.ts", "server/discovery/", "server/lib/", "package:dns-packet", "package:ipaddr.js", "node:"],
   },
   { prefix: "server/discovery/", may: ["sdk/index.ts", "recipes/index.ts", "server/lib/", "node:"] },
   {

@@ -1,5 +1,5 @@
-// One look at a whole cluster: every member is asked by itself, beside the others, and one that does not answer is an
-// entry with its reason. Plain data that JSON can hold; ids are hexadecimal, as etcdctl shows them.
+// Collects the status of every member concurrently. An unreachable member is reported with the cause. The report is
+// JSON-serializable, and IDs are hexadecimal, as in etcdctl.
 import {
   type CallOptions,
   type Client,
@@ -16,29 +16,32 @@ import { connectFailureOf } from "./port.ts";
 
 export interface ReportOptions {
   readonly signal?: AbortSignal | undefined;
-  /** What the client was given, for the pages that members show over HTTP. */
+  /** The client's TLS options, used for the members' HTTP endpoints. */
   readonly tls?: TlsSource | undefined;
-  /** A client for this address, which stays the caller's: for those who look often. Default: a new one for each look. */
+  /**
+   * Returns a client for an address. The caller owns it, so a poller can reuse connections. Default: a new client per
+   * report.
+   */
   readonly clientOf?: ((url: string) => Promise<Client>) | undefined;
-  /** Members of an earlier report: they are looked for when nobody tells who belongs to the cluster. */
+  /** Members from an earlier report, which are contacted if the member list is unavailable. */
   readonly knownMembers?: readonly MemberReport[] | undefined;
-  /** Time that each step with one member may take. Default 3 s. */
+  /** Timeout of each request to a member. Default: 3 s. */
   readonly timeoutMs?: number;
 }
 
 export interface ClusterReport {
-  /** When it was made, by this machine's clock. */
+  /** Creation time of the report, by the local wall clock. */
   readonly atMs: number;
-  /** `undefined` while no member has answered. */
+  /** `undefined` if no member responded. */
   readonly clusterId: string | undefined;
-  /** The leader that most of those who answered know of. */
+  /** The leader reported by most of the members that responded. */
   readonly leaderId: string | undefined;
-  /** By name. Where no list of them could be had, what answers at the client's endpoints. */
+  /** Sorted by name. If the member list is unavailable, these are the members found at the client's endpoints. */
   readonly members: readonly MemberReport[];
   readonly alarms: readonly AlarmReport[];
-  /** Endpoints of the client that led to no member. */
+  /** Client endpoints that do not belong to any identified member. */
   readonly deadEndpoints: readonly AddressReport[];
-  /** Why there is no list of the members. */
+  /** The error of the member list request, if it failed. */
   readonly failure: Failure | undefined;
 }
 
@@ -48,16 +51,16 @@ export interface AlarmReport {
 }
 
 export interface Failure {
-  /** Stable: of {@link ClientError}, or Node's name for what failed. */
+  /** A {@link ClientError} code or a Node.js system error code. */
   readonly code: string;
   readonly reason: string;
 }
 
 export interface AddressReport {
   readonly url: string;
-  /** `undefined`: the member answers there. */
+  /** `undefined` if the member responds at this URL. */
   readonly failure: Failure | undefined;
-  /** Of an endpoint: a member runs there whose metrics say that it has no leader, without which nobody can log in. */
+  /** Whether the endpoint's metrics report no leader. Login is impossible in that state. */
   readonly isLeaderless?: boolean;
 }
 
@@ -69,53 +72,56 @@ export interface MemberReport {
   readonly peerUrls: readonly string[];
   readonly isLearner: boolean;
   readonly isLeader: boolean;
-  /** Where it answered. `undefined`: nowhere, and `failure` says why. */
+  /** The URL at which the member responded. If `undefined`, `failure` gives the cause. */
   readonly endpoint: string | undefined;
-  /** Why it did not answer, or would not tell its status. */
+  /** Why the member is unreachable or rejected the status request. */
   readonly failure: Failure | undefined;
-  /** Every address that was tried: those that it advertises, and endpoints of the client that lead to it. */
+  /** Every URL that was tried: the advertised ones, and client endpoints that reach this member. */
   readonly addresses: readonly AddressReport[];
   /** The product version. For a Quorate member whose metrics cannot be read, the etcd API version instead. */
   readonly version: string | undefined;
   readonly status: StatusReport | undefined;
-  /** `undefined` where the page of metrics could not be had. */
+  /** `undefined` if `/metrics` could not be read. */
   readonly metrics: MemberMetrics | undefined;
   readonly clock: ClockReport | undefined;
 }
 
 export interface StatusReport {
-  /** Time from the question to the answer, over a connection that stood. */
+  /** Round-trip time of the status request on an established connection. */
   readonly tookMs: number;
-  /** Revision of its store. */
+  /** Current revision of the member's store. */
   readonly revision: number;
-  /** The leader that it knows of. `undefined`: none, so it is cut off or an election is under way. */
+  /** The leader according to this member. `undefined` during a partition or an election. */
   readonly leaderId: string | undefined;
   readonly raftTerm: number;
   readonly raftIndex: number;
   readonly appliedIndex: number;
-  /** Entries that the leader has committed and this member has not applied yet. The looks are some milliseconds apart. */
+  /**
+   * Entries that the leader has committed and this member has not applied. Approximate, because members are sampled at
+   * slightly different times.
+   */
   readonly lag: number;
   readonly dbSizeBytes: number;
   readonly dbSizeInUseBytes: number;
-  /** What counts against the quota: the data with us, the whole file with etcd. */
+  /** Bytes that count against the quota: the used pages on Quorate, the whole file on etcd. */
   readonly usedBytes: number;
-  /** `undefined` where neither status nor metrics tell. */
+  /** `undefined` if neither the status nor the metrics report it. */
   readonly quotaBytes: number | undefined;
-  /** Alarms and other trouble, in the member's words. */
+  /** Alarms and other errors from the member's status response. */
   readonly errors: readonly string[];
 }
 
 /**
- * The member's clock minus this machine's, in milliseconds: somewhere between the two. Members tell their time in whole
- * seconds, so nothing below a second can be seen.
+ * Bounds of the member's clock offset from the local clock, in milliseconds. The source is the HTTP `Date` header, so
+ * the resolution is one second.
  */
 export interface ClockReport {
   readonly aheadMinMs: number;
   readonly aheadMaxMs: number;
 }
 
-/** What one address said. */
-interface Visit {
+/** The result of probing one URL. */
+interface Probe {
   readonly url: string;
   readonly memberId: bigint | undefined;
   readonly failure: Failure | undefined;
@@ -125,22 +131,23 @@ interface Visit {
   readonly clock: ClockReport | undefined;
 }
 
-interface Visitor {
+interface Prober {
   readonly signal: AbortSignal | undefined;
   readonly tls: TlsOptions | undefined;
   readonly timeoutMs: number;
   readonly clientOf: (url: string) => Promise<Client>;
-  /** Whether the clients are ours to close. */
+  /** Whether the prober created the clients and must close them. */
   readonly isOwner: boolean;
 }
 
 const listTimeoutMsMax = 1000;
 
 /**
- * Asks every member how it is. Members that cannot be reached are part of the answer; it takes some seconds then.
+ * Collects the status of every member. Unreachable members are part of the report, and can delay it by a few seconds.
  *
- * @param client Any connection to the cluster, also one that has never come about (`lazy`).
- * @throws What `signal` says when it fires, and an error for TLS options that cannot be read; never for a cluster in trouble.
+ * @param client A client for the cluster. It need not be connected (`lazy`).
+ * @throws The reason of `signal` if it aborts, or an error if the TLS files cannot be read. An unhealthy cluster is not
+ *   an error.
  */
 export async function reportCluster(client: Client, options: ReportOptions = {}): Promise<ClusterReport> {
   const { signal, timeoutMs = 3000 } = options;
@@ -148,7 +155,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
   const own = async (url: string): Promise<Client> =>
     client.clone({ endpoints: url, connectTimeout: timeoutMs, requestTimeout: timeoutMs });
   const { clientOf = own } = options;
-  const visitor = { signal, timeoutMs, tls: await readTls(options.tls), clientOf, isOwner: clientOf === own };
+  const prober = { signal, timeoutMs, tls: await readTls(options.tls), clientOf, isOwner: clientOf === own };
   const known = (options.knownMembers ?? []).map(({ id, name, clientUrls, peerUrls, isLearner }) => ({
     id: BigInt(`0x${id}`),
     name,
@@ -156,15 +163,15 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     peerUrls,
     isLearner,
   }));
-  const { listed, visits } = await visitAll(client, visitor, known);
-  const members = listed.members.length > 0 ? listed.members : recognised(strangers(visits), known);
-  // Only a cluster with a leader tells its alarms: without one the question would take its whole time for nothing.
-  const isAlarmed = visits.some(
+  const { listed, probes } = await probeAll(client, prober, known);
+  const members = listed.members.length > 0 ? listed.members : withKnownMembers(membersFromProbes(probes), known);
+  // Listing alarms requires a leader; without one the request would only time out.
+  const isAlarmed = probes.some(
     ({ status }) => status !== undefined && status.leaderId !== 0n && status.errors.length > 0,
   );
-  const alarms = isAlarmed ? await readAlarms(client, visitor) : [];
+  const alarms = isAlarmed ? await readAlarms(client, prober) : [];
   signal?.throwIfAborted();
-  const statuses = visits.flatMap(({ status }) => (status === undefined ? [] : [status]));
+  const statuses = probes.flatMap(({ status }) => (status === undefined ? [] : [status]));
   const leaderId = mostKnownLeader(statuses);
   const committed = Math.max(
     0,
@@ -172,7 +179,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
       .filter(({ header }) => leaderId === undefined || header.memberId === leaderId)
       .map((status) => Number(status.raftIndex)),
   );
-  const reports = members.map((member) => reportMember(member, visits, leaderId, committed));
+  const reports = members.map((member) => reportMember(member, probes, leaderId, committed));
   const clusterId = listed.clusterId ?? statuses[0]?.header.clusterId;
   const led = new Set(reports.flatMap(({ addresses }) => addresses.map(({ url }) => url)));
   return {
@@ -181,7 +188,7 @@ export async function reportCluster(client: Client, options: ReportOptions = {})
     leaderId: leaderId?.toString(16),
     members: reports.sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)),
     alarms,
-    deadEndpoints: visits
+    deadEndpoints: probes
       .filter(({ url }) => !led.has(url))
       .map(({ url, failure, metrics }) => ({ url, failure, isLeaderless: metrics?.isLeaderless === true })),
     failure: listed.failure,
@@ -194,27 +201,28 @@ interface Listed {
   readonly failure: Failure | undefined;
 }
 
-/** The list of members, and what each of their addresses and of the client's endpoints says. */
-async function visitAll(
+/** Lists the members, and probes their advertised URLs and the client's endpoints. */
+async function probeAll(
   client: Client,
-  visitor: Visitor,
+  prober: Prober,
   known: readonly Member[],
-): Promise<{ listed: Listed; visits: readonly Visit[] }> {
-  const look = async (listed: Listed, earlier: readonly Visit[]) => {
+): Promise<{ listed: Listed; probes: readonly Probe[] }> {
+  const context = async (listed: Listed, earlier: readonly Probe[]) => {
     const advertised = (listed.members.length > 0 ? listed.members : known).flatMap(({ clientUrls }) => clientUrls);
     const given = client.inspect().endpoints.map(({ url }) => url);
     const urls = [...new Set([...advertised, ...given].map((url) => url.replace(/\/$/, "")))];
-    const visits = urls.map((url) => earlier.find((one) => one.url === url) ?? visit(url, visitor));
-    return { listed, visits: await Promise.all(visits) };
+    const probes = urls.map((url) => earlier.find((one) => one.url === url) ?? probe(url, prober));
+    return { listed, probes: await Promise.all(probes) };
   };
-  const first = await look(await listMembers(client, visitor, listTimeoutMsMax), []);
-  // The list has little time, so that a cluster that is gone is told soon. One that turns out to be only slow gets all of it.
-  const isSlow = first.listed.failure !== undefined && first.visits.some(({ status }) => status?.isLearner === false);
-  return isSlow ? look(await listMembers(client, visitor, visitor.timeoutMs), first.visits) : first;
+  const first = await context(await listMembers(client, prober, listTimeoutMsMax), []);
+  // The first attempt has a short timeout, so that an outage is reported quickly. If the cluster is only slow, retry
+  // with the full timeout.
+  const isSlow = first.listed.failure !== undefined && first.probes.some(({ status }) => status?.isLearner === false);
+  return isSlow ? context(await listMembers(client, prober, prober.timeoutMs), first.probes) : first;
 }
 
-/** As the cluster has agreed on them; without a quorum, as one member remembers them. */
-async function listMembers(client: Client, { signal, timeoutMs }: Visitor, rememberedMsMax: number): Promise<Listed> {
+/** Tries a linearizable member list first, then a serializable one, which needs no quorum. */
+async function listMembers(client: Client, { signal, timeoutMs }: Prober, rememberedMsMax: number): Promise<Listed> {
   let failure: Failure | undefined;
   for (const serializable of [false, true]) {
     const timeout = Math.min(timeoutMs, serializable ? rememberedMsMax : listTimeoutMsMax);
@@ -229,26 +237,26 @@ async function listMembers(client: Client, { signal, timeoutMs }: Visitor, remem
   return { members: [], failure };
 }
 
-async function readAlarms(client: Client, { signal, timeoutMs }: Visitor): Promise<readonly AlarmReport[]> {
+async function readAlarms(client: Client, { signal, timeoutMs }: Prober): Promise<readonly AlarmReport[]> {
   try {
     const { alarms } = await client.maintenance.alarms({ signal, timeout: timeoutMs });
     return alarms.map(({ memberId, alarm }) => ({ memberId: memberId.toString(16), alarm }));
   } catch {
-    // Without a quorum, or the right to ask, each member's own words remain: `status.errors`.
+    // Without a quorum or permission, the alarms still appear in each member's `status.errors`.
     return [];
   }
 }
 
-/** One address: does anybody listen, who is it, and what does it tell? */
-async function visit(url: string, visitor: Visitor): Promise<Visit> {
-  const { signal, timeoutMs, tls } = visitor;
+/** Probes one URL for reachability, identity, status and metrics. */
+async function probe(url: string, prober: Prober): Promise<Probe> {
+  const { signal, timeoutMs, tls } = prober;
   const nothing = { memberId: undefined, status: undefined, version: undefined, metrics: undefined, clock: undefined };
-  // First, since it fails at once where a client would go on trying; and one connection that says nothing would be a fault
-  // in the log of a member with TLS.
-  const page = await readVersion(url, visitor);
+  // An HTTP request fails immediately, whereas the client would retry. A bare TCP probe would make a TLS member log a
+  // handshake error.
+  const page = await readVersion(url, prober);
   if ("failure" in page) return { url, ...nothing, failure: page.failure };
   const [answer, metrics] = await Promise.all([
-    askStatus(url, visitor),
+    readStatus(url, prober),
     httpGet(url, "/metrics", { tls, signal, timeoutMs }).then(
       ({ text }) => readMemberMetrics(text, performance.timeOrigin + performance.now()),
       () => undefined,
@@ -266,13 +274,13 @@ async function visit(url: string, visitor: Visitor): Promise<Visit> {
   };
 }
 
-async function askStatus(url: string, visitor: Visitor): Promise<Pick<Visit, "status" | "failure">> {
-  const { signal, timeoutMs, clientOf, isOwner } = visitor;
+async function readStatus(url: string, prober: Prober): Promise<Pick<Probe, "status" | "failure">> {
+  const { signal, timeoutMs, clientOf, isOwner } = prober;
   const call: CallOptions = { signal, timeout: timeoutMs };
   let client: Client | undefined;
   try {
     client = await clientOf(url);
-    // The first call may have to log in.
+    // The first call may include a login, so only the second one is timed.
     await client.maintenance.status(call);
     const startMs = performance.now();
     const status = await client.maintenance.status(call);
@@ -284,23 +292,27 @@ async function askStatus(url: string, visitor: Visitor): Promise<Pick<Visit, "st
   }
 }
 
-/** The page that costs least, so its time is the most exact. A failure is that of the connection. */
+/**
+ * Reads `/version`, the cheapest endpoint and therefore the best clock sample. Returns a failure only for connection
+ * errors.
+ */
 async function readVersion(
   url: string,
-  { tls, signal, timeoutMs }: Visitor,
-): Promise<Pick<Visit, "version" | "clock"> | { readonly failure: Failure }> {
+  { tls, signal, timeoutMs }: Prober,
+): Promise<Pick<Probe, "version" | "clock"> | { readonly failure: Failure }> {
   try {
     const askedMs = Date.now();
     const { text, headers } = await httpGet(url, "/version", { tls, signal, timeoutMs });
     const answeredMs = Date.now();
     const saidMs = Date.parse(headers.date ?? "");
-    // It was some moment of that second there, and some moment between question and answer here.
+    // The `Date` header is truncated to seconds, and was generated between the request and the response.
     const clock = { aheadMinMs: saidMs - answeredMs, aheadMaxMs: saidMs + 1000 - askedMs };
     const { etcdserver: version } = JSON.parse(text) as { readonly etcdserver?: string };
     return { version, clock: Number.isNaN(saidMs) ? undefined : clock };
   } catch (error) {
     const failure = connectFailureOf(error);
-    // Somebody is there who does not show this page, or whose certificate is not trusted: the client will tell.
+    // The port is open, but the endpoint is missing or the certificate is untrusted. The status request will report the
+    // cause.
     return failure === undefined ? { version: undefined, clock: undefined } : { failure };
   }
 }
@@ -310,17 +322,17 @@ export function failureOf(error: unknown): Failure {
   return { code: error instanceof ClientError ? error.code : code, reason: message };
 }
 
-/** Members that answered, where no list of them is to be had. */
-function strangers(visits: readonly Visit[]): readonly Member[] {
-  const ids = new Set(visits.flatMap(({ memberId }) => (memberId === undefined ? [] : [memberId])));
+/** Builds a member list from the status responses, for use when the real list is unavailable. */
+function membersFromProbes(probes: readonly Probe[]): readonly Member[] {
+  const ids = new Set(probes.flatMap(({ memberId }) => (memberId === undefined ? [] : [memberId])));
   return [...ids].map((id) => {
-    const isLearner = visits.some(({ memberId, status }) => memberId === id && status?.isLearner);
+    const isLearner = probes.some(({ memberId, status }) => memberId === id && status?.isLearner);
     return { id, name: "", clientUrls: [], peerUrls: [], isLearner };
   });
 }
 
-/** Where all who answer are known from before, the list from before still holds, with its names and with those who are silent. */
-function recognised(answering: readonly Member[], known: readonly Member[]): readonly Member[] {
+/** Reuses the earlier list, which has names and unreachable members, if it contains every member that responded. */
+function withKnownMembers(answering: readonly Member[], known: readonly Member[]): readonly Member[] {
   const ids = new Set(known.map(({ id }) => id));
   return answering.length > 0 && answering.every(({ id }) => ids.has(id)) ? known : answering;
 }
@@ -333,22 +345,22 @@ function mostKnownLeader(statuses: readonly MemberStatus[]): bigint | undefined 
 
 function reportMember(
   member: Member,
-  visits: readonly Visit[],
+  probes: readonly Probe[],
   leaderId: bigint | undefined,
   committed: number,
 ): MemberReport {
   const advertised = member.clientUrls.map((url) => url.replace(/\/$/, ""));
-  // Who would not say who it is, is taken for whom its address belongs to.
-  const own = visits.filter(({ url, memberId }) =>
+  // Attribute a probe without a member ID to the member that advertises its URL.
+  const own = probes.filter(({ url, memberId }) =>
     memberId === undefined ? advertised.includes(url) : memberId === member.id,
   );
   const best = own.find(({ status }) => status !== undefined) ?? own.find(({ version }) => version !== undefined);
   const failure = best === undefined ? own[0]?.failure : best.failure;
-  // Without a visit of its own it has no address yet, or only such as lead to others.
+  // A member without a probe has either no client URL yet, or only URLs that reach other members.
   const absence =
     advertised.length === 0
-      ? { code: "NOT_STARTED", reason: "it has never started" }
-      : { code: "OTHER_MEMBER", reason: "another member answers there" };
+      ? { code: "NOT_STARTED", reason: "the member has never started" }
+      : { code: "OTHER_MEMBER", reason: "the URL belongs to another member" };
   return {
     id: member.id.toString(16),
     name: member.name,
@@ -367,7 +379,7 @@ function reportMember(
 }
 
 function statusOf(
-  status: NonNullable<Visit["status"]>,
+  status: NonNullable<Probe["status"]>,
   metrics: MemberMetrics | undefined,
   committed: number,
 ): StatusReport {

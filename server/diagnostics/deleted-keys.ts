@@ -1,47 +1,50 @@
-// Keys that are gone, as the store still remembers them. A read at an older revision shows a key only to whoever knows when
-// it was there; the deletions tell when that was. They come from a watch that begins in the past and ends at the present.
+// Finds recently deleted keys. A read at a past revision requires knowing when the key existed, so the deletions are
+// collected with a watch that starts in the past.
 import { bytes, type Client, CompactedError, type KeyOrRange, type KeyValue, type Watch } from "../../sdk/index.ts";
 import { sleep } from "../lib/sleep.ts";
 import { systemClock } from "../lib/system-clock.ts";
 
-/** A key that was deleted, or whose lease ended. */
+/** A key that was deleted, directly or by lease expiry. */
 export interface Departure {
   readonly key: string;
   /** Revision of the deletion. */
   readonly revision: bigint;
-  /** What it was until then; `undefined` where that is compacted. */
+  /** The key before its deletion, or `undefined` if that revision was compacted. */
   readonly last: KeyValue<Uint8Array> | undefined;
 }
 
 export interface Departures {
   /** Newest first. */
   readonly departures: readonly Departure[];
-  /** Everything from this revision on was looked at. */
+  /** First revision covered by the result. */
   readonly sinceRevision: bigint;
-  /** What lies before is compacted; otherwise nobody has looked there. */
+  /** Whether earlier history was compacted, as opposed to not searched. */
   readonly isCompactedBefore: boolean;
 }
 
 export interface DeparturesOptions {
   readonly signal?: AbortSignal | undefined;
-  /** The revision to look back from: what was deleted then or before. Default: now. */
+  /** Last revision to search, inclusive. Default: the current revision. */
   readonly until?: bigint;
-  /** Revisions to look at. The member reads all of them, whatever their keys. Default 10,000. */
+  /** Number of revisions to search. The member scans all of them, regardless of key. Default: 10,000. */
   readonly revisionsMax?: bigint;
-  /** Newest ones to keep. Default 100. */
+  /** Maximum number of deletions to return, newest first. Default: 100. */
   readonly departuresMax?: number;
-  /** Time it may take. Default 5 s. */
+  /** Default: 5 s. */
   readonly timeoutMs?: number;
 }
 
-/** A member tells how far a watch has come only once it has caught up, so it is asked again until then. */
-const askAgainMs = 40;
+/**
+ * A member responds to a progress request only after the watch has caught up, so the request is repeated at this
+ * interval.
+ */
+const progressIntervalMs = 40;
 
 /**
- * The latest deletions in a range. Rejects when the member does not say in time that this was all.
+ * Returns the most recent deletions in a range. Rejects if the watch does not catch up within the timeout.
  *
- * A member tells how far it is only for all watches of a client together, and etcd not at all while one of them begins at a
- * revision that is still to come. So this asks over a connection of its own.
+ * Uses its own connection: progress is reported per watch stream, and etcd reports none while any watch on the stream
+ * starts at a future revision.
  */
 export async function readDepartures(
   client: Client,
@@ -53,7 +56,7 @@ export async function readDepartures(
   const over = new AbortController();
   const end = (): void => over.abort(signal?.reason);
   signal?.addEventListener("abort", end, { once: true });
-  const timer = systemClock.setTimer(timeoutMs, () => over.abort(new Error("the member does not catch up")));
+  const timer = systemClock.setTimer(timeoutMs, () => over.abort(new Error("timed out waiting for the watch to catch up")));
   const own = client.clone({ connectTimeout: timeoutMs });
   try {
     return await lookBack(own, keys, options, over.signal);
@@ -96,7 +99,7 @@ async function collect(
   let sinceRevision = startRevision;
   const options = { codec: bytes, only: "delete", previous: true, progress: true, resync: "error" } as const;
   await using watch = client.watch<Uint8Array>(keys, { ...options, startRevision, signal });
-  void askHowFar(watch, signal);
+  void pollProgress(watch, signal);
   for await (const { revision, events } of watch) {
     for (const event of events) {
       if (event.type !== "delete" || event.modRevision > last) continue;
@@ -108,9 +111,9 @@ async function collect(
   return { departures: departures.reverse(), sinceRevision };
 }
 
-async function askHowFar(watch: Watch<Uint8Array>, signal: AbortSignal): Promise<void> {
+async function pollProgress(watch: Watch<Uint8Array>, signal: AbortSignal): Promise<void> {
   while (!watch.isEnded) {
     watch.requestProgress();
-    await sleep(systemClock, askAgainMs, signal);
+    await sleep(systemClock, progressIntervalMs, signal);
   }
 }

@@ -1,18 +1,18 @@
-// What is wrong with a cluster, what soon will be, and what to type.
+// Cluster health checks. Each finding may include a command that fixes the problem.
 import { type Client, readTls } from "../../sdk/index.ts";
 import { type ClusterReport, type ReportOptions, reportCluster } from "./cluster-report.ts";
 import { checkAddresses } from "./doctor/addresses.ts";
 import { checkCertificates, endOfCertificate, readCertificate } from "./doctor/certificates.ts";
-import type { Patient, Surroundings } from "./doctor/check-context.ts";
+import type { CheckContext, Surroundings } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
-import { checkAnswers, checkQuorum } from "./doctor/reachability.ts";
+import { checkReachability, checkQuorum } from "./doctor/reachability.ts";
 import { checkAlarms, checkSpace, checkStorageHealth } from "./doctor/storage.ts";
 import type { Finding, Level } from "./finding.ts";
 import { connectFailureOf, tryPort } from "./port.ts";
 
-const checks: readonly ((patient: Patient) => readonly Finding[])[] = [
-  checkAnswers,
+const checks: readonly ((context: CheckContext) => readonly Finding[])[] = [
+  checkReachability,
   checkQuorum,
   checkLeader,
   checkProgress,
@@ -31,15 +31,15 @@ const checks: readonly ((patient: Patient) => readonly Finding[])[] = [
 
 const order: readonly Level[] = ["problem", "warning", "note", "good"];
 
-/** What a patient's report and addresses tell, the worst first. */
-export const judge = (patient: Patient): readonly Finding[] =>
-  checks.flatMap((check) => check(patient)).sort((a, b) => order.indexOf(a.level) - order.indexOf(b.level));
+/** Runs all checks and returns the findings, most severe first. */
+export const judge = (context: CheckContext): readonly Finding[] =>
+  checks.flatMap((check) => check(context)).sort((a, b) => order.indexOf(a.level) - order.indexOf(b.level));
 
 /**
- * Examines a cluster from here. One that does not answer has findings too: which address, why, and what to type.
+ * Checks a cluster from this host. An unreachable cluster yields findings, not an error.
  *
- * @param client Any connection to the cluster, also one that has never come about (`lazy`).
- * @throws As {@link reportCluster}.
+ * @param client A client for the cluster. It need not be connected (`lazy`).
+ * @throws The same errors as {@link reportCluster}.
  */
 export async function examine(client: Client, options: ReportOptions = {}): Promise<readonly Finding[]> {
   const report = await reportCluster(client, options);
@@ -47,13 +47,13 @@ export async function examine(client: Client, options: ReportOptions = {}): Prom
 }
 
 /**
- * What is found at the members' addresses. It seldom changes and costs a connection each, so whoever examines a cluster again and
- * again reads it less often than the report.
+ * Probes the members' peer ports and certificates. Each probe needs a connection and the results rarely change, so
+ * pollers should call this less often than {@link reportCluster}.
  */
 export async function readSurroundings(report: ClusterReport, options: ReportOptions = {}): Promise<Surroundings> {
   const { signal, timeoutMs = 3000 } = options;
   const tls = await readTls(options.tls);
-  // Where nobody was reached a moment ago, another look would only take its whole time.
+  // Skip the URLs that were just unreachable; they would only time out again.
   const reached = [...report.members.flatMap(({ addresses }) => addresses), ...report.deadEndpoints].filter(
     ({ failure }) => failure === undefined || connectFailureOf(failure) === undefined,
   );
@@ -62,11 +62,11 @@ export async function readSurroundings(report: ClusterReport, options: ReportOpt
     .filter(({ addresses }) => addresses.some(({ url }) => urls.includes(url)))
     .flatMap(({ id, peerUrls }) => peerUrls.map((url) => ({ memberId: id, url })));
   const read = (url: string, isPeer: boolean) => readCertificate(url, { tls, signal, timeoutMs, isPeer });
-  const [visits, shown] = await Promise.all([
+  const [probes, shown] = await Promise.all([
     Promise.all(
       peers.map(async (peer) => {
         const certificate = await read(peer.url, true);
-        // Whoever shows a certificate is there. A member with TLS takes a bare connection for a fault.
+        // A certificate proves that the port is open, and a bare TCP probe would make a TLS member log an error.
         const failure = certificate === undefined ? await tryPort(peer.url, { signal, timeoutMs }) : undefined;
         return { ...peer, certificate, failure };
       }),
@@ -74,11 +74,11 @@ export async function readSurroundings(report: ClusterReport, options: ReportOpt
     Promise.all(urls.map((url) => read(url, false))),
   ]);
   signal?.throwIfAborted();
-  const certificates = [...shown, ...visits.map(({ certificate }) => certificate)];
+  const certificates = [...shown, ...probes.map(({ certificate }) => certificate)];
   return {
-    peerPorts: visits,
+    peerPorts: probes,
     certificates: certificates.filter((certificate) => certificate !== undefined),
-    trustsAnybody: tls?.rejectUnauthorized === false,
+    skipsVerification: tls?.rejectUnauthorized === false,
     ownCertificateEndsAtMs: endOfCertificate(tls?.cert),
   };
 }

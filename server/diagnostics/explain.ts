@@ -1,8 +1,8 @@
-// Who holds it, who waits, what was before, and what to type next: for one name, of whatever kind.
+// Implements `quorate explain`: the current and recent state of a lock, election, queue, service, lease or key.
 import type { Client } from "../../sdk/index.ts";
 import { shellQuote } from "../lib/shell-quote.ts";
 import { explainElection } from "./explain/election.ts";
-import { type Explanation, isDenied, type Kind, type Look } from "./explain/explanation.ts";
+import { type Explanation, isDenied, type Kind, type ExplainContext } from "./explain/explanation.ts";
 import { explainKey } from "./explain/key.ts";
 import { explainLease } from "./explain/lease.ts";
 import { explainLock } from "./explain/lock.ts";
@@ -11,15 +11,15 @@ import { explainQueue } from "./explain/queue.ts";
 import { explainService } from "./explain/service.ts";
 import { type Finding, finding } from "./finding.ts";
 
-export type { Explanation, Kind, Party } from "./explain/explanation.ts";
+export type { Explanation, Kind, Participant } from "./explain/explanation.ts";
 
 export interface ExplainOptions {
   readonly signal?: AbortSignal | undefined;
-  /** Who is logged in, so that a missing grant can name a role. */
+  /** The logged-in user, used to name a role when suggesting a permission. */
   readonly user?: string | undefined;
 }
 
-type Explainer = (look: Look) => Promise<Explanation | undefined>;
+type Explainer = (context: ExplainContext) => Promise<Explanation | undefined>;
 
 const explainers: { readonly [kind in Kind]: Explainer } = {
   lock: explainLock,
@@ -33,8 +33,9 @@ const explainers: { readonly [kind in Kind]: Explainer } = {
 export const kinds = Object.keys(explainers) as readonly Kind[];
 
 /**
- * Explains what stands under a name. A name under which there is nothing, and one that the user may not read, are
- * explanations too; whoever cannot reach the cluster gets the client's error.
+ * Explains the object with the given name. A missing object and a missing permission are reported as findings.
+ *
+ * @throws ClientError if the cluster is unreachable.
  */
 export async function explain(
   client: Client,
@@ -43,12 +44,12 @@ export async function explain(
   options: ExplainOptions = {},
 ): Promise<Explanation> {
   const { signal, user } = options;
-  const look: Look = { client, name, signal, nowMs: Date.now() };
+  const context: ExplainContext = { client, name, signal, nowMs: Date.now() };
   const nothing = { kind, name, isThere: false, parties: [] };
   try {
-    const found = await explainers[kind](look);
+    const found = await explainers[kind](context);
     if (found !== undefined) return found;
-    return { ...nothing, findings: [absence(kind, name), ...(await findNear(look, kind))] };
+    return { ...nothing, findings: [absence(kind, name), ...(await findNear(context, kind))] };
   } catch (error) {
     if (!isDenied(error)) throw error;
     const role = (user === undefined ? undefined : await roleOf(client, user, signal)) ?? "ROLE";
@@ -72,7 +73,7 @@ function grants(kind: Kind, name: string, role: string): readonly Finding[] {
   return kind === "queue" ? [own, grant(`__${name}/`, " --prefix")] : [own];
 }
 
-/** Users may look at themselves. */
+/** Returns the user's first role. Users may read their own record. */
 async function roleOf(client: Client, user: string, signal: AbortSignal | undefined): Promise<string | undefined> {
   try {
     return (await client.auth.users.get(user, { signal })).roles[0];

@@ -1,28 +1,28 @@
-// One thing that is worth telling, and how it becomes a sentence.
+// A diagnostic result and its localized message.
 import { type Code, texts } from "./messages.ts";
-import { textsZh } from "./messages-zh.ts";
+import { messagesZh } from "./messages-zh.ts";
 
 export interface Finding {
-  /** Stable, e.g. `lock.waiting`: translations know it by this. */
+  /** A stable identifier, such as `lock.waiting`, that also selects the message template. */
   readonly code: Code;
   readonly level: Level;
-  /** What the sentence is made of, by name. */
+  /** Values for the template's placeholders. */
   readonly values: Values;
-  /** The sentence in English. */
+  /** The message in English. */
   readonly text: string;
-  /** What to type next, a whole command; absent where there is nothing to do. */
+  /** A complete shell command to run next, if there is one. */
   readonly advice?: string;
 }
 
-/** `problem`: something does not work, or will not soon; `warning`: it works, and should be looked at. */
+/** `problem`: something is failing or about to fail. `warning`: it works, but needs attention. */
 export type Level = "good" | "note" | "warning" | "problem";
 
 export type Values = { readonly [name: string]: string | number };
 
-/** The names in braces of a sentence. */
+/** The placeholder names of a template. */
 type Placeholder<Text> = Text extends `${string}{${infer Name}}${infer Rest}` ? Name | Placeholder<Rest> : never;
 
-/** The compiler sees to it that a sentence gets what it is made of. */
+/** Creates a finding. The type of `values` requires every placeholder of the code's template. */
 export function finding<C extends Code>(
   level: Level,
   code: C,
@@ -32,7 +32,7 @@ export function finding<C extends Code>(
   return { code, level, values, text: sentence(code, values), ...(advice === undefined ? {} : { advice }) };
 }
 
-/** A table of sentences, and how its language writes times. */
+/** The message templates and time units of a language. */
 interface Language {
   readonly texts: { readonly [code in Code]: string };
   /** Days, hours, minutes, seconds, milliseconds. */
@@ -41,12 +41,12 @@ interface Language {
 
 const languages = {
   en: { texts, units: ["d", "h", "min", "s", "ms"] },
-  zh: { texts: textsZh, units: ["天", "小时", "分钟", "秒", "毫秒"] },
+  zh: { texts: messagesZh, units: ["天", "小时", "分钟", "秒", "毫秒"] },
 } as const satisfies { readonly [name: string]: Language };
 
 export type LanguageName = keyof typeof languages;
 
-/** A finding's sentence in another language. */
+/** Renders a finding's message in the given language. */
 export const translate = ({ code, values }: Pick<Finding, "code" | "values">, language: LanguageName): string =>
   sentence(code, values, languages[language]);
 
@@ -59,7 +59,7 @@ function sentence(code: Code, values: Values, { texts: table, units }: Language 
   });
 }
 
-/** The two largest units that matter: `3 min 20 s`, `2 d 4 h`, `35 ms`. */
+/** Formats a duration with its two largest units: `3 min 20 s`, `2 d 4 h`, `35 ms`. */
 function duration(seconds: number, [day, hour, minute, second, millisecond]: Language["units"]): string {
   if (seconds < 1) return `${Math.round(seconds * 1000)} ${millisecond}`;
   if (seconds < 10) return `${Math.round(seconds * 10) / 10} ${second}`;

@@ -1,15 +1,15 @@
-// What a key was before, as far back as the store remembers. Plain data that JSON can hold.
+// Reads the history of a key, back to the last compaction. The result is JSON-serializable.
 import { bytes, type Client, CompactedError, formatLeaseId, type Key, type KeyValue } from "../../sdk/index.ts";
 import { type Departure, readDepartures } from "./deleted-keys.ts";
 
-/** A value as text, or in base64 where it is none. */
+/** A value as UTF-8 text, or as base64 if it is not valid UTF-8. */
 export interface StoredValue {
   readonly text: string;
   readonly encoding: "utf-8" | "base64";
   readonly bytes: number;
 }
 
-/** One thing that happened to the key. */
+/** A put or deletion of the key. */
 export type KeyVersion =
   | {
       readonly kind: "put";
@@ -24,14 +24,14 @@ export type KeyVersion =
 
 export interface KeyHistory {
   readonly key: string;
-  /** Newest first. The first one is how the key is now. */
+  /** Newest first, starting with the current state. */
   readonly versions: readonly KeyVersion[];
   /**
-   * What lies before the last of them:
-   * - `nothing`: the whole history of the store was looked at;
-   * - `compacted`: the store has forgotten it;
-   * - `more`: there is more than was asked for;
-   * - `unknown`: the key did not exist right before, and whether it did earlier would take reading more history.
+   * Why the list ends:
+   * - `nothing`: it covers the key's whole history;
+   * - `compacted`: earlier revisions were compacted;
+   * - `more`: the limit on versions or bytes was reached;
+   * - `unknown`: the key did not exist immediately before, and earlier history was not searched.
    */
   readonly before: "nothing" | "compacted" | "more" | "unknown";
 }
@@ -40,22 +40,22 @@ export interface HistoryOptions {
   readonly signal?: AbortSignal | undefined;
   /** Default 50. */
   readonly versionsMax?: number;
-  /** Bytes of values in all; the newest version is there whatever its size. Default 1 MiB. */
+  /** Limit on the total size of the values. The newest version is always included. Default: 1 MiB. */
   readonly bytesMax?: number;
   /**
-   * Only go back to where the key was created last. What was before takes the member through all changes of a while, whatever their
-   * keys. Default false.
+   * Stop at the key's most recent creation. Searching further makes the member scan the revisions of all keys. Default:
+   * false.
    */
   readonly onlySinceCreation?: boolean;
 }
 
-/** Reads the versions of a key, deletions and what was there before them included. */
+/** Reads the versions of a key, including deletions and the versions before them. */
 export async function readHistory(client: Client, key: Key, options: HistoryOptions = {}): Promise<KeyHistory> {
   const { signal, versionsMax = 50, bytesMax = 1024 * 1024, onlySinceCreation = false } = options;
   const versions: KeyVersion[] = [];
   let size = 0;
   const result = (before: KeyHistory["before"]): KeyHistory => ({ key: textOf(key), versions, before });
-  /** Takes a version in if there is room left. */
+  /** Appends a version if it is within the limits. */
   const add = (version: KeyVersion): boolean => {
     size += version.kind === "put" ? version.value.bytes : 0;
     const fits = versions.length < versionsMax && (size <= bytesMax || versions.length === 0);
@@ -65,9 +65,9 @@ export async function readHistory(client: Client, key: Key, options: HistoryOpti
 
   const { items, revision: now } = await client.kv.list(key, { codec: bytes, signal });
   let current = items[0];
-  /** The key did not exist right before this revision, or right before the end of this one. */
+  /** The revision from which to search backwards for the previous deletion. */
   let absentAt = now;
-  let graves: Graves | undefined;
+  let deletions: PastDeletions | undefined;
   for (;;) {
     while (current !== undefined) {
       if (!add(putOf(current))) return result("more");
@@ -78,26 +78,26 @@ export async function readHistory(client: Client, key: Key, options: HistoryOpti
     }
     if (absentAt < 1n) return result("nothing");
     if (onlySinceCreation) return result("unknown");
-    graves ??= await findGraves(client, key, absentAt, signal);
-    const grave = graves.departures.find(({ revision }) => revision <= absentAt);
-    if (grave === undefined) return result(graves.before);
-    if (!add({ kind: "delete", revision: Number(grave.revision) })) return result("more");
-    if (grave.last === undefined) return result("compacted");
-    current = grave.last;
+    deletions ??= await findDeletions(client, key, absentAt, signal);
+    const deletion = deletions.departures.find(({ revision }) => revision <= absentAt);
+    if (deletion === undefined) return result(deletions.before);
+    if (!add({ kind: "delete", revision: Number(deletion.revision) })) return result("more");
+    if (deletion.last === undefined) return result("compacted");
+    current = deletion.last;
   }
 }
 
-interface Graves {
+interface PastDeletions {
   readonly departures: readonly Departure[];
   readonly before: "nothing" | "compacted" | "unknown";
 }
 
-async function findGraves(client: Client, key: Key, until: bigint, signal: AbortSignal | undefined): Promise<Graves> {
+async function findDeletions(client: Client, key: Key, until: bigint, signal: AbortSignal | undefined): Promise<PastDeletions> {
   const { departures, sinceRevision, isCompactedBefore } = await readDepartures(client, key, { until, signal });
   return { departures, before: isCompactedBefore ? "compacted" : sinceRevision > 1n ? "unknown" : "nothing" };
 }
 
-/** `undefined` where the store has forgotten that revision. */
+/** Returns `undefined` if the revision was compacted. */
 async function readAt(
   client: Client,
   key: Key,

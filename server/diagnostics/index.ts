@@ -1,4 +1,4 @@
-// What the commands and pages for people use of this room.
+// The interface of this module, used by the CLI and the console.
 export {
   type AddressReport,
   type AlarmReport,
@@ -13,7 +13,7 @@ export {
 export { type Departure, type Departures, type DeparturesOptions, readDepartures } from "./deleted-keys.ts";
 export type { Surroundings } from "./doctor/check-context.ts";
 export { examine, judge, readSurroundings } from "./doctor.ts";
-export { type ExplainOptions, type Explanation, explain, type Kind, kinds, type Party } from "./explain.ts";
+export { type ExplainOptions, type Explanation, explain, type Kind, kinds, type Participant } from "./explain.ts";
 export { type Finding, type LanguageName, type Level, translate } from "./finding.ts";
 export { type HistoryOptions, type KeyHistory, type KeyVersion, readHistory, type StoredValue } from "./history.ts";
 export { type Histogram, type MemberMetrics, quantile } from "./member-metrics.ts";

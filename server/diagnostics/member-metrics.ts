@@ -1,31 +1,31 @@
-// What a member counts, out of its page of metrics. etcd and our own members use the same names.
+// Parses a member's `/metrics` response. Quorate and etcd use the same metric names.
 
-/** How often something took how long. Counts grow for as long as the member runs. */
+/** A Prometheus histogram of durations, cumulative since the member started. */
 export interface Histogram {
   readonly count: number;
   readonly sumSeconds: number;
-  /** How many took at most so long, shortest first. What took longer than the last is in `count` alone. */
+  /** Cumulative buckets in ascending order, without the `+Inf` bucket. */
   readonly buckets: readonly { readonly seconds: number; readonly count: number }[];
 }
 
-/** Counters are as the member has them, since its start; `ratesBetween` makes rates of two reports. */
+/** Counters are cumulative since the member started. `ratesBetween` computes rates from two reports. */
 export interface MemberMetrics {
-  /** When they were read, in milliseconds on a clock that never jumps; for comparing two of one process. */
+  /** Sample time in milliseconds on a monotonic clock. Comparable only within one process. */
   readonly readAtMs: number;
   readonly startedAtMs: number | undefined;
-  /** Whether it is a member of ours rather than etcd. */
+  /** Whether the member runs Quorate rather than etcd. */
   readonly isQuorate: boolean;
   /** Product version and commit, such as `0.2.0+1a2b3c4`. `undefined` for etcd. */
   readonly productVersion: string | undefined;
   /** `undefined` for etcd and Quorate 0.1. */
   readonly featureVersions: FeatureVersions | undefined;
-  /** gRPC calls that have ended, whatever their outcome. */
+  /** Completed gRPC calls with any status. */
   readonly requestsHandled: number | undefined;
-  /** Calls with one answer; etcd tells only with `--metrics=extensive`. */
+  /** Latency of unary calls. etcd reports it only with `--metrics=extensive`. */
   readonly latency: Histogram | undefined;
-  /** Writing the log to the disk: what each write waits for. */
+  /** WAL fsync latency. */
   readonly diskSync: Histogram | undefined;
-  /** Whether it says that it knows of no leader. */
+  /** Whether the member reports that it has no leader. */
   readonly isLeaderless: boolean;
   readonly leaderChanges: number | undefined;
   readonly descriptorsOpen: number | undefined;
@@ -41,9 +41,9 @@ export interface MemberMetrics {
 export interface FeatureVersions {
   /** The cluster feature version that the member has applied. */
   readonly current: number;
-  /** The highest that its build supports. */
+  /** The highest feature version that the member's build supports. */
   readonly supported: number;
-  /** The highest that it accepts, after `--max-feature-version`. */
+  /** The highest feature version that the member accepts, after `--max-feature-version`. */
   readonly max: number;
 }
 
@@ -54,7 +54,7 @@ interface Sample {
 
 type Samples = ReadonlyMap<string, readonly Sample[]>;
 
-/** Reads a page in Prometheus' text format. */
+/** Parses the Prometheus text exposition format. */
 export function readMemberMetrics(page: string, readAtMs: number): MemberMetrics {
   const samples = samplesOf(page);
   const first = (...names: readonly string[]): number | undefined => {
@@ -116,7 +116,7 @@ function samplesOf(page: string): Samples {
   return samples;
 }
 
-/** The series of a histogram whose labels have `label`, added up; `undefined` where there are none. */
+/** Sums the series of a histogram whose labels contain `label`. Returns `undefined` if there are none. */
 function histogramOf(samples: Samples, name: string, label: string): Histogram | undefined {
   const seriesOf = (part: string): readonly Sample[] =>
     (samples.get(`${name}_${part}`) ?? []).filter(({ labels }) => labels.includes(label));
@@ -136,8 +136,8 @@ function histogramOf(samples: Samples, name: string, label: string): Histogram |
 }
 
 /**
- * The time that a share of all took at most, in seconds: 0.99 for the slowest in a hundred. As exact as the buckets are
- * narrow. `undefined` where nothing was counted; the longest bucket's time where it lies beyond.
+ * Estimates a quantile, such as 0.99, in seconds, by linear interpolation within a bucket. Returns `undefined` for an
+ * empty histogram, and the highest bucket bound if the quantile exceeds it.
  */
 export function quantile({ count, buckets }: Histogram, share: number): number | undefined {
   const rank = count * share;

@@ -1,154 +1,153 @@
-// Every sentence that a finding may be, by its code. messages-zh.ts has the same in Chinese; another language is another such
-// table. What stands in braces is filled in from the finding's values: names that end in `Seconds` are shown as times, names
-// that end in `Bytes` as sizes.
+// The English message template of each finding code. Placeholders in braces are replaced with the finding's values:
+// names that end in `Seconds` are formatted as durations, and names that end in `Bytes` as sizes.
 
 export const texts = {
-  // --- explanations: what all of them may say ---
-  "name.denied": "The user may not read what begins with {prefix}. A role of the user needs this grant.",
-  "name.crowded": "More than {count} keys begin with {prefix}. Only the first of them were looked at.",
-  "near.lock": "There is a lock {name}.",
-  "near.election": "There is an election {name}.",
-  "near.queue": "There is a queue {name}.",
-  "near.service": "There is a service {name}.",
-  "near.key": "There is a key {name}.",
-  "near.nothing": "Nothing in the store has a similar name.",
-  "history.compacted": "What was before that is compacted: the store has forgotten it.",
-  "history.unread": "What was before could not be read: {reason}",
+  // --- explain: common ---
+  "name.denied": "Permission denied for {prefix}. Grant read permission to one of the user's roles.",
+  "name.truncated": "More than {count} keys have the prefix {prefix}. Only the first {count} were checked.",
+  "near.lock": "Found a lock named {name}.",
+  "near.election": "Found an election named {name}.",
+  "near.queue": "Found a queue named {name}.",
+  "near.service": "Found a service named {name}.",
+  "near.key": "Found a key named {name}.",
+  "near.nothing": "No similar name was found.",
+  "history.compacted": "Earlier history has been compacted.",
+  "history.unread": "Failed to read earlier history: {reason}",
 
   // --- locks, read-write locks, semaphores ---
-  "lock.none": "Nobody holds the lock {name}, and nobody waits for it.",
-  "lock.readWrite": "{name} is a read-write lock. Reading now: {readers}, writing now: {writers}, waiting: {waiters}.",
-  "lock.semaphore": "{name} is a semaphore. Taken: {taken} of {permits}, waiting: {waiters}.",
-  "lock.held": "{who} holds {name}, with the fencing token {token}.",
-  "lock.heldSince": "{who} holds {name}, with the fencing token {token}. It asked for it {askedSeconds} ago.",
-  "holder.lease": "Its lease {lease} has {leftSeconds} of {ttlSeconds} left and is renewed for as long as it lives.",
-  "lock.waiting": "{who} is number {place} in line.",
-  "lock.waitingSince": "{who} is number {place} in line, for {waitedSeconds} now.",
-  "line.more": "Behind them wait {count} more.",
-  "lock.takeAway": "If {who} hangs, this ends its session. Everything else under that lease goes too.",
-  "lock.before": "Before that {who} held it, until revision {revision}.",
-  "lock.inTheWay":
-    "The key {key} lies where the queue is. Locks in Go and etcdctl wait for it to be deleted; it is no part of the lock.",
+  "lock.none": "Lock {name} has no holder and no waiters.",
+  "lock.readWrite": "{name} is a read-write lock. Readers: {readers}, writers: {writers}, waiters: {waiters}.",
+  "lock.semaphore": "{name} is a semaphore. Permits in use: {taken} of {permits}, waiters: {waiters}.",
+  "lock.held": "{who} holds {name} with fencing token {token}.",
+  "lock.heldSince": "{who} holds {name} with fencing token {token}, requested {askedSeconds} ago.",
+  "holder.lease": "Its lease {lease} expires in {leftSeconds} unless it is renewed (TTL {ttlSeconds}).",
+  "lock.waiting": "{who} is waiting at position {place}.",
+  "lock.waitingSince": "{who} has been waiting at position {place} for {waitedSeconds}.",
+  "waiters.more": "{count} more are waiting.",
+  "lock.revoke": "If {who} is stuck, revoke its lease. This also deletes all other keys attached to the lease.",
+  "lock.before": "{who} held the lock until revision {revision}.",
+  "lock.foreignKey":
+    "Key {key} is under the lock's prefix but is not part of the lock. The Go client and etcdctl will block until it is deleted.",
 
   // --- elections ---
-  "election.none": "Nobody leads {name}, and nobody stands for it.",
-  "election.leader": "{value} leads {name}, in epoch {epoch}.",
-  "election.candidate": "{value} is number {place} in line.",
-  "election.before": "Before that {value} led, until revision {revision}.",
+  "election.none": "Election {name} has no leader and no candidates.",
+  "election.leader": "{value} is the leader of {name} (epoch {epoch}).",
+  "election.candidate": "{value} is a candidate at position {place}.",
+  "election.before": "{value} was the leader until revision {revision}.",
 
   // --- queues ---
-  "queue.none": "There is no item in the queue {name}.",
+  "queue.none": "Queue {name} is empty.",
   "queue.items":
-    "{name} has items. Ready: {ready}, being worked at: {claimed}, not due yet: {delayed}, put aside: {poison}.",
-  "queue.worker": "{who} has worked at an item for {workedSeconds}.",
-  "queue.silentWorker": "{who} works at an item.",
-  "queue.nobody": "Items are ready, and nobody works at any. Is a consumer running?",
-  "queue.due": "The next item that is not due yet will be in {dueSeconds}.",
-  "queue.poison": "An item was put aside after {failures} failures: {reason}",
+    "Queue {name}: {ready} ready, {claimed} in flight, {delayed} delayed, {deadLetters} in the dead letter queue.",
+  "queue.worker": "{who} has been processing an item for {workedSeconds}.",
+  "queue.anonymousWorker": "{who} is processing an item.",
+  "queue.idle": "Items are ready, but none is being processed. Check that a consumer is running.",
+  "queue.due": "The next delayed item is due in {dueSeconds}.",
+  "queue.deadLetter": "An item was moved to the dead letter queue after {failures} failures: {reason}",
 
   // --- services ---
-  "service.none": "The service {name} has no instances.",
-  "service.instance": "{address} is listed. Its lease {lease} has {leftSeconds} left unless it gives a sign of life.",
+  "service.none": "Service {name} has no instances.",
+  "service.instance": "{address} is registered. Its lease {lease} expires in {leftSeconds} unless it is renewed.",
   "service.instanceSince":
-    "{address} has been listed for {listedSeconds}. Its lease {lease} has {leftSeconds} left unless it gives a sign of life.",
-  "service.permanent": "{address} is listed without a lease: it stays though nobody may be there.",
-  "service.leaving": "{address} is saying farewell.",
-  "service.more": "Further instances that are listed: {count}.",
-  "service.left": "{address} left in good order, at revision {revision}.",
+    "{address} has been registered for {listedSeconds}. Its lease {lease} expires in {leftSeconds} unless it is renewed.",
+  "service.permanent": "{address} is registered without a lease, so it remains listed if it crashes.",
+  "service.leaving": "{address} is deregistering.",
+  "service.more": "{count} more instances are registered.",
+  "service.left": "{address} deregistered gracefully at revision {revision}.",
   "service.lost":
-    "{address} went without a word, at revision {revision}: it died, was cut off for longer than its lease, or was deleted.",
+    "{address} was removed at revision {revision} without deregistering: its lease expired or its key was deleted.",
 
   // --- leases ---
-  "lease.none": "There is no lease {lease}: it ran out, was revoked, or never was.",
-  "lease.badName": "{name} is no lease: expected hexadecimal digits, as quorate lease list shows them.",
-  "lease.left": "The lease {lease} has {leftSeconds} of {ttlSeconds} left unless it is renewed.",
-  "lease.empty": "No key lives with it.",
-  "lease.hidden": "Keys live with it that the user may not read.",
-  "lease.key": "{key} lives with it.",
-  "lease.moreKeys": "So do {count} more keys.",
-  "lease.end": "This ends the lease and deletes its keys at once.",
+  "lease.none": "Lease {lease} was not found. It may have expired or been revoked.",
+  "lease.badName": "Invalid lease ID {name}: expected hexadecimal digits, as printed by quorate lease list.",
+  "lease.left": "Lease {lease} expires in {leftSeconds} unless it is renewed (TTL {ttlSeconds}).",
+  "lease.empty": "No keys are attached.",
+  "lease.hidden": "The user lacks permission to read some of the attached keys.",
+  "lease.key": "Key {key} is attached.",
+  "lease.moreKeys": "{count} more keys are attached.",
+  "lease.end": "Revoking the lease deletes its keys immediately.",
 
   // --- keys ---
-  "key.none": "There is no key {key}.",
-  "key.value": "{key} is {value}, written at revision {revision}. Versions since it was created: {version}.",
-  "key.lease": "It lives with the lease {lease}, which has {leftSeconds} left unless it is renewed.",
-  "key.before": "At revision {revision} it became {value}.",
-  "key.deleted": "At revision {revision} it was deleted.",
-  "key.more": "There is more history than is shown.",
+  "key.none": "Key {key} does not exist.",
+  "key.value": "{key} is {value} (revision {revision}, version {version}).",
+  "key.lease": "It is attached to lease {lease}, which expires in {leftSeconds} unless it is renewed.",
+  "key.before": "It was set to {value} at revision {revision}.",
+  "key.deleted": "It was deleted at revision {revision}.",
+  "key.more": "Older versions are not shown.",
 
-  // --- the doctor: who answers ---
-  "endpoint.dead": "{endpoint} does not answer: {reason}.",
+  // --- doctor: reachability ---
+  "endpoint.dead": "{endpoint} is unreachable: {reason}.",
   "endpoint.leaderless":
-    "The member at {endpoint} runs and knows of no leader: it is cut off, or too few of the others run. Start them again. If they are lost permanently, see docs/operations/recovery.md.",
-  "cluster.silent": "No member can be asked for the list of members: {reason}",
-  "member.dead": "{member} does not answer at {endpoint}: {reason}.",
-  "member.closed": "{member} answers, but does not tell its status: {reason}",
-  "login.missing": "The cluster has accounts and tells nothing to whoever does not log in.",
-  "login.refused": "The cluster does not know this user with this password.",
-  "status.denied": "Members tell how they are to root alone, so some checks were left out.",
+    "The member at {endpoint} has no leader: it is partitioned, or the cluster has lost its quorum. Restart the other members. If they are lost permanently, see docs/operations/recovery.md.",
+  "cluster.unreachable": "Failed to list the members: {reason}",
+  "member.dead": "{member} is unreachable at {endpoint}: {reason}.",
+  "member.closed": "{member} is reachable, but its status request failed: {reason}",
+  "login.missing": "Auth is enabled, and no credentials were given.",
+  "login.failed": "Authentication failed: invalid username or password.",
+  "status.denied": "Some checks were skipped, because reading member status requires the root role.",
   "member.unstarted":
-    "The member {id} at {urls} was added and has never started. It counts as one that does not answer.",
-  "member.answers": "Members that answer: {count} of {count}, the slowest within {slowestSeconds}.",
-  "member.elsewhere": "{member} advertises {url}, where it cannot be reached from here: {reason}.",
+    "Member {id} at {urls} was added but has never started. It counts as unavailable.",
+  "member.reachable": "{count} of {count} members are reachable; the slowest responded in {slowestSeconds}.",
+  "member.elsewhere": "{member} advertises {url}, which is unreachable from this host: {reason}.",
   "quorum.lost":
-    "Voting members that answer: {alive} of {voters}. It takes {needed} of them to write anything: start the others again. If they are lost permanently, see docs/operations/recovery.md.",
+    "Quorum is lost: {alive} of {voters} voting members are reachable, and writes require {needed}. Restart the other members. If they are lost permanently, see docs/operations/recovery.md.",
   "quorum.hidden":
-    "Voting members that answer here: {alive} of {voters}. The others run, since there is a leader, but not where this machine can reach them.",
-  "quorum.bare": "Voting members that answer: {alive} of {voters}. If one more fails, nothing can be written.",
-  "quorum.single": "The cluster has one voting member. While it is away, nobody can read or write.",
-  "quorum.safe": "Members that may still fail before nothing can be written: {spare}.",
-  "quorum.even": "There are {voters} voting members. One more would let {spare} fail instead of {spareNow}.",
+    "{alive} of {voters} voting members are reachable from this host. The cluster has a leader, so a quorum is running.",
+  "quorum.bare": "{alive} of {voters} voting members are reachable. One more failure will lose the quorum.",
+  "quorum.single": "The cluster has one voting member and cannot tolerate a failure.",
+  "quorum.safe": "Member failures that the cluster can tolerate: {spare}.",
+  "quorum.even": "The cluster has {voters} voting members. Adding one would raise its fault tolerance from {spareNow} to {spare}.",
 
-  // --- the doctor: how they agree ---
-  "leader.none": "No member that answers knows of a leader: they cannot reach one another, or too few of them run.",
-  "leader.cutOff": "{member} knows of no leader: it is cut off from the others.",
-  "leader.restless": "{member} has seen {changes} changes of leader in {upSeconds}: look at its disk and its network.",
-  "leader.steady": "The leader is {member}.",
+  // --- doctor: consensus ---
+  "leader.none": "No reachable member has a leader: the members are partitioned, or too few are running.",
+  "leader.partitioned": "{member} has no leader: it is partitioned from the other members.",
+  "leader.flapping": "{member} has seen {changes} leader changes in {upSeconds}. Check its disk and network latency.",
+  "leader.stable": "The leader is {member}.",
   "member.behind": "{member} is {lag} entries behind the leader.",
-  "member.level": "No member is far behind the leader.",
-  "learner.ready": "{member} is a learner and has caught up. It counts for the quorum once it is promoted.",
+  "member.inSync": "No member is far behind the leader.",
+  "learner.ready": "{member} is a learner and has caught up. Promote it to make it a voting member.",
   "learner.behind": "{member} is a learner, {lag} entries behind the leader.",
   "version.mixed": "Members run different versions: {versions}. Finish the upgrade.",
   "version.features": "The cluster is at feature version {version}.",
   "version.held":
     "The cluster is held at feature version {version} by {members}. To finish the upgrade, run the new release on every member without --max-feature-version.",
-  "version.same": "All run version {version}.",
+  "version.same": "All members run version {version}.",
 
-  // --- the doctor: machines ---
-  "clock.off": "The clock of {member} is off by at least {offSeconds}, compared with this machine.",
-  "clock.here": "This machine's clock is off by at least {offSeconds}, compared with all members.",
-  "clock.good": "Clocks agree, as far as answers in whole seconds can show: within {withinSeconds}.",
+  // --- doctor: hosts ---
+  "clock.off": "The clock of {member} differs from this host's by at least {offSeconds}.",
+  "clock.here": "This host's clock differs from every member's by at least {offSeconds}.",
+  "clock.good": "Clock skew is at most {withinSeconds} (measured with a resolution of 1 s).",
   "disk.slow":
-    "One in a hundred writes to the log of {member} took {p99Seconds} or longer since it started. {limitSeconds} is fine.",
+    "The WAL fsync latency (p99) of {member} since startup is {p99Seconds}; it should be below {limitSeconds}.",
   "disk.full":
     "The disk of {member} is full (alarm NOSPACE). Free or add disk space, or run this command. If you delete keys first, run doctor again to get their revision. The alarm clears by itself.",
   "disk.stalled": "The storage of {member} has stalled: {reason}. Check its disk.",
-  "disk.good": "Disks are fast enough: 99 of 100 writes to a log take at most {p99Seconds}.",
-  "descriptors.few": "{member} has {open} files and connections open, of {most} that it may have.",
-  "descriptors.good": "No member is short of file descriptors.",
+  "disk.good": "WAL fsync latency (p99) is at most {p99Seconds}.",
+  "descriptors.few": "{member} uses {open} of its {most} file descriptors.",
+  "descriptors.good": "All members have enough file descriptors.",
 
-  // --- the doctor: storage ---
+  // --- doctor: storage ---
   "space.alarm":
-    "{member} has raised the alarm NOSPACE: nothing can be written. This makes room by forgetting earlier versions of keys, and ends the alarm.",
-  "space.little":
-    "The store of {member} has {usedBytes} of the {quotaBytes} that it may have. When it is full, nothing can be written. This forgets earlier versions of keys.",
-  "space.loose":
-    "{freeBytes} of the {sizeBytes} on the disk of {member} are empty. This gives them back; it does not serve meanwhile.",
-  "space.good": "Stores have room: the fullest uses {percent} % of its quota.",
-  "store.corrupt": "{member} has raised the alarm CORRUPT: its data differ from the others'. Compare the hashes.",
+    "{member} has raised the NOSPACE alarm, so writes are rejected. Compact the history, defragment, and disarm the alarm.",
+  "space.low":
+    "The store of {member} uses {usedBytes} of its {quotaBytes} quota. Writes are rejected at the quota; compact the history and defragment.",
+  "space.fragmented":
+    "Defragmenting {member} would reclaim {freeBytes} of {sizeBytes}. On etcd, the member does not serve requests during defragmentation.",
+  "space.good": "The largest store uses {percent}% of its quota.",
+  "store.corrupt": "{member} has raised the CORRUPT alarm: its data differs from the other members'. Compare the hashes.",
 
-  // --- the doctor: addresses and certificates ---
+  // --- doctor: addresses and certificates ---
   "peer.loopback":
-    "{member} tells the others to reach it at {url}. There they reach themselves: give it an address of its machine.",
-  "client.loopback": "{member} tells clients to reach it at {url}. On other machines that leads nowhere.",
-  "peer.unreachable": "{member} cannot be reached from here at {url}, where the other members talk to it: {reason}.",
-  "port.good": "All addresses of members that run accept connections from here.",
-  "certificate.ended": "The certificate at {url} ended on {date}.",
-  "certificate.ends": "The certificate at {url} ends on {date}, in {days} days.",
-  "certificate.untrusted": "The certificate at {url} is not trusted here: {reason}.",
-  "certificate.name": "The certificate at {url} is for other names: {names}.",
-  "certificate.own": "The client certificate that is used here ends on {date}, in {days} days.",
-  "certificate.good": "Certificates are in order. The first to end is at {url}, on {date}.",
+    "{member} advertises the loopback peer URL {url}, which members on other hosts cannot reach. Set a routable address.",
+  "client.loopback": "{member} advertises the loopback client URL {url}, which clients on other hosts cannot reach.",
+  "peer.unreachable": "The peer URL {url} of {member} is unreachable from this host: {reason}.",
+  "port.good": "All URLs of the running members accept connections from this host.",
+  "certificate.expired": "The certificate at {url} expired on {date}.",
+  "certificate.expiring": "The certificate at {url} expires on {date}, in {days} days.",
+  "certificate.untrusted": "The certificate at {url} is not trusted: {reason}.",
+  "certificate.name": "The certificate at {url} does not match its hostname; it is valid for {names}.",
+  "certificate.own": "The client certificate expires on {date}, in {days} days.",
+  "certificate.good": "All certificates are valid. The first to expire is at {url}, on {date}.",
 } as const;
 
 export type Code = keyof typeof texts;

@@ -1,60 +1,60 @@
-// Whether somebody listens at an address: what a connection to it comes to, seen from this machine.
+// Tests whether an address accepts connections from this host.
 import { connect } from "node:net";
 
-/** Where a URL leads. */
+/** The TCP address or Unix socket of a URL. */
 export type Target = { readonly host: string; readonly port: number } | { readonly path: string };
 
 export interface PortFailure {
-  /** Node's name for it: `ECONNREFUSED`, `ENOTFOUND`, `ETIMEDOUT`. */
+  /** A Node.js system error code, such as `ECONNREFUSED`. */
   readonly code: string;
-  /** The same in words. */
+  /** A description of the code. */
   readonly reason: string;
 }
 
 const reasons: { readonly [code: string]: string } = {
   ECONNREFUSED: "connection refused",
-  ECONNRESET: "connection broken off",
-  EHOSTUNREACH: "no route to the host",
-  ENETUNREACH: "no route to its network",
-  ENOENT: "there is no such socket",
-  ENOTFOUND: "the name is not known here",
-  EAI_AGAIN: "the name service does not answer",
-  ERR_NO_ANSWER: "connections are accepted and nothing is said",
-  ETIMEDOUT: "no answer",
+  ECONNRESET: "connection reset by peer",
+  EHOSTUNREACH: "no route to host",
+  ENETUNREACH: "network is unreachable",
+  ENOENT: "no such socket",
+  ENOTFOUND: "host not found",
+  EAI_AGAIN: "temporary failure in name resolution",
+  ERR_NO_ANSWER: "connected, but timed out waiting for a response",
+  ETIMEDOUT: "connection timed out",
 };
 
-/**
- * Why nobody can be reached at an address, where an error says so; `undefined` for errors of somebody who was reached.
- */
+/** Describes a connection error. Returns `undefined` for errors that occurred after the connection was established. */
 export function connectFailureOf(error: unknown): PortFailure | undefined {
   const { code = "" } = error as NodeJS.ErrnoException;
   const reason = reasons[code];
-  // Somebody hung up: perhaps TLS was expected, or HTTP is not spoken there. The client knows more.
+  // A reset can mean that the server expects TLS or another protocol. The gRPC client reports that more precisely.
   return reason === undefined || code === "ECONNRESET" ? undefined : { code, reason };
 }
 
 const portDefault = 2379;
 
-/** `undefined` for what is no URL of a member. */
+/** Returns `undefined` for an invalid URL. */
 export function targetOf(url: string): Target | undefined {
   const path = /^unixs?:(?:\/\/)?(.+)$/.exec(url)?.[1];
   if (path !== undefined) return { path };
   const text = url.includes("://") ? url : `http://${url}`;
   if (!URL.canParse(text)) return undefined;
   const { hostname } = new URL(text);
-  // URL drops a port that is its scheme's default.
+  // The URL parser drops the scheme's default port, so read the port from the string.
   const port = /:(\d+)\/?$/.exec(text)?.[1];
   return { host: hostname.replace(/^\[(.*)\]$/, "$1"), port: port === undefined ? portDefault : Number(port) };
 }
 
-/** Connects and hangs up. Resolves with what went wrong, `undefined` for nothing. Rejects only when `signal` fires. */
+/**
+ * Opens and closes a connection. Resolves with the failure, or `undefined` on success. Rejects only if `signal` aborts.
+ */
 export async function tryPort(
   url: string,
   { signal, timeoutMs }: { readonly signal?: AbortSignal | undefined; readonly timeoutMs: number },
 ): Promise<PortFailure | undefined> {
   signal?.throwIfAborted();
   const target = targetOf(url);
-  if (target === undefined) return { code: "ERR_INVALID_URL", reason: "this is no address" };
+  if (target === undefined) return { code: "ERR_INVALID_URL", reason: "invalid URL" };
   const limit = AbortSignal.timeout(timeoutMs);
   const socket = connect(target);
   try {

@@ -1,23 +1,23 @@
-// What happened between two reports of one cluster.
+// Computes request rates and latencies from two reports of one cluster.
 import type { ClusterReport } from "./cluster-report.ts";
 import { type Histogram, type MemberMetrics, quantile } from "./member-metrics.ts";
 
 export interface MemberRates {
   readonly id: string;
-  /** Time between the two looks. */
+  /** Time between the two samples. */
   readonly seconds: number;
   readonly requestsPerSecond: number | undefined;
   readonly receivedBytesPerSecond: number | undefined;
   readonly sentBytesPerSecond: number | undefined;
   readonly leaderChanges: number | undefined;
-  /** What half of the calls with one answer, and all but the slowest in a hundred, took at most. */
+  /** Latency of unary calls during the interval. */
   readonly latencySeconds: { readonly p50: number; readonly p99: number } | undefined;
   readonly diskSyncSeconds: { readonly p50: number; readonly p99: number } | undefined;
 }
 
 /**
- * Rates of every member that told its metrics both times. A member that was started anew in between has counted from zero
- * again: what it counted since is taken for all there was. Both reports must be made by one process.
+ * Returns the rates of every member that has metrics in both reports. A counter that decreased is treated as reset by a
+ * restart. Both reports must come from the same process.
  */
 export function ratesBetween(before: ClusterReport, after: ClusterReport): readonly MemberRates[] {
   return after.members.flatMap(({ id, metrics }) => {
@@ -47,7 +47,7 @@ function ratesOf(id: string, before: MemberMetrics, after: MemberMetrics): Membe
   };
 }
 
-/** A counter that is lower than before began anew. */
+/** A decrease means that the counter was reset. */
 const growth = (before: number, after: number): number => (after < before ? after : after - before);
 
 function times(before: Histogram | undefined, after: Histogram | undefined): MemberRates["latencySeconds"] {

@@ -1,4 +1,4 @@
-// One live view of the registry and all the ways to ask it.
+// Wires one registry view to the DNS and HTTP servers.
 import { isIP } from "node:net";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -13,25 +13,25 @@ import { Upstream, type UpstreamServer } from "./dns/upstream.ts";
 import { DiscoveryHttp } from "./http/discovery-http.ts";
 import type { MetricsPage } from "./http/pages.ts";
 import { RegistryView } from "./registry-view.ts";
-import type { LossRules } from "./self-preservation.ts";
+import type { SelfPreservationOptions } from "./self-preservation.ts";
 
 export interface Address {
   readonly host: string;
-  /** 0 for a free one. */
+  /** 0 selects a free port. */
   readonly port: number;
 }
 
 export interface DiscoveryOptions {
-  /** Reads the registry. It need not wait for the cluster. */
+  /** The client that reads the registry. It need not be connected yet. */
   readonly client: Client;
-  /** Only services whose names begin with this. */
+  /** Only services with this name prefix are served. */
   readonly prefix: string;
-  readonly losses: LossRules;
-  /** Consul's clients name one; everything here is in it. */
+  readonly losses: SelfPreservationOptions;
+  /** The datacenter name reported to Consul clients. */
   readonly datacenter: string;
   readonly dns?: DnsOptions | undefined;
   readonly http?: HttpOptions | undefined;
-  /** Counts what is asked, and shows it at `/metrics`. */
+  /** Collects query metrics and serves them at `/metrics`. */
   readonly metrics: MetricsPage;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -39,32 +39,32 @@ export interface DiscoveryOptions {
 
 export interface DnsOptions {
   readonly address: Address;
-  /** What services' names end in. */
+  /** The DNS suffix of service names. */
   readonly domain: string;
-  /** How long resolvers may remember an answer. */
+  /** TTL of the DNS records. */
   readonly ttlSeconds: number;
-  /** Where others have written records, as CoreDNS reads them, and the domains that have no other ones. */
+  /** The key prefix of CoreDNS/SkyDNS records, and the domains for which they are authoritative. */
   readonly skydns?: { readonly prefix: string; readonly domains: readonly string[] } | undefined;
-  /** Whom to ask for other names. */
+  /** Recursive resolvers for all other names. */
   readonly upstream: readonly UpstreamServer[];
 }
 
 export interface HttpOptions {
   readonly address: Address;
-  /** Certificate and key, PEM; without them it speaks plain HTTP. */
+  /** PEM certificate and key. Default: plaintext HTTP. */
   readonly tls?: { readonly cert: Buffer; readonly key: Buffer } | undefined;
 }
 
-/** Something that was started, and has so long to end. */
+/** A started component that supports graceful shutdown. */
 interface Part {
   close(timeoutMs: number): Promise<void> | void;
 }
 
 export class DiscoveryServer {
   readonly view: RegistryView;
-  /** Where DNS is answered; `undefined` where it is not. */
+  /** `undefined` if DNS is disabled. */
   readonly dnsPort: number | undefined;
-  /** Where Consul's clients and Prometheus are answered; `undefined` where they are not. */
+  /** `undefined` if the HTTP API is disabled. */
   readonly httpPort: number | undefined;
   readonly #parts: readonly Part[];
 
@@ -79,7 +79,7 @@ export class DiscoveryServer {
     this.#parts = parts;
   }
 
-  /** Listens at once; until the registry is known, whoever asks is told to ask again. */
+  /** Starts listening immediately. Queries fail with a retryable error until the registry has been loaded. */
   static async start(options: DiscoveryOptions): Promise<DiscoveryServer> {
     const view = new RegistryView(options.client, options);
     const parts: Part[] = [view];
@@ -100,12 +100,12 @@ export class DiscoveryServer {
   }
 }
 
-/** What was started last ends first. */
+/** Closes the components in reverse start order. */
 async function closeAll(parts: readonly Part[], timeoutMs: number): Promise<void> {
   for (const part of parts.toReversed()) await part.close(timeoutMs);
 }
 
-/** Adds what it starts to `parts`, and returns the port. */
+/** Starts the DNS components, appends them to `parts`, and returns the port. */
 async function startDns(
   view: RegistryView,
   { client, datacenter, metrics, clock, logger }: DiscoveryOptions,
@@ -128,5 +128,5 @@ async function startDns(
   return server.port;
 }
 
-/** Where others may ask a server that listens on a host, as far as that is one address. */
+/** Returns the addresses to publish for this name server: the listen address, unless it is a wildcard or a hostname. */
 const reachable = (host: string): readonly string[] => (isIP(host) === 0 || /^[0.:]+$/.test(host) ? [] : [host]);

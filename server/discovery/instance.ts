@@ -1,5 +1,4 @@
-// An instance as those see it who ask by DNS or HTTP. What a service tells of itself beyond its address is in the metadata
-// that it was registered with; some of its fields have a meaning here:
+// A service instance as exposed through DNS and HTTP. These fields of its registration metadata have special meaning:
 //   { "tags": ["v2", "canary"], "ports": { "grpc": 8443, "metrics": 9100 }, "zone": "eu-1" }
 import type { Endpoint } from "../../recipes/index.ts";
 
@@ -7,24 +6,24 @@ export interface Instance {
   readonly service: string;
   /** Unique within the service. */
   readonly id: string;
-  /** An IPv4 or IPv6 address, or a name. */
+  /** An IPv4 address, IPv6 address or hostname. */
   readonly host: string;
-  /** Where it was registered; `undefined` without a port, and for a number that is none. */
+  /** The registered port, or `undefined` if it is missing or invalid. */
   readonly port: number | undefined;
-  /** Further ports by name, from `metadata.ports`. */
+  /** Named ports from `metadata.ports`. */
   readonly ports: ReadonlyMap<string, number>;
   /** From `metadata.tags`. */
   readonly tags: readonly string[];
   readonly zone: string | undefined;
   readonly weight: number;
   readonly metadata: unknown;
-  /** Revision of its last change. */
+  /** Mod revision of the registration. */
   readonly revision: bigint;
 }
 
 const portMax = 65_535;
 
-/** `undefined` for an instance that nobody reaches over a network: one that listens at a path. */
+/** Returns `undefined` for an instance on a Unix socket, which remote clients cannot reach. */
 export function toInstance(service: string, endpoint: Endpoint): Instance | undefined {
   const { id, address, host, port, zone, weight, metadata, revision } = endpoint;
   if (address.startsWith("unix:") || host === "") return undefined;

@@ -1,93 +1,91 @@
-// What is known of all services, for everybody who asks. It stays while the store is away, and knows its age.
+// An in-memory view of all services, shared by the DNS and HTTP servers. It keeps serving during an outage and reports
+// its staleness.
 import { type Catalog, type CatalogChange, type Endpoint, Registry } from "../../recipes/index.ts";
 import { AuthError, type Client } from "../../sdk/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
 import { type Instance, toInstance } from "./instance.ts";
-import { LossGuard, type LossRules } from "./self-preservation.ts";
+import { SelfPreservation, type SelfPreservationOptions } from "./self-preservation.ts";
 
 export interface RegistryViewOptions {
-  /** Only services whose names begin with this. */
+  /** Only services with this name prefix are included. */
   readonly prefix: string;
-  readonly losses: LossRules;
+  readonly losses: SelfPreservationOptions;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
 export interface ServiceView {
   readonly name: string;
-  /** In the order of their ids. Not empty for a service that is listed. */
+  /** Sorted by ID. Never empty for a listed service. */
   readonly instances: readonly Instance[];
-  /** Those of them that have vanished, and are kept. */
+  /** The subset of `instances` that has expired and is listed because of self-preservation. */
   readonly kept: ReadonlySet<Instance>;
-  /** How long instances that have vanished have been kept; `undefined` while all that is shown is in the store. */
+  /** How long self-preservation has been active for this service, or `undefined` if it is not. */
   readonly keptForMs: number | undefined;
 }
 
-/** Names of the services whose instances have changed. */
+/** Receives the names of the services whose instances changed. */
 export type ViewListener = (changed: ReadonlySet<string>) => void;
 
-/**
- * Steps between two revisions: what changes because time passed, and not because of the store, has an index of its own between
- * those of two revisions.
- */
+/** Index values per store revision. Changes caused by timers get indexes between those of two revisions. */
 const stepsPerRevision = 1000;
 
-/** Services without instances whose index is remembered. */
+/** Maximum number of removed services whose index is retained. */
 const goneServicesMax = 10_000;
 
-/** How soon to ask again after a refusal: somebody has to grant a permission first. */
+/** Retry interval after a permanent error, which needs an operator to fix it. */
 const retryMs = 10_000;
 
 /** Logged when access is denied. A member passes its environment on to the discovery process that it starts. */
 const accessAdvice =
-  "Use an account that may read the registry: set --user, or QUORATECTL_USER=name:password in the environment of the " +
+  "Use a user with read permission on the registry: set --user, or QUORATECTL_USER=name:password in the environment of the " +
   "member that starts discovery.";
 
-/** How soon the same trouble is logged again. */
-const troubleAgainMs = 60_000;
+/** Minimum interval between identical warnings. */
+const warningIntervalMs = 60_000;
 
 export class RegistryView {
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #guard: LossGuard;
+  readonly #guard: SelfPreservation;
   readonly #ending = new AbortController();
   readonly #listeners = new Set<ViewListener>();
   readonly #services = new Map<string, readonly Instance[]>();
-  /** Of services whose instances have changed since the view was begun, by {@link indexName}. */
+  /** Indexes of the services that changed since startup, keyed by {@link indexName}. */
   readonly #indexes = new Map<string, number>();
-  #catalogue: Catalog | undefined;
-  /** Index of the first list. Nobody knows what changed before. */
+  #catalog: Catalog | undefined;
+  /** Index of the initial list, used for services that have not changed since. */
   #firstIndex = 0;
   #lastIndex = 0;
   #timer: Timer | undefined;
   #refusal: Error | undefined;
   #deniedMs = Number.NEGATIVE_INFINITY;
-  /** What was logged last. */
-  #trouble: { readonly message: string; readonly atMs: number } | undefined;
+  /** The last warning that was logged. */
+  #lastWarning: { readonly message: string; readonly atMs: number } | undefined;
   /**
-   * Resolves with the first list; rejects for what will not pass by itself, such as a missing permission. It goes on trying
-   * all the same.
+   * Resolves when the initial list is loaded. Rejects on a permanent error, such as a missing permission, although the
+   * view keeps retrying.
    */
   readonly ready: Promise<void>;
 
   constructor(client: Client, { prefix, losses, clock, logger }: RegistryViewOptions) {
     this.#clock = clock;
     this.#logger = logger.child("discovery/registry-view");
-    this.#guard = new LossGuard(losses);
+    this.#guard = new SelfPreservation(losses);
     this.ready = this.#start(client, prefix);
     this.ready.catch(() => undefined);
   }
 
   /**
-   * False until the store has answered for the first time, and while it denies access. Queries then get an error, not an
-   * empty or frozen list.
+   * False until the initial list is loaded, and while access is denied. Queries then get an error, not an empty or
+   * frozen list.
    */
   get isReady(): boolean {
-    return this.#catalogue !== undefined;
+    return this.#catalog !== undefined;
   }
 
-  /** Why there is no list, where waiting alone will not help. */
+  /** The permanent error that prevents loading the list, if any. */
   get refusal(): Error | undefined {
     return this.#refusal;
   }
@@ -101,7 +99,7 @@ export class RegistryView {
     return this.#services.has(name);
   }
 
-  /** Empty for a service that there is not. */
+  /** Returns an empty array for an unknown service. */
   instances(name: string): readonly Instance[] {
     return this.#services.get(name) ?? [];
   }
@@ -117,33 +115,33 @@ export class RegistryView {
   }
 
   /**
-   * Number that grows with every change of a service's instances, and only then. It follows the store's revisions, so it goes on
-   * where it was after a restart. From 1 on. Names that differ in upper and lower case alone have one number.
+   * Returns a positive index that increases when the service's instances change. It derives from store revisions, so it
+   * is monotonic across restarts. Names that differ only in case share an index.
    */
   indexOf(name: string): number {
     return this.#indexes.get(indexName(name)) ?? this.#firstIndex;
   }
 
-  /** As {@link indexOf}, for every change of any service. */
+  /** The highest index of any service. */
   get index(): number {
     return this.#lastIndex;
   }
 
   /**
-   * The highest index that a view of the same store can have given for what this one knows. Somebody who has seen a higher one
-   * has it from a view that is ahead, or from a store that was since replaced by an older state.
+   * The highest index that any view can have issued at this view's revision. A higher one comes from a view that is
+   * ahead, or from before a snapshot restore.
    */
   get horizon(): number {
-    const revision = Number(this.#catalogue?.revision ?? 0n);
+    const revision = Number(this.#catalog?.revision ?? 0n);
     return Math.max(this.#lastIndex, (revision + 1) * stepsPerRevision - 1);
   }
 
-  /** Milliseconds since the view was last known to be true; 0 while it is. */
+  /** Milliseconds since the view was last known to be current, or 0 if it is current. */
   staleForMs(): number {
-    return this.#catalogue?.staleForMs() ?? 0;
+    return this.#catalog?.staleForMs() ?? 0;
   }
 
-  /** Calls `listener` after every change, the first list included. Returns what ends that. */
+  /** Calls `listener` after the initial list and every change. Returns a function that unsubscribes. */
   onChange(listener: ViewListener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
@@ -152,31 +150,31 @@ export class RegistryView {
   async close(): Promise<void> {
     this.#ending.abort();
     this.#timer?.cancel();
-    await this.#catalogue?.close();
+    await this.#catalog?.close();
   }
 
   async #start(client: Client, prefix: string): Promise<void> {
     const { signal } = this.#ending;
-    let catalogue: Catalog;
+    let catalog: Catalog;
     try {
-      catalogue = await new Registry(client).catalog({ prefix, signal });
+      catalog = await new Registry(client).catalog({ prefix, signal });
     } catch (error) {
       if (!signal.aborted) this.#onRefused(error as Error, () => this.#start(client, prefix));
       throw error;
     }
-    if (signal.aborted) return catalogue.close();
+    if (signal.aborted) return catalog.close();
     this.#refusal = undefined;
-    this.#catalogue = catalogue;
-    catalogue.on("warning", (error) => {
-      if (!(error instanceof AuthError)) return this.#onTrouble(error);
-      void catalogue.close();
+    this.#catalog = catalog;
+    catalog.on("warning", (error) => {
+      if (!(error instanceof AuthError)) return this.#onWarning(error);
+      void catalog.close();
       this.#onDenied(error, () => this.#start(client, prefix));
     });
-    catalogue.on("change", (change) => this.#onChange(catalogue, change));
-    if (this.#lastIndex === 0) this.#firstIndex = Number(catalogue.revision) * stepsPerRevision;
-    const names = new Set([...catalogue.services, ...this.#services.keys(), ...this.#guard.services]);
-    for (const name of names) this.#guard.onListed(name, instancesOf(catalogue, name));
-    this.#show(catalogue, names);
+    catalog.on("change", (change) => this.#onChange(catalog, change));
+    if (this.#lastIndex === 0) this.#firstIndex = Number(catalog.revision) * stepsPerRevision;
+    const names = new Set([...catalog.services, ...this.#services.keys(), ...this.#guard.services]);
+    for (const name of names) this.#guard.onListed(name, instancesOf(catalog, name));
+    this.#show(catalog, names);
   }
 
   /** The list is served until a new attempt confirms the denial. Repeated denials wait for the retry interval. */
@@ -191,15 +189,15 @@ export class RegistryView {
   #onRefused(error: Error, start: () => Promise<void>): void {
     this.#refusal = error;
     const advice = error instanceof AuthError ? { advice: accessAdvice } : {};
-    this.#logger.log("error", "cannot read the registry", { error, ...advice });
+    this.#logger.log("error", "failed to read the registry", { error, ...advice });
     this.#timer?.cancel();
     this.#timer = this.#clock.setTimer(retryMs, () => void start().catch(() => undefined));
-    if (this.#catalogue !== undefined) this.#withdraw();
+    if (this.#catalog !== undefined) this.#withdraw();
   }
 
   /** Stops serving the list. New indexes invalidate cached responses and release blocking queries. */
   #withdraw(): void {
-    this.#catalogue = undefined;
+    this.#catalog = undefined;
     const names = new Set(this.#services.keys());
     this.#services.clear();
     this.#lastIndex += 1;
@@ -207,46 +205,46 @@ export class RegistryView {
     for (const listener of this.#listeners) listener(names);
   }
 
-  /** Following is tried again every second, which is no reason to say so each time. */
-  #onTrouble(error: Error): void {
+  /** Rate-limits the warning, because the watch is retried every second. */
+  #onWarning(error: Error): void {
     const nowMs = this.#clock.nowMs();
-    const { message, atMs } = this.#trouble ?? {};
-    if (message === error.message && nowMs - atMs! < troubleAgainMs) return;
-    this.#trouble = { message: error.message, atMs: nowMs };
-    this.#logger.log("warn", "cannot follow the registry; what is known stays", { error });
+    const { message, atMs } = this.#lastWarning ?? {};
+    if (message === error.message && nowMs - atMs! < warningIntervalMs) return;
+    this.#lastWarning = { message: error.message, atMs: nowMs };
+    this.#logger.log("warn", "failed to watch the registry; serving the cached instances", { error });
   }
 
-  #onChange(catalogue: Catalog, { services }: CatalogChange): void {
+  #onChange(catalog: Catalog, { services }: CatalogChange): void {
     const nowMs = this.#clock.nowMs();
     for (const [name, { vanished, removed }] of services) {
       const isLost = (key: string): boolean => vanished.has(key) && !removed.has(key);
       const gone = vanished.size === 0 ? [] : this.instances(name).filter(({ id }) => isLost(`${name}/${id}`));
       this.#guard.onVanished(name, gone, nowMs);
-      this.#guard.onListed(name, instancesOf(catalogue, name));
+      this.#guard.onListed(name, instancesOf(catalog, name));
     }
-    this.#show(catalogue, services.keys());
+    this.#show(catalog, services.keys());
   }
 
-  /** Shows these services as they are now, and those of which something is kept from now on, or no longer. */
-  #show(catalogue: Catalog, names: Iterable<string>): void {
+  /** Publishes the current instances of the given services, and of those that entered or left self-preservation. */
+  #show(catalog: Catalog, names: Iterable<string>): void {
     const nowMs = this.#clock.nowMs();
     const count = (name?: string): number =>
       name === undefined
-        ? catalogue.services.reduce((sum, service) => sum + catalogue.endpoints(service).length, 0)
-        : catalogue.endpoints(name).length;
-    const judged = this.#guard.judge(count, nowMs);
+        ? catalog.services.reduce((sum, service) => sum + catalog.endpoints(service).length, 0)
+        : catalog.endpoints(name).length;
+    const judged = this.#guard.evaluate(count, nowMs);
     for (const name of judged) {
       const kept = this.#guard.keptOf(name).length;
       if (kept > 0)
-        this.#logger.log("warn", "many instances vanished at once: keeping them for a while", { name, kept });
-      else this.#logger.log("info", "no longer keeping instances that vanished", { name });
+        this.#logger.log("warn", "many instances expired at once; entering self-preservation", { name, kept });
+      else this.#logger.log("info", "leaving self-preservation", { name });
     }
-    this.#setTimer(catalogue, nowMs);
+    this.#setTimer(catalog, nowMs);
     const changed = new Set([...names, ...judged]);
     if (changed.size === 0 && this.#lastIndex > 0) return;
-    this.#lastIndex = Math.max(this.#lastIndex + 1, Number(catalogue.revision) * stepsPerRevision);
+    this.#lastIndex = Math.max(this.#lastIndex + 1, Number(catalog.revision) * stepsPerRevision);
     for (const name of changed) {
-      const instances = [...instancesOf(catalogue, name), ...this.#guard.keptOf(name)].sort(byId);
+      const instances = [...instancesOf(catalog, name), ...this.#guard.keptOf(name)].sort(byId);
       if (instances.length === 0) this.#services.delete(name);
       else this.#services.set(name, instances);
       this.#indexes.set(indexName(name), this.#lastIndex);
@@ -255,14 +253,16 @@ export class RegistryView {
     for (const listener of this.#listeners) listener(changed);
   }
 
-  #setTimer(catalogue: Catalog, nowMs: number): void {
+  #setTimer(catalog: Catalog, nowMs: number): void {
     this.#timer?.cancel();
     const { nextAtMs } = this.#guard;
     if (nextAtMs === undefined || this.#ending.signal.aborted) return;
-    this.#timer = this.#clock.setTimer(Math.max(0, nextAtMs - nowMs), () => this.#show(catalogue, []));
+    this.#timer = this.#clock.setTimer(Math.max(0, nextAtMs - nowMs), () => this.#show(catalog, []));
   }
 
-  /** Where names come and go for ever, those that are gone are forgotten: whoever waits for one hears of it once too often. */
+  /**
+   * Bounds memory by dropping the indexes of removed services. Blocking queries for them may return once spuriously.
+   */
   #forgetIndexes(): void {
     if (this.#indexes.size - this.#services.size <= goneServicesMax) return;
     this.#firstIndex = this.#lastIndex;
@@ -271,14 +271,14 @@ export class RegistryView {
   }
 }
 
-/** Those who ask do not all tell upper from lower case, and the index of what is gone must be found all the same. */
+/** Clients look up names case-insensitively, including those of removed services. */
 const indexName = (name: string): string => name.toLowerCase();
 
-/** An instance that has not changed is the same object as before, and so is all that others have made of it. */
+/** Keeps the identity of unchanged instances, so that caches keyed by instance remain valid. */
 const known = new WeakMap<Endpoint, Instance | undefined>();
 
-const instancesOf = (catalogue: Catalog, name: string): readonly Instance[] =>
-  catalogue.endpoints(name).flatMap((endpoint) => {
+const instancesOf = (catalog: Catalog, name: string): readonly Instance[] =>
+  catalog.endpoints(name).flatMap((endpoint) => {
     const instance = known.has(endpoint) ? known.get(endpoint) : toInstance(name, endpoint);
     known.set(endpoint, instance);
     return instance ?? [];

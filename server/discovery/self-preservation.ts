@@ -1,53 +1,56 @@
-// Tells the death of an instance from an outage. When leases end in great numbers at once, it is rarely because all those
-// processes died: the store was away, or a network between. An empty list would then do more harm than an old one, so what
-// vanished is kept for a while. Whoever said farewell is believed.
+// Self-preservation, as in Eureka. When many leases expire at once, an outage of the cluster or the network is more
+// likely than mass crashes. A stale list then does less harm than an empty one, so expired instances stay listed for a
+// while. Instances that deregister gracefully are always removed.
 import type { Instance } from "./instance.ts";
 
-export interface LossRules {
-  /** Share of a service's instances, or of all, that must vanish for them to be kept: more than this, from 0 to 1. */
+export interface SelfPreservationOptions {
+  /**
+   * Self-preservation starts when more than this fraction (0 to 1) of a service's instances, or of all instances, has
+   * expired.
+   */
   readonly share: number;
-  /** How long they are kept; 0 for not at all. */
+  /** How long expired instances stay listed. 0 disables self-preservation. */
   readonly keepMs: number;
 }
 
-/** What goes within this time goes at once: leases that were renewed at different moments end at different moments. */
+/** Expiries within this window count as simultaneous, because leases are renewed at different times. */
 const windowMs = 15_000;
-/** One instance that dies is never an outage, even where it was the only one. */
+/** A single expiry is never treated as an outage, even for a service with one instance. */
 const lossMin = 2;
 
 interface Loss {
   readonly instance: Instance;
   readonly atMs: number;
-  /** Until when it is kept; `undefined` for one that may just have died. */
+  /** When preservation ends, or `undefined` if the instance is not preserved. */
   untilMs?: number;
 }
 
 class Losses {
-  /** By id. */
+  /** Keyed by instance ID. */
   readonly missing = new Map<string, Loss>();
-  /** Since when so many were missing. What goes after them, while this holds, is kept as well. */
+  /** Start of the suspected outage. Instances that expire during it are also preserved. */
   outageSinceMs: number | undefined;
 
   get kept(): readonly Loss[] {
     return [...this.missing.values()].filter(({ untilMs }) => untilMs !== undefined);
   }
 
-  /** Those that tell whether there is an outage now: what is left of an earlier one does not. */
+  /** Counts the expiries that indicate a current outage, ignoring those left from an earlier one. */
   countRecent(nowMs: number): number {
     if (this.outageSinceMs !== undefined) return this.missing.size;
     return [...this.missing.values()].filter(({ atMs }) => nowMs - atMs < windowMs).length;
   }
 }
 
-export class LossGuard {
-  readonly #rules: LossRules;
+export class SelfPreservation {
+  readonly #rules: SelfPreservationOptions;
   readonly #services = new Map<string, Losses>();
 
-  constructor(rules: LossRules) {
+  constructor(rules: SelfPreservationOptions) {
     this.#rules = rules;
   }
 
-  /** Instances have vanished without a word. */
+  /** Records instances that expired without deregistering. */
   onVanished(service: string, instances: readonly Instance[], nowMs: number): void {
     if (this.#rules.keepMs === 0 || instances.length === 0) return;
     const losses = this.#services.get(service) ?? new Losses();
@@ -55,7 +58,7 @@ export class LossGuard {
     this.#services.set(service, losses);
   }
 
-  /** What the store lists of a service: who is there again is not missing, and neither is one whose address somebody else has. */
+  /** Forgets the expired instances whose ID or address is registered again. */
   onListed(service: string, listed: readonly Instance[]): void {
     const missing = this.#services.get(service)?.missing;
     if (missing === undefined) return;
@@ -65,10 +68,10 @@ export class LossGuard {
   }
 
   /**
-   * Decides anew what is kept, and returns the services for which that has changed. `countListed` says how many instances the
-   * store lists of a service; without one, of all.
+   * Re-evaluates which instances are preserved, and returns the services that changed. `countListed` returns the number
+   * of registered instances of a service, or of all services if called without a name.
    */
-  judge(countListed: (service?: string) => number, nowMs: number): ReadonlySet<string> {
+  evaluate(countListed: (service?: string) => number, nowMs: number): ReadonlySet<string> {
     const { keepMs } = this.#rules;
     const changed = new Set<string>();
     let recentOfAll = 0;
@@ -95,29 +98,29 @@ export class LossGuard {
         losses.outageSinceMs = nowMs;
         changed.add(service);
       }
-      // Each for its whole time: a second outage may begin when the first one is nearly over.
+      // Each instance gets the full period, because a second outage can start near the end of the first.
       for (const loss of losses.missing.values()) loss.untilMs ??= nowMs + keepMs;
     }
     return changed;
   }
 
-  /** What is shown of a service although the store has it no more. */
+  /** Returns the preserved instances of a service. */
   keptOf(service: string): readonly Instance[] {
     return this.#services.get(service)?.kept.map(({ instance }) => instance) ?? [];
   }
 
-  /** Services of which something is kept. */
+  /** Services that have preserved instances. */
   get services(): readonly string[] {
     return [...this.#services].filter(([, { kept }]) => kept.length > 0).map(([service]) => service);
   }
 
-  /** Since when instances of a service are kept; `undefined` while none are. */
+  /** Returns when preservation started for a service, or `undefined` if it is not active. */
   keptSinceMs(service: string): number | undefined {
     const untilMs = earliest(this.#services.get(service)?.kept.map((loss) => loss.untilMs!) ?? []);
     return untilMs === undefined ? undefined : untilMs - this.#rules.keepMs;
   }
 
-  /** When {@link judge} has to decide again even if nothing happens until then. */
+  /** The next time at which {@link evaluate} must run, even without a registry change. */
   get nextAtMs(): number | undefined {
     const losses = [...this.#services.values()].flatMap(({ missing }) => [...missing.values()]);
     return earliest(losses.map(({ atMs, untilMs }) => untilMs ?? atMs + windowMs));

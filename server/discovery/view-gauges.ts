@@ -1,8 +1,8 @@
-// What there is to see, as numbers.
+// Gauges that describe the registry view.
 import type { Metrics } from "../lib/metrics.ts";
 import type { RegistryView } from "./registry-view.ts";
 
-/** Call it before the metrics are read. */
+/** Updates the gauges. Call this before each scrape. */
 export function showView(view: RegistryView, metrics: Metrics): void {
   const services = view.names.map((name) => view.service(name));
   const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0);

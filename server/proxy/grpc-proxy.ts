@@ -1,4 +1,4 @@
-// A gRPC proxy: serves the whole of etcd's API in front of a cluster. Puts the parts together; DESIGN.md says why each is.
+// The composition root of the gRPC proxy, which serves the etcd API in front of a cluster. See DESIGN.md.
 import { WatchRequest } from "../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../sdk/index.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -21,22 +21,22 @@ import { type KeepAlive, KeepAliveService, readKeepAlive } from "./lease/keep-al
 import { WatchService } from "./watch/watch-service.ts";
 
 export interface GrpcProxyOptions {
-  /** Connected to the members, without a user: every call goes with the rights of who made it. */
+  /** A client without credentials. Each forwarded call carries the caller's own token. */
   readonly client: Client;
   readonly endpoints: readonly string[];
-  /** For the members' pages. */
+  /** TLS options for the members' HTTP endpoints. */
   readonly memberTls: HttpTlsOptions | undefined;
   readonly listenUrl: string;
-  /** For `https` URLs. */
+  /** Required for an `https` listen URL. */
   readonly tls: TlsContext | undefined;
-  /** Where else to answer the pages. */
+  /** An additional listen URL for the health and metrics endpoints. */
   readonly metricsUrl: string | undefined;
-  /** What clients are told when they ask for members; empty for the cluster's own list. */
+  /** The address returned by MemberList. If empty, the cluster's member list is returned. */
   readonly advertiseAddress: string;
   readonly resolver: { readonly prefix: string; readonly ttlSeconds: number } | undefined;
-  /** Put in front of every key; empty for none. */
+  /** Prefix added to every key. Empty disables namespacing. */
   readonly namespace: Uint8Array;
-  /** A serializable read is not answered with an older state than any answer before it. */
+  /** If true, a serializable read never returns an older revision than an earlier response did. */
   readonly isOrdered: boolean;
   readonly limits: Partial<TransportLimits>;
   readonly keepalive: Partial<KeepaliveOptions>;
@@ -52,22 +52,22 @@ interface RangeCall {
 const rangePath = "/etcdserverpb.KV/Range";
 const watchPath = "/etcdserverpb.Watch/Watch";
 const keepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
-/** A revision above this size goes in parts to clients that take it so. */
+/** Larger watch responses are fragmented for clients that allow it. */
 const fragmentBytes = 2 * 1024 * 1024;
 
 export class GrpcProxy implements AsyncDisposable {
-  readonly #doors: readonly ConnectionMux[];
+  readonly #muxes: readonly ConnectionMux[];
   readonly #onClose: () => void;
-  /** Where it listens, with the port that was taken. */
+  /** The listen URL, with the actual port. */
   readonly url: string;
 
-  private constructor(url: string, doors: readonly ConnectionMux[], onClose: () => void) {
+  private constructor(url: string, muxes: readonly ConnectionMux[], onClose: () => void) {
     this.url = url;
-    this.#doors = doors;
+    this.#muxes = muxes;
     this.#onClose = onClose;
   }
 
-  /** Resolves when it serves. */
+  /** Resolves when the proxy is listening. */
   static async start(options: GrpcProxyOptions): Promise<GrpcProxy> {
     const { client, clock, logger, advertiseAddress, resolver, endpoints } = options;
     const metrics = new PrometheusMetrics();
@@ -79,10 +79,10 @@ export class GrpcProxy implements AsyncDisposable {
     const watches = new WatchService({ upstream, namespace, clock, logger, metrics, fragmentBytes });
     const keepAlives = new KeepAliveService(upstream);
     metrics.beforeScrape(() => {
-      const { hits, misses, underWay } = reads.counts;
+      const { hits, misses, inFlight } = reads.counts;
       metrics.gauge("etcd_grpc_proxy_cache_hits_total").set(hits);
       metrics.gauge("etcd_grpc_proxy_cache_misses_total").set(misses);
-      metrics.gauge("etcd_grpc_proxy_cache_keys_total").set(underWay);
+      metrics.gauge("etcd_grpc_proxy_cache_keys_total").set(inFlight);
       metrics.gauge("etcd_grpc_proxy_watchers_coalescing_total").set(watches.joinedCount);
     });
 
@@ -143,8 +143,8 @@ export class GrpcProxy implements AsyncDisposable {
     for (const { definition, implementation } of services) grpc.add(definition, implementation as never);
 
     const tls = options.tls === undefined ? {} : { tls: options.tls };
-    const door = new ConnectionMux({ grpc, http: pages, logger, clock, ...tls });
-    const pagesDoor = new ConnectionMux({
+    const mux = new ConnectionMux({ grpc, http: pages, logger, clock, ...tls });
+    const metricsMux = new ConnectionMux({
       grpc: new GrpcServer({ http: pages, clock }),
       http: pages,
       logger,
@@ -152,13 +152,13 @@ export class GrpcProxy implements AsyncDisposable {
       ...tls,
     });
     const stopping = new AbortController();
-    const proxy = new GrpcProxy((await door.listen(options.listenUrl)).url, [door, pagesDoor], () => {
+    const proxy = new GrpcProxy((await mux.listen(options.listenUrl)).url, [mux, metricsMux], () => {
       stopping.abort();
       watches.close();
       keepAlives.close();
       metrics.close();
     });
-    if (options.metricsUrl !== undefined) await pagesDoor.listen(options.metricsUrl, "http");
+    if (options.metricsUrl !== undefined) await metricsMux.listen(options.metricsUrl, "http");
     if (resolver !== undefined) {
       const own = logger.child("proxy/registration");
       const { prefix, ttlSeconds } = resolver;
@@ -167,9 +167,9 @@ export class GrpcProxy implements AsyncDisposable {
     return proxy;
   }
 
-  /** Sends clients elsewhere, lets their calls end, and closes. */
+  /** Sends GOAWAY, waits up to `timeoutMs` for calls in flight, and closes. */
   async close(timeoutMs = 0): Promise<void> {
-    await Promise.all(this.#doors.map((door) => (timeoutMs > 0 ? door.drain(timeoutMs, idleMs) : door.close())));
+    await Promise.all(this.#muxes.map((mux) => (timeoutMs > 0 ? mux.drain(timeoutMs, idleMs) : mux.close())));
     this.#onClose();
   }
 
@@ -178,6 +178,6 @@ export class GrpcProxy implements AsyncDisposable {
   }
 }
 
-/** Clients that have no call under way and stay are closed after this time. */
+/** During shutdown, idle connections are closed after this time. */
 const idleMs = 700;
 const same = (message: Uint8Array): Uint8Array => message;

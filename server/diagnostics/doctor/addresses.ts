@@ -1,10 +1,10 @@
-// Whether the addresses that members tell others lead to them.
+// Checks that the members' advertised URLs are reachable.
 import { type Finding, finding } from "../finding.ts";
-import { examplePeerUrl, hostOf, isLoopback, nameOf, type Patient } from "./check-context.ts";
+import { examplePeerUrl, hostOf, isLoopback, nameOf, type CheckContext } from "./check-context.ts";
 
-export function checkAddresses({ report, peerPorts }: Patient): readonly Finding[] {
+export function checkAddresses({ report, peerPorts }: CheckContext): readonly Finding[] {
   const { members } = report;
-  // localhost, 127.0.0.1 and 127.0.0.2 are one machine.
+  // All loopback addresses count as one host.
   const machineOf = (url: string): string | undefined => (isLoopback(url) ? "localhost" : hostOf(url));
   const hosts = new Set(members.flatMap(({ peerUrls }) => peerUrls.map(machineOf)));
   const isSpread = hosts.size > 1;
@@ -16,13 +16,13 @@ export function checkAddresses({ report, peerPorts }: Patient): readonly Finding
       const advice = `quorate member update ${member.id} --peer-urls=${examplePeerUrl(report)}`;
       findings.push(finding("problem", "peer.loopback", { member: name, url }, advice));
     }
-    // Whoever was reached from elsewhere, or has members elsewhere, has clients elsewhere.
+    // A member that was reached remotely, or that has remote peers, probably has remote clients.
     const isFar = isSpread || (endpoint !== undefined && !isLoopback(endpoint));
     for (const url of clientUrls.filter((candidate) => isFar && isLoopback(candidate))) {
       findings.push(finding("warning", "client.loopback", { member: name, url }));
     }
     for (const { url, failure } of peerPorts) {
-      // One alone has nobody to be reached by, and who does not answer at all has a finding of its own.
+      // A single member needs no peer port, and an unreachable member has its own finding.
       if (failure === undefined || endpoint === undefined || members.length === 1) continue;
       if (!peerUrls.includes(url)) continue;
       findings.push(finding("note", "peer.unreachable", { member: name, url, reason: failure.reason }));

@@ -1,10 +1,10 @@
-// Certificates of members: read as a client sees them, and judged.
+// Fetches and checks the members' TLS certificates.
 import { X509Certificate } from "node:crypto";
 import { checkServerIdentity, connect, type PeerCertificate } from "node:tls";
 import type { TlsOptions } from "../../../sdk/index.ts";
 import { type Finding, finding } from "../finding.ts";
 import { targetOf } from "../port.ts";
-import type { CertificateReport, Patient } from "./check-context.ts";
+import type { CertificateReport, CheckContext } from "./check-context.ts";
 
 const dayMs = 24 * 3600 * 1000;
 const daysMin = 30;
@@ -16,7 +16,7 @@ export interface CertificateOptions {
   readonly isPeer: boolean;
 }
 
-/** The certificate that is shown at an address; `undefined` where there is none, or no connection. */
+/** Returns the certificate presented at a URL, or `undefined` for a plaintext URL or a failed handshake. */
 export async function readCertificate(
   url: string,
   { tls = {}, signal, timeoutMs, isPeer }: CertificateOptions,
@@ -28,7 +28,7 @@ export async function readCertificate(
   const given = Object.fromEntries(
     Object.entries({ ca, cert, key, passphrase }).filter(([, value]) => value !== undefined),
   );
-  // Looked at in any case: whether to trust it is what is to be found out.
+  // Accept any certificate, so that verification errors can be reported as findings.
   const socket = connect({
     ...target,
     ...given,
@@ -48,7 +48,7 @@ export async function readCertificate(
     });
     return isOpen ? describe(url, host, socket.getPeerCertificate(), socket.authorizationError, isPeer) : undefined;
   } finally {
-    // What ends the handshake may still have to leave: without it the member logs a fault.
+    // Flush the last handshake message first; otherwise the member logs a handshake error.
     socket.destroySoon();
   }
 }
@@ -61,7 +61,7 @@ function describe(
   isPeer: boolean,
 ): CertificateReport {
   const code = String((error as NodeJS.ErrnoException | undefined)?.code ?? error ?? "");
-  // Names and dates have findings of their own.
+  // Hostname and expiry errors have their own findings.
   const isTrusted = code === "" || code === "ERR_TLS_CERT_ALTNAME_INVALID" || code === "CERT_HAS_EXPIRED";
   return {
     url,
@@ -73,31 +73,31 @@ function describe(
   };
 }
 
-/** When the first certificate of a client ends. */
+/** Returns the expiry time of the first certificate in a PEM bundle. */
 export function endOfCertificate(certificate: string | Uint8Array | undefined): number | undefined {
   return certificate === undefined ? undefined : Date.parse(new X509Certificate(Buffer.from(certificate)).validTo);
 }
 
 const dateOf = (ms: number): string => new Date(ms).toISOString().slice(0, 10);
 
-export function checkCertificates(patient: Patient): readonly Finding[] {
-  const { report, certificates, trustsAnybody, ownCertificateEndsAtMs } = patient;
+export function checkCertificates(context: CheckContext): readonly Finding[] {
+  const { report, certificates, skipsVerification, ownCertificateEndsAtMs } = context;
   const daysLeft = (endsAtMs: number): number => Math.floor((endsAtMs - report.atMs) / dayMs);
   const findings = certificates.flatMap(({ url, isPeer, endsAtMs, names, isForHost, distrust }) => {
     const days = daysLeft(endsAtMs);
     const date = dateOf(endsAtMs);
-    // With --peer-auto-tls each member signs its own, and the others do not look at its names.
+    // With --peer-auto-tls, certificates are self-signed and peers do not verify hostnames.
     const isAutomatic = isPeer && distrust === "DEPTH_ZERO_SELF_SIGNED_CERT";
     return [
-      ...(days < 0 ? [finding("problem", "certificate.ended", { url, date })] : []),
-      ...(days >= 0 && days < daysMin ? [finding("warning", "certificate.ends", { url, date, days })] : []),
+      ...(days < 0 ? [finding("problem", "certificate.expired", { url, date })] : []),
+      ...(days >= 0 && days < daysMin ? [finding("warning", "certificate.expiring", { url, date, days })] : []),
       ...(isForHost ? [] : [finding(isAutomatic ? "note" : "problem", "certificate.name", { url, names })]),
-      // Members may trust an authority that clients have never heard of.
+      // Peers may use a CA that clients do not trust.
       ...(distrust === undefined || isPeer
         ? []
         : [
             finding(
-              trustsAnybody ? "note" : "problem",
+              skipsVerification ? "note" : "problem",
               "certificate.untrusted",
               { url, reason: distrust },
               "quorate doctor --cacert=CA.PEM",

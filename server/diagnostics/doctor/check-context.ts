@@ -1,19 +1,19 @@
-// What the doctor looks at: one report, and what was found at addresses and in certificates. Every check is a function from
-// this to findings, so each can be tried with a patient that is made up.
+// The input of the health checks. Each check is a pure function from this context to findings, so tests can use
+// synthetic contexts.
 import type { ClusterReport, Failure, MemberReport } from "../cluster-report.ts";
 import { targetOf } from "../port.ts";
 
-export interface Patient extends Surroundings {
+export interface CheckContext extends Surroundings {
   readonly report: ClusterReport;
 }
 
 export interface Surroundings {
-  /** Addresses where members listen for one another, and what a connection from here comes to. */
+  /** The members' peer URLs, with the result of connecting to each from this host. */
   readonly peerPorts: readonly PeerPort[];
   readonly certificates: readonly CertificateReport[];
-  /** Whether certificates are taken whoever has signed them. */
-  readonly trustsAnybody: boolean;
-  /** When the client certificate that is used here ends. */
+  /** Whether certificate verification is disabled. */
+  readonly skipsVerification: boolean;
+  /** Expiry time of the local client certificate. */
   readonly ownCertificateEndsAtMs: number | undefined;
 }
 
@@ -25,17 +25,17 @@ export interface PeerPort {
 
 export interface CertificateReport {
   readonly url: string;
-  /** Clients and members may trust different authorities, and here we are a client. */
+  /** Whether the URL is a peer URL. Peers may use a CA that this client does not trust. */
   readonly isPeer: boolean;
   readonly endsAtMs: number;
-  /** What it is made out to, as it says: `DNS:node-1, IP Address:10.0.0.1`. */
+  /** Subject alternative names, such as `DNS:node-1, IP Address:10.0.0.1`. */
   readonly names: string;
   readonly isForHost: boolean;
-  /** Why its chain is not trusted; `undefined` if it is. */
+  /** The chain verification error, or `undefined` if the certificate is trusted. */
   readonly distrust: string | undefined;
 }
 
-/** As people call it. */
+/** Returns the member's name, or its ID if it has none. */
 export const nameOf = ({ name, id }: Pick<MemberReport, "name" | "id">): string => (name === "" ? id : name);
 
 export const hostOf = (url: string): string | undefined => {
@@ -52,10 +52,10 @@ export const isLoopback = (url: string): boolean => {
   return host !== undefined && /^(localhost|127\.\d+\.\d+\.\d+|::1|0\.0\.0\.0|::)$/.test(host);
 };
 
-/** It answers, and wants to know who asks. */
+/** Whether the member is reachable but requires valid credentials. */
 export const isLoginFailure = ({ code }: Failure): boolean => code === "UNAUTHENTICATED" || code === "AUTH_FAILED";
 
-/** What a person would look at next, given why an address does not answer; `undefined` where the reason says it all. */
+/** Returns a command for diagnosing a connection failure, or `undefined` if none would help. */
 export function nextStep(url: string, { code }: Failure): string | undefined {
   const host = hostOf(url) ?? "";
   switch (code) {

@@ -1,13 +1,13 @@
-// How the members get on: one leader, nobody far behind, one version, no learner forgotten.
+// Checks leadership, replication lag, learners and versions.
 import { type Finding, finding } from "../finding.ts";
-import { nameOf, type Patient } from "./check-context.ts";
+import { nameOf, type CheckContext } from "./check-context.ts";
 
-/** Behind by more than this a member may need a whole snapshot to catch up. */
+/** A member that lags by more entries may need a snapshot to catch up. */
 const lagMax = 5000;
 const changesMin = 4;
 const secondsPerChangeMin = 3600;
 
-export function checkLeader({ report }: Patient): readonly Finding[] {
+export function checkLeader({ report }: CheckContext): readonly Finding[] {
   const { members, leaderId } = report;
   const answering = members.filter(({ status }) => status !== undefined);
   if (answering.length === 0) return [];
@@ -15,28 +15,28 @@ export function checkLeader({ report }: Patient): readonly Finding[] {
     return [finding("problem", "leader.none", {}, "quorate endpoint status --cluster -w table")];
   const findings = answering
     .filter(({ status }) => status?.leaderId === undefined)
-    .map((member) => finding("problem", "leader.cutOff", { member: nameOf(member) }));
+    .map((member) => finding("problem", "leader.partitioned", { member: nameOf(member) }));
   for (const member of answering) {
     const { leaderChanges: changes = 0, startedAtMs } = member.metrics ?? {};
     const upSeconds = startedAtMs === undefined ? 0 : (report.atMs - startedAtMs) / 1000;
     if (changes < changesMin || upSeconds <= 0 || upSeconds / changes > secondsPerChangeMin) continue;
-    findings.push(finding("warning", "leader.restless", { member: nameOf(member), changes, upSeconds }));
+    findings.push(finding("warning", "leader.flapping", { member: nameOf(member), changes, upSeconds }));
   }
   const leader = members.find(({ id }) => id === leaderId);
   if (findings.length > 0 || leader === undefined) return findings;
-  return [finding("good", "leader.steady", { member: nameOf(leader) })];
+  return [finding("good", "leader.stable", { member: nameOf(leader) })];
 }
 
-export function checkProgress({ report }: Patient): readonly Finding[] {
+export function checkProgress({ report }: CheckContext): readonly Finding[] {
   const voters = report.members.filter(({ status, isLearner }) => status !== undefined && !isLearner);
   const late = voters.filter(({ status }) => (status?.lag ?? 0) > lagMax);
-  if (late.length === 0) return voters.length < 2 ? [] : [finding("good", "member.level", {})];
+  if (late.length === 0) return voters.length < 2 ? [] : [finding("good", "member.inSync", {})];
   return late.map((member) =>
     finding("warning", "member.behind", { member: nameOf(member), lag: member.status?.lag ?? 0 }),
   );
 }
 
-export function checkLearners({ report }: Patient): readonly Finding[] {
+export function checkLearners({ report }: CheckContext): readonly Finding[] {
   return report.members.flatMap((member) => {
     const { id, isLearner, status } = member;
     if (!isLearner || status === undefined) return [];
@@ -47,7 +47,7 @@ export function checkLearners({ report }: Patient): readonly Finding[] {
   });
 }
 
-export function checkVersions({ report }: Patient): readonly Finding[] {
+export function checkVersions({ report }: CheckContext): readonly Finding[] {
   // A product version and an API version cannot be compared.
   const identified = report.members.filter(({ metrics }) => metrics?.productVersion !== undefined);
   const members = identified.length > 0 ? identified : report.members;
@@ -58,8 +58,8 @@ export function checkVersions({ report }: Patient): readonly Finding[] {
   return [finding("warning", "version.mixed", { versions: versions.sort().join(", ") })];
 }
 
-/** Reports the cluster feature version, and the members that keep it from rising. */
-export function checkFeatureVersion({ report }: Patient): readonly Finding[] {
+/** Reports the cluster feature version, and the members that prevent it from increasing. */
+export function checkFeatureVersion({ report }: CheckContext): readonly Finding[] {
   const known = report.members.flatMap(({ metrics }) => metrics?.featureVersions ?? []);
   if (known.length === 0) return [];
   const version = Math.max(...known.map(({ current }) => current));

@@ -1,18 +1,18 @@
-// What members need of their machines: a clock, a disk, file descriptors.
+// Checks the members' hosts: clock skew, fsync latency and file descriptors.
 import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { quantile } from "../member-metrics.ts";
-import { nameOf, type Patient } from "./check-context.ts";
+import { nameOf, type CheckContext } from "./check-context.ts";
 
-/** Nothing here depends on clocks that agree, but logs and certificates do. */
+/** Consensus tolerates clock skew, but log timestamps and certificate validation do not. */
 const clockOffMsMax = 500;
-/** A leader that writes for as long is felt by everybody, and a few of those in a row cost it its place. */
+/** Slower fsyncs delay every write, and several in a row can trigger a leader election. */
 const diskSecondsMax = 0.05;
-/** Fewer say more about a start than about a disk. */
+/** With fewer samples, startup dominates the histogram. */
 const writesMin = 100;
 const descriptorsShareMax = 0.8;
 
-export function checkClocks({ report }: Patient): readonly Finding[] {
+export function checkClocks({ report }: CheckContext): readonly Finding[] {
   const clocks = report.members.flatMap((member) => (member.clock === undefined ? [] : [{ member, ...member.clock }]));
   if (clocks.length === 0) return [];
   const early = clocks.filter(({ aheadMinMs }) => aheadMinMs > clockOffMsMax);
@@ -20,7 +20,7 @@ export function checkClocks({ report }: Patient): readonly Finding[] {
   const offSecondsOf = ({ aheadMinMs, aheadMaxMs }: (typeof clocks)[number]): number =>
     Math.max(aheadMinMs, -aheadMaxMs) / 1000;
   const off = [...early, ...late];
-  // Several that differ from us in the same way are right.
+  // If all members are offset in the same direction, assume that the local clock is wrong.
   if (clocks.length > 1 && (early.length === clocks.length || late.length === clocks.length)) {
     const offSeconds = Math.min(...clocks.map(offSecondsOf));
     return [finding("warning", "clock.here", { offSeconds }, "timedatectl")];
@@ -34,7 +34,7 @@ export function checkClocks({ report }: Patient): readonly Finding[] {
   );
 }
 
-export function checkDisks({ report }: Patient): readonly Finding[] {
+export function checkDisks({ report }: CheckContext): readonly Finding[] {
   const disks = report.members.flatMap((member) => {
     const p99Seconds = member.metrics?.diskSync && quantile(member.metrics.diskSync, 0.99);
     const isTelling = (member.metrics?.diskSync?.count ?? 0) >= writesMin;
@@ -48,10 +48,10 @@ export function checkDisks({ report }: Patient): readonly Finding[] {
   return [finding("good", "disk.good", { p99Seconds: Math.max(...disks.map(({ p99Seconds }) => p99Seconds)) })];
 }
 
-export function checkDescriptors({ report }: Patient): readonly Finding[] {
-  const told = report.members.filter(({ metrics }) => metrics?.descriptorsMax !== undefined);
-  const few = told.filter((member) => openShareOf(member) > descriptorsShareMax);
-  if (few.length === 0) return told.length === 0 ? [] : [finding("good", "descriptors.good", {})];
+export function checkDescriptors({ report }: CheckContext): readonly Finding[] {
+  const listed = report.members.filter(({ metrics }) => metrics?.descriptorsMax !== undefined);
+  const few = listed.filter((member) => openShareOf(member) > descriptorsShareMax);
+  if (few.length === 0) return listed.length === 0 ? [] : [finding("good", "descriptors.good", {})];
   return few.map((member) => {
     const { descriptorsOpen: open = 0, descriptorsMax: most = 0 } = member.metrics ?? {};
     return finding("warning", "descriptors.few", { member: nameOf(member), open, most });

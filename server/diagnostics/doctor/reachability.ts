@@ -1,15 +1,15 @@
-// Who answers, and whether enough of them do.
+// Checks that members are reachable and form a quorum.
 import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
-import { examplePeerUrl, isLoginFailure, isLoopback, nameOf, nextStep, type Patient } from "./check-context.ts";
+import { examplePeerUrl, isLoginFailure, isLoopback, nameOf, nextStep, type CheckContext } from "./check-context.ts";
 
-/** Whether a member has ever started: until then nobody knows its name or where it listens. */
+/** A member has no name or client URLs until its first start. */
 const hasStarted = ({ name, clientUrls, endpoint }: MemberReport): boolean =>
   name !== "" || clientUrls.length > 0 || endpoint !== undefined;
 
-export function checkAnswers({ report }: Patient): readonly Finding[] {
+export function checkReachability({ report }: CheckContext): readonly Finding[] {
   const { members, deadEndpoints, failure } = report;
-  // Nobody gets further than this without a login; but to ask for one helps only where there is a leader to grant it.
+  // Suggest logging in only if there is a leader, because login requires one.
   const isLeaderMissed = deadEndpoints.some(({ isLeaderless }) => isLeaderless);
   const refusals = [
     ...(isLeaderMissed ? [] : [failure]),
@@ -17,21 +17,21 @@ export function checkAnswers({ report }: Patient): readonly Finding[] {
   ];
   if (members.length === 0 && refusals.some((refusal) => refusal !== undefined && isLoginFailure(refusal))) {
     const isUnknown = refusals.some((refusal) => refusal?.code === "AUTH_FAILED");
-    const code = isUnknown ? "login.refused" : "login.missing";
+    const code = isUnknown ? "login.failed" : "login.missing";
     return [finding("problem", code, {}, "quorate doctor --user=root")];
   }
   const findings: Finding[] = [];
-  // Where an address says why, that is all there is to say.
+  // Omit the generic finding if an endpoint has a more specific error.
   const isExplained = deadEndpoints.some(({ failure: dead }) => dead !== undefined);
   if (failure !== undefined && !isExplained)
-    findings.push(finding("problem", "cluster.silent", { reason: failure.reason }));
+    findings.push(finding("problem", "cluster.unreachable", { reason: failure.reason }));
   for (const { url, failure: dead, isLeaderless } of deadEndpoints) {
     if (dead === undefined) continue;
     if (isLeaderless) {
       findings.push(finding("problem", "endpoint.leaderless", { endpoint: url }));
       continue;
     }
-    // Without an address of the cluster the doctor has looked on its own machine.
+    // The user probably omitted --endpoints, which defaults to loopback.
     const advice =
       members.length === 0 && dead.code === "ECONNREFUSED" && isLoopback(url)
         ? "quorate doctor --endpoints=HOST:2379"
@@ -44,12 +44,12 @@ export function checkAnswers({ report }: Patient): readonly Finding[] {
   const times = members.flatMap(({ status }) => (status === undefined ? [] : [status.tookMs]));
   if (times.length === members.length && times.length > 0) {
     const slowestSeconds = Math.max(...times) / 1000;
-    findings.push(finding("good", "member.answers", { count: times.length, slowestSeconds }));
+    findings.push(finding("good", "member.reachable", { count: times.length, slowestSeconds }));
   }
   return findings;
 }
 
-/** etcd tells how it is to root alone before version 3.6. */
+/** Before etcd 3.6, the Status RPC requires the root role. */
 const isClosed = ({ endpoint, failure }: MemberReport): boolean =>
   endpoint !== undefined && failure?.code === "PERMISSION_DENIED";
 
@@ -77,7 +77,7 @@ function checkMember(member: MemberReport): readonly Finding[] {
   return [...closed, ...elsewhere];
 }
 
-export function checkQuorum({ report }: Patient): readonly Finding[] {
+export function checkQuorum({ report }: CheckContext): readonly Finding[] {
   const voters = report.members.filter(({ isLearner }) => !isLearner);
   if (voters.length === 0 || report.failure !== undefined) return [];
   const alive = voters.filter(({ endpoint }) => endpoint !== undefined).length;

@@ -1,7 +1,7 @@
-// Whether the stores have room, and the way out when they have none.
+// Checks storage health, alarms, quota usage and fragmentation.
 import type { MemberReport, StatusReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
-import { nameOf, type Patient } from "./check-context.ts";
+import { nameOf, type CheckContext } from "./check-context.ts";
 
 const fullShare = 0.95;
 const littleShare = 0.8;
@@ -12,7 +12,7 @@ const looseBytesMin = 100 * 1024 * 1024;
 const problemOf = ({ status }: MemberReport, prefix: "disk full: " | "storage stalled: "): string | undefined =>
   status?.errors.find((error) => error.startsWith(prefix))?.slice(prefix.length);
 
-export function checkStorageHealth({ report }: Patient): readonly Finding[] {
+export function checkStorageHealth({ report }: CheckContext): readonly Finding[] {
   return report.members.flatMap((member) => {
     const values = { member: nameOf(member) };
     const reason = problemOf(member, "storage stalled: ");
@@ -24,7 +24,7 @@ export function checkStorageHealth({ report }: Patient): readonly Finding[] {
   });
 }
 
-export function checkAlarms({ report }: Patient): readonly Finding[] {
+export function checkAlarms({ report }: CheckContext): readonly Finding[] {
   // The alarm of a full disk has its own finding and remedy.
   const full = report.members.filter((member) => problemOf(member, "disk full: ") !== undefined).map(({ id }) => id);
   const alarms = report.alarms.filter(({ memberId, alarm }) => alarm !== "NOSPACE" || !full.includes(memberId));
@@ -32,18 +32,18 @@ export function checkAlarms({ report }: Patient): readonly Finding[] {
     // An alarm stays in force when its member is removed.
     const member = nameOf(report.members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" });
     return alarm === "NOSPACE"
-      ? finding("problem", "space.alarm", { member }, makeRoom(report.members))
+      ? finding("problem", "space.alarm", { member }, noSpaceRemedy(report.members))
       : finding("problem", "store.corrupt", { member }, "quorate endpoint hashkv --cluster -w table");
   });
 }
 
-/** Forgets the history, gives the room back, and lets clients write again. */
-function makeRoom(members: readonly MemberReport[]): string {
+/** Returns the commands that compact, defragment and disarm the NOSPACE alarm. */
+function noSpaceRemedy(members: readonly MemberReport[]): string {
   const revision = Math.max(0, ...members.map(({ status }) => status?.revision ?? 0));
   return `quorate compaction ${revision} && quorate defrag --cluster && quorate alarm disarm`;
 }
 
-export function checkSpace({ report }: Patient): readonly Finding[] {
+export function checkSpace({ report }: CheckContext): readonly Finding[] {
   const findings: Finding[] = [];
   let fullest = 0;
   for (const member of report.members) {
@@ -55,12 +55,12 @@ export function checkSpace({ report }: Patient): readonly Finding[] {
     if (share > littleShare) {
       const revision = `quorate compaction ${status.revision} && quorate defrag --cluster`;
       const level = share > fullShare ? "problem" : "warning";
-      findings.push(finding(level, "space.little", { member: nameOf(member), usedBytes, quotaBytes }, revision));
+      findings.push(finding(level, "space.low", { member: nameOf(member), usedBytes, quotaBytes }, revision));
     }
     const freeBytes = looseBytesOf(status);
     if (freeBytes > 0) {
       const values = { member: nameOf(member), freeBytes, sizeBytes: status.dbSizeBytes };
-      findings.push(finding("note", "space.loose", values, `quorate defrag --endpoints=${endpoint}`));
+      findings.push(finding("note", "space.fragmented", values, `quorate defrag --endpoints=${endpoint}`));
     }
   }
   const isKnown = report.members.some(({ status }) => status?.quotaBytes !== undefined);
@@ -69,7 +69,7 @@ export function checkSpace({ report }: Patient): readonly Finding[] {
   return [...findings, finding("good", "space.good", { percent: Math.ceil(fullest * 100) })];
 }
 
-/** What defragmentation would give back, where that is worth a pause. */
+/** Returns the bytes that defragmentation would reclaim, or 0 if it is not worthwhile. */
 function looseBytesOf({ dbSizeBytes, dbSizeInUseBytes }: StatusReport): number {
   const free = dbSizeBytes - dbSizeInUseBytes;
   return free >= looseBytesMin && free / dbSizeBytes >= looseShare ? free : 0;

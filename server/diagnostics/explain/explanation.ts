@@ -1,4 +1,4 @@
-// What an explanation is made of, whatever it explains.
+// Types and helpers shared by all explainers.
 import { type HolderInfo, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
 import { type Client, ClientError, formatLeaseId } from "../../../sdk/index.ts";
 import { type Departures, readDepartures } from "../deleted-keys.ts";
@@ -10,55 +10,55 @@ export type Kind = "lock" | "election" | "queue" | "service" | "lease" | "key";
 export interface Explanation {
   readonly kind: Kind;
   readonly name: string;
-  /** Whether there is anything of that kind under that name, or was lately. */
+  /** Whether an object of this kind and name exists, or existed recently. */
   readonly isThere: boolean;
-  /** The whole story, in the order in which it is told. */
+  /** In display order. */
   readonly findings: readonly Finding[];
-  /** Who is, waits or was there. */
-  readonly parties: readonly Party[];
-  /** Of a queue: its items. */
+  /** Current, waiting and past participants. */
+  readonly parties: readonly Participant[];
+  /** Item counts. Set only for a queue. */
   readonly items?: {
     readonly ready: number;
     readonly claimed: number;
     readonly delayed: number;
     readonly deadLetters: number;
   };
-  /** Of a key. */
+  /** Set only for a key. */
   readonly history?: KeyHistory;
 }
 
-/** Somebody with a key of his own: the holder of a lock, a leader, an instance of a service, whoever works at an item. */
-export interface Party {
+/** A participant that owns a key: a lock holder or waiter, a candidate, a service instance or a queue consumer. */
+export interface Participant {
   readonly role: "present" | "waiting" | "past";
   readonly key: string;
-  /** Host and process, as far as it said so; an instance's address; what a leader proclaims. */
+  /** Display name: the host and process ID, an instance's address, or a candidate's value. */
   readonly who: string;
   readonly host?: string;
   readonly pid?: number;
-  /** When it asked, or registered, by the clock of its machine. ISO 8601. */
+  /** When the participant created its key, by its own clock. ISO 8601. */
   readonly since?: string;
-  /** Create revision of its key: its place in line, and its fencing token. */
+  /** Create revision of the key, which is both the queue position and the fencing token. */
   readonly token: number;
   /** Hexadecimal; absent without a lease. */
   readonly leaseId?: string;
   readonly leftMs?: number;
   readonly ttlMs?: number;
-  /** Of those in the past: the revision of their going. */
+  /** For a past participant, the revision at which its key was deleted. */
   readonly untilRevision?: number;
 }
 
-/** What every explanation gets to work with. */
-export interface Look {
+/** The input of an explainer. */
+export interface ExplainContext {
   readonly client: Client;
   readonly name: string;
   readonly signal: AbortSignal | undefined;
   readonly nowMs: number;
 }
 
-/** How many of a kind are told one by one. */
-export const toldMax = 5;
+/** Maximum number of entries that are listed individually. */
+export const maxListed = 5;
 
-/** `billing-1 (pid 4711, nightly)`, which needs no translation; the lease of who does not say. */
+/** Formats a holder as `billing-1 (pid 4711, nightly)`, or by its lease ID if it has no holder record. */
 export function whoIs(info: HolderInfo | undefined, leaseId: bigint): string {
   if (info === undefined) return `lease ${formatLeaseId(leaseId)}`;
   const label = info.label === undefined ? "" : `, ${info.label}`;
@@ -72,7 +72,7 @@ interface Standing {
   readonly info: HolderInfo | undefined;
 }
 
-export const partyOf = (role: Party["role"], { key, leaseId, token, info }: Standing): Party => ({
+export const participantOf = (role: Participant["role"], { key, leaseId, token, info }: Standing): Participant => ({
   role,
   key,
   who: whoIs(info, leaseId),
@@ -81,21 +81,21 @@ export const partyOf = (role: Party["role"], { key, leaseId, token, info }: Stan
   leaseId: formatLeaseId(leaseId),
 });
 
-/** Seconds since a moment that another machine has written down; `undefined` for none, and for the future. */
+/** Returns the seconds since a remote timestamp, or `undefined` if it is missing or in the future. */
 export function secondsSince(since: string | undefined, nowMs: number): number | undefined {
   const seconds = since === undefined ? Number.NaN : (nowMs - Date.parse(since)) / 1000;
-  // Clocks are a little apart.
+  // Tolerate 5 s of clock skew.
   return seconds > -5 ? Math.max(0, seconds) : undefined;
 }
 
-/** The party with what is left of its lease. */
-export async function withLease(party: Party, { client, signal }: Look): Promise<Party> {
-  if (party.leaseId === undefined) return party;
-  const lease = await client.lease.timeToLive(BigInt(`0x${party.leaseId}`), { signal });
-  return lease === undefined ? party : { ...party, leftMs: lease.remainingMs, ttlMs: lease.grantedTtlMs };
+/** Adds the remaining and granted TTL of the participant's lease. */
+export async function withLease(participant: Participant, { client, signal }: ExplainContext): Promise<Participant> {
+  if (participant.leaseId === undefined) return participant;
+  const lease = await client.lease.timeToLive(BigInt(`0x${participant.leaseId}`), { signal });
+  return lease === undefined ? participant : { ...participant, leftMs: lease.remainingMs, ttlMs: lease.grantedTtlMs };
 }
 
-export function leaseFinding({ leaseId = "", leftMs, ttlMs }: Party): readonly Finding[] {
+export function leaseFinding({ leaseId = "", leftMs, ttlMs }: Participant): readonly Finding[] {
   if (leftMs === undefined || ttlMs === undefined) return [];
   const values = { lease: leaseId, leftSeconds: leftMs / 1000, ttlSeconds: ttlMs / 1000 };
   return [finding("note", "holder.lease", values, `quorate explain lease ${leaseId}`)];
@@ -103,12 +103,12 @@ export function leaseFinding({ leaseId = "", leftMs, ttlMs }: Party): readonly F
 
 export interface Past {
   readonly departures: Departures["departures"];
-  /** What to say where they tell nothing: that the history is short, or could not be read. */
+  /** Findings to show if there are no deletions because the history is compacted or unreadable. */
   readonly remarks: readonly Finding[];
 }
 
-/** Who went lately below a prefix. That this cannot be told is a remark: the present matters more. */
-export async function readPast({ client, signal }: Look, prefix: string): Promise<Past> {
+/** Reads recent deletions under a prefix. A failure becomes a finding, so that the current state is still reported. */
+export async function readPast({ client, signal }: ExplainContext, prefix: string): Promise<Past> {
   try {
     const { departures, isCompactedBefore } = await readDepartures(client, { prefix }, { signal });
     return { departures, remarks: isCompactedBefore ? [finding("note", "history.compacted", {})] : [] };
@@ -118,8 +118,10 @@ export async function readPast({ client, signal }: Look, prefix: string): Promis
   }
 }
 
-/** Those who were there before a party and still were when it went: whoever has none of them was in. */
-export const outlivedBy = ({ token, untilRevision = 0 }: Party, everybody: readonly Party[]): readonly Party[] =>
+/**
+ * Returns the earlier participants that were still present when this one left. If there are none, it was the holder.
+ */
+export const outlivedBy = ({ token, untilRevision = 0 }: Participant, everybody: readonly Participant[]): readonly Participant[] =>
   everybody.filter(
     (other) => other.token < token && (other.untilRevision === undefined || other.untilRevision > untilRevision),
   );

@@ -1,15 +1,15 @@
-// A key: what it is, what it was, and what it stands for.
+// Explains a key: its value, its history and the recipe that it belongs to.
 import { bytes } from "../../../sdk/index.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type KeyVersion, readHistory, type StoredValue } from "../history.ts";
-import type { Explanation, Look } from "./explanation.ts";
+import type { Explanation, ExplainContext } from "./explanation.ts";
 import { identify, near } from "./names.ts";
 
 const versionsMax = 8;
 const lettersMax = 60;
 
-/** `undefined` where there is no such key, nor was one lately. */
-export async function explainKey({ client, name, signal }: Look): Promise<Explanation | undefined> {
+/** Returns `undefined` if the key has not existed recently. */
+export async function explainKey({ client, name, signal }: ExplainContext): Promise<Explanation | undefined> {
   const history = await readHistory(client, name, { versionsMax, signal });
   const [newest, ...older] = history.versions;
   if (newest === undefined) return undefined;
@@ -30,7 +30,7 @@ export async function explainKey({ client, name, signal }: Look): Promise<Explan
 }
 
 async function leaseFindings(
-  { client, signal }: Pick<Look, "client" | "signal">,
+  { client, signal }: Pick<ExplainContext, "client" | "signal">,
   lease: string,
 ): Promise<readonly Finding[]> {
   const info = await client.lease.timeToLive(BigInt(`0x${lease}`), { signal });
@@ -45,7 +45,7 @@ const versionFinding = (version: KeyVersion): Finding =>
     ? finding("note", "key.deleted", { revision: version.revision })
     : finding("note", "key.before", { revision: version.revision, value: shown(version.value) });
 
-/** On one line, and no longer than that. */
+/** Formats a value as one truncated line. */
 function shown({ text, encoding, bytes: size }: StoredValue): string {
   const line = encoding === "base64" ? text : JSON.stringify(text);
   return line.length <= lettersMax ? line : `${line.slice(0, lettersMax)}… (${size} B)`;

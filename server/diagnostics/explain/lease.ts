@@ -1,15 +1,15 @@
-// A lease: how long yet, and what lives and dies with it.
+// Explains a lease: its remaining TTL and attached keys.
 import { bytes, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { finding } from "../finding.ts";
-import { type Explanation, isDenied, type Look, toldMax } from "./explanation.ts";
+import { type Explanation, isDenied, type ExplainContext, maxListed } from "./explanation.ts";
 import { identify } from "./names.ts";
 
 const idMax = 2n ** 63n;
 
-/** A lease by its id in hexadecimal, as `quorate lease list` shows it. */
-export async function explainLease(look: Look): Promise<Explanation> {
-  const { client, name, signal } = look;
+/** The name is a hexadecimal lease ID, as printed by `quorate lease list`. */
+export async function explainLease(context: ExplainContext): Promise<Explanation> {
+  const { client, name, signal } = context;
   const answer = (isThere: boolean, findings: Explanation["findings"]): Explanation => ({
     ...{ kind: "lease", name, isThere, findings, parties: [] },
   });
@@ -18,19 +18,19 @@ export async function explainLease(look: Look): Promise<Explanation> {
   if (id === 0n || id >= idMax) {
     return answer(false, [finding("warning", "lease.badName", { name }, "quorate lease list")]);
   }
-  const lease = await readLease(look, id);
+  const lease = await readLease(context, id);
   if (lease === undefined)
     return answer(false, [finding("warning", "lease.none", { lease: name }, "quorate lease list")]);
-  const told = await Promise.all(
-    lease.keys.slice(0, toldMax).map(async (key) => {
+  const listed = await Promise.all(
+    lease.keys.slice(0, maxListed).map(async (key) => {
       const info = await client.kv.get(key, { codec: bytes, signal });
       const known = info === undefined ? undefined : await identify(client, info, signal);
       const next = known === undefined ? "" : `quorate explain ${known.kind} ${shellQuotePositional(known.name)}`;
       return finding("note", "lease.key", { key }, next === "" ? undefined : next);
     }),
   );
-  const count = lease.keys.length - told.length;
-  // Other commands take no 0x.
+  const count = lease.keys.length - listed.length;
+  // The other lease commands do not accept a 0x prefix.
   const typable = formatLeaseId(id);
   const values = { lease: name, leftSeconds: lease.remainingMs / 1000, ttlSeconds: lease.grantedTtlMs / 1000 };
   if (lease.areKeysHidden) {
@@ -39,15 +39,15 @@ export async function explainLease(look: Look): Promise<Explanation> {
   }
   return answer(true, [
     finding("good", "lease.left", values),
-    ...(lease.keys.length === 0 ? [finding("note", "lease.empty", {})] : told),
+    ...(lease.keys.length === 0 ? [finding("note", "lease.empty", {})] : listed),
     ...(count > 0 ? [finding("note", "lease.moreKeys", { count }, `quorate lease timetolive ${typable} --keys`)] : []),
     finding("note", "lease.end", {}, `quorate lease revoke ${typable}`),
   ]);
 }
 
-/** Its keys are told only to whoever may read all of them. */
+/** Listing the attached keys requires read permission on all of them, so fall back to the TTL alone. */
 async function readLease(
-  { client, signal }: Look,
+  { client, signal }: ExplainContext,
   id: bigint,
 ): Promise<(LeaseInfo & { readonly areKeysHidden?: true }) | undefined> {
   try {

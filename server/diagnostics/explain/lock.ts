@@ -1,4 +1,4 @@
-// A lock: a mutex, a read-write lock or a semaphore, told apart by where their keys lie.
+// Explains a mutex, read-write lock or semaphore. The key layout determines the type.
 import { ReadWriteLock, Semaphore } from "../../../recipes/index.ts";
 import {
   isContender,
@@ -13,66 +13,66 @@ import { type Finding, finding } from "../finding.ts";
 import {
   type Explanation,
   holderOf,
-  type Look,
+  type ExplainContext,
   leaseFinding,
   outlivedBy,
-  type Party,
-  partyOf,
+  type Participant,
+  participantOf,
   readPast,
   secondsSince,
-  toldMax,
+  maxListed,
   withLease,
 } from "./explanation.ts";
-import { type KeysBelow, readKeysBelow, readLine } from "./line.ts";
+import { type KeysBelow, readKeysBelow, readWaitQueue } from "./line.ts";
 
-/** Who is in and who waits, however many may be in. */
+/** The holders and waiters of a lock of any type. */
 interface Queue {
   readonly holders: readonly LockContender[];
   readonly waiters: readonly LockContender[];
-  /** What kind of lock it is, where that needs saying. */
+  /** Describes the lock's type, unless it is a mutex. */
   readonly kind: readonly Finding[];
-  /** Whether somebody is in while these are there who came before. */
-  readonly isIn: (party: Party, ahead: readonly Party[]) => boolean;
+  /** Whether a participant holds the lock, given the participants ahead of it. */
+  readonly isIn: (participant: Participant, ahead: readonly Participant[]) => boolean;
 }
 
-/** `undefined` where there is no lock under the name, nor was one lately. */
-export async function explainLock(look: Look): Promise<Explanation | undefined> {
-  const { name } = look;
+/** Returns `undefined` if no lock has used the name recently. */
+export async function explainLock(context: ExplainContext): Promise<Explanation | undefined> {
+  const { name } = context;
   const prefix = `${name}/`;
-  const below = await readKeysBelow(look, prefix);
+  const below = await readKeysBelow(context, prefix);
   const { keys } = below;
   const queue =
-    (await readSemaphore(look, keys)) ?? (await readReadWriteLock(look, keys)) ?? (await readMutex(look, below));
+    (await readSemaphore(context, keys)) ?? (await readReadWriteLock(context, keys)) ?? (await readMutex(context, below));
   if (queue === undefined) return undefined;
-  const { departures, remarks } = await readPast(look, prefix);
+  const { departures, remarks } = await readPast(context, prefix);
   const past = departures.flatMap(({ key, revision, last }) => {
     if (last === undefined || !isOfLock(name, last)) return [];
     const { leaseId, createRevision: token, value } = last;
-    // A candidate of an election, which lay in the same place.
+    // Skip election candidates, which have the same key layout.
     if (isContender(name, last) && value.length > 0 && holderOf(value) === undefined) return [];
-    return [{ ...partyOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) }];
+    return [{ ...participantOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) }];
   });
-  const waiters = queue.waiters.map((waiter) => partyOf("waiting", waiter));
-  const everybody = [...queue.holders.map((holder) => partyOf("present", holder)), ...waiters, ...past];
+  const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter));
+  const everybody = [...queue.holders.map((holder) => participantOf("present", holder)), ...waiters, ...past];
   if (everybody.length === 0 && queue.kind.length === 0 && below.remarks.length === 0) return undefined;
   const holders = await Promise.all(
     queue.holders.map((holder, index) => {
-      const party = partyOf("present", holder);
-      return index < toldMax ? withLease(party, look) : party;
+      const participant = participantOf("present", holder);
+      return index < maxListed ? withLease(participant, context) : participant;
     }),
   );
-  const earlier = past.filter((party) => queue.isIn(party, outlivedBy(party, everybody)));
+  const earlier = past.filter((participant) => queue.isIn(participant, outlivedBy(participant, everybody)));
   // A truncated listing does not prove that the lock is free.
   const isFree = holders.length === 0 && waiters.length === 0 && below.remarks.length === 0;
   const findings = [
     ...queue.kind,
-    ...holders.slice(0, toldMax).flatMap((party) => [holderFinding(party, look), ...leaseFinding(party)]),
-    ...waiterFindings(waiters, look),
-    ...takeAway(holders, waiters),
+    ...holders.slice(0, maxListed).flatMap((participant) => [holderFinding(participant, context), ...leaseFinding(participant)]),
+    ...waiterFindings(waiters, context),
+    ...revokeAdvice(holders, waiters),
     ...(isFree ? [finding("good", "lock.none", { name })] : []),
-    ...inTheWay(look, keys, waiters),
+    ...foreignKeyFindings(context, keys, waiters),
     ...below.remarks,
-    ...(earlier.length === 0 ? remarks : earlier.slice(0, toldMax).map(pastFinding)),
+    ...(earlier.length === 0 ? remarks : earlier.slice(0, maxListed).map(pastFinding)),
   ];
   return { kind: "lock", name, isThere: true, findings, parties: [...holders, ...waiters, ...past] };
 }
@@ -81,16 +81,16 @@ const isOfLock = (name: string, info: KeyWithLease): boolean =>
   isContender(name, info) ||
   (isSessionKey(info) && /^(holders\/|(read|write)(-|\/\2-))[^/]+$/.test(info.key.slice(name.length + 1)));
 
-async function readMutex(look: Look, below: KeysBelow): Promise<Queue | undefined> {
-  const contenders = await readLine(look, below);
+async function readMutex(context: ExplainContext, below: KeysBelow): Promise<Queue | undefined> {
+  const contenders = await readWaitQueue(context, below);
   const [holder, ...waiters] = contenders.map(toLockContender);
-  // Candidates of an election lie in the same places. Locks have nothing as their value, or who they are.
+  // Elections have the same key layout. A lock's value is empty or a holder record.
   if (holder !== undefined && holder.info === undefined && contenders[0]?.value !== "") return undefined;
   return { holders: holder === undefined ? [] : [holder], waiters, kind: [], isIn: (_, ahead) => ahead.length === 0 };
 }
 
 async function readReadWriteLock(
-  { client, name, signal }: Look,
+  { client, name, signal }: ExplainContext,
   keys: readonly KeyWithLease[],
 ): Promise<Queue | undefined> {
   const form = /^(read|write)(-|\/\1-)/;
@@ -98,17 +98,17 @@ async function readReadWriteLock(
   const { readers, writer, waiters } = await new ReadWriteLock(client, name).inspect(given(signal));
   const writers = writer === undefined ? [] : [writer];
   const values = { name, readers: readers.length, writers: writers.length, waiters: waiters.length };
-  const isWriter = ({ key: own }: Party): boolean => own.startsWith("write", name.length + 1);
+  const isWriter = ({ key: own }: Participant): boolean => own.startsWith("write", name.length + 1);
   return {
     holders: [...readers, ...writers],
     waiters,
     kind: [finding("note", "lock.readWrite", values)],
-    isIn: (party, ahead) => (isWriter(party) ? ahead.length === 0 : !ahead.some(isWriter)),
+    isIn: (participant, ahead) => (isWriter(participant) ? ahead.length === 0 : !ahead.some(isWriter)),
   };
 }
 
 async function readSemaphore(
-  { client, name, signal }: Look,
+  { client, name, signal }: ExplainContext,
   keys: readonly KeyWithLease[],
 ): Promise<Queue | undefined> {
   const key = `${name}/permits`;
@@ -125,40 +125,40 @@ async function readSemaphore(
 
 const given = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { signal });
 
-function holderFinding({ who, token, since }: Party, { name, nowMs }: Look): Finding {
+function holderFinding({ who, token, since }: Participant, { name, nowMs }: ExplainContext): Finding {
   const askedSeconds = secondsSince(since, nowMs);
   return askedSeconds === undefined
     ? finding("good", "lock.held", { who, name, token })
     : finding("good", "lock.heldSince", { who, name, token, askedSeconds });
 }
 
-function waiterFindings(waiters: readonly Party[], { nowMs }: Look): readonly Finding[] {
-  const told = waiters.slice(0, toldMax).map(({ who, since }, index) => {
+function waiterFindings(waiters: readonly Participant[], { nowMs }: ExplainContext): readonly Finding[] {
+  const listed = waiters.slice(0, maxListed).map(({ who, since }, index) => {
     const waitedSeconds = secondsSince(since, nowMs);
     const place = index + 1;
     return waitedSeconds === undefined
       ? finding("note", "lock.waiting", { who, place })
       : finding("note", "lock.waitingSince", { who, place, waitedSeconds });
   });
-  const count = waiters.length - told.length;
-  return count > 0 ? [...told, finding("note", "line.more", { count })] : told;
+  const count = waiters.length - listed.length;
+  return count > 0 ? [...listed, finding("note", "waiters.more", { count })] : listed;
 }
 
-/** Only where somebody waits for it is there a reason to end a session by force. */
-function takeAway([holder]: readonly Party[], waiters: readonly Party[]): readonly Finding[] {
+/** Suggests revoking the holder's lease, but only if there are waiters. */
+function revokeAdvice([holder]: readonly Participant[], waiters: readonly Participant[]): readonly Finding[] {
   if (holder?.leaseId === undefined || waiters.length === 0) return [];
-  return [finding("note", "lock.takeAway", { who: holder.who }, `quorate lease revoke ${holder.leaseId}`)];
+  return [finding("note", "lock.revoke", { who: holder.who }, `quorate lease revoke ${holder.leaseId}`)];
 }
 
-function inTheWay({ name }: Look, keys: readonly KeyWithLease[], waiters: readonly Party[]): readonly Finding[] {
+function foreignKeyFindings({ name }: ExplainContext, keys: readonly KeyWithLease[], waiters: readonly Participant[]): readonly Finding[] {
   const newest = Math.max(
     0,
     ...waiters.filter(({ key }) => !key.slice(name.length + 1).includes("/")).map(({ token }) => token),
   );
   const data = keys.find((info) => info.leaseId === 0n && info.createRevision < newest);
   if (data === undefined) return [];
-  return [finding("warning", "lock.inTheWay", { key: data.key }, `quorate get ${shellQuotePositional(data.key)}`)];
+  return [finding("warning", "lock.foreignKey", { key: data.key }, `quorate get ${shellQuotePositional(data.key)}`)];
 }
 
-const pastFinding = ({ who, untilRevision = 0 }: Party): Finding =>
+const pastFinding = ({ who, untilRevision = 0 }: Participant): Finding =>
   finding("note", "lock.before", { who, revision: untilRevision });

@@ -1,4 +1,4 @@
-// What a key stands for, by where it lies and what is in it; and which names are like one that leads to nothing.
+// Infers which recipe a key belongs to, and suggests similar names for a name that does not exist.
 import { isContender, parseHolder } from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
 import { readEndpoint, serviceOf } from "../../../recipes/registry/endpoint-record.ts";
@@ -6,17 +6,19 @@ import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
-import { isDenied, type Kind, type Look, textOf } from "./explanation.ts";
+import { isDenied, type Kind, type ExplainContext, textOf } from "./explanation.ts";
 
 export interface Known {
   readonly kind: Exclude<Kind, "lease">;
   readonly name: string;
 }
 
-/** What a key seems to stand for. Whether it is a lock or an election, or a service at all, its value tells. */
+/**
+ * A classification from the key alone. The kind `unknown` needs the value to distinguish locks, elections and services.
+ */
 interface Guess {
   readonly name: string;
-  readonly kind: "lock" | "queue" | "key" | "ask";
+  readonly kind: "lock" | "queue" | "key" | "unknown";
   readonly info: KeyWithLease;
 }
 
@@ -32,11 +34,11 @@ function guess(info: KeyWithLease): Guess {
   const lock = lockForm.exec(key);
   if (lock !== null) return { name: lock[1]!, kind: "lock", info };
   const slash = key.lastIndexOf("/");
-  return slash <= 0 ? { name: key, kind: "key", info } : { name: key.slice(0, slash), kind: "ask", info };
+  return slash <= 0 ? { name: key, kind: "key", info } : { name: key.slice(0, slash), kind: "unknown", info };
 }
 
 async function know(client: Client, { name, kind, info }: Guess, signal: AbortSignal | undefined): Promise<Known> {
-  if (kind !== "ask") return { kind, name };
+  if (kind !== "unknown") return { kind, name };
   const value = (await client.kv.get(info.keyBytes, { codec: bytes, signal }))?.value ?? new Uint8Array(0);
   if (isContender(name, info)) {
     const isLock = value.length === 0 || parseHolder(textOf(value)) !== undefined;
@@ -47,16 +49,16 @@ async function know(client: Client, { name, kind, info }: Guess, signal: AbortSi
   return service === undefined ? { kind: "key", name: info.key } : { kind: "service", name: service };
 }
 
-/** What a key stands for. */
+/** Returns the kind and name of the object that a key belongs to. */
 export const identify = (client: Client, info: KeyWithLease, signal: AbortSignal | undefined): Promise<Known> =>
   know(client, guess(info), signal);
 
-/** Keys looked at in each of the places where a similar name may be. */
+/** Maximum number of keys scanned in each range when searching for similar names. */
 const keysMax = 2000;
 const nearMax = 3;
 
-/** Names like the one that was asked for: of another kind, misspelt, or with something before or behind. */
-export async function findNear({ client, name, signal }: Look, kind: Kind): Promise<readonly Finding[]> {
+/** Suggests similar names: the same name with another kind, a misspelling, or a parent or child path. */
+export async function findNear({ client, name, signal }: ExplainContext, kind: Kind): Promise<readonly Finding[]> {
   const found = new Map<string, { readonly guess: Guess; readonly distance: number }>();
   for (const range of placesNear(name)) {
     for (const info of await readKeys(client, range, signal)) {
@@ -80,7 +82,7 @@ export async function findNear({ client, name, signal }: Look, kind: Kind): Prom
 export const near = ({ kind, name }: Known): Finding =>
   finding("note", `near.${kind}`, { name }, `quorate explain ${kind} ${shellQuotePositional(name)}`);
 
-/** From the same folder to the whole store. */
+/** Returns the ranges to search, from the narrowest prefix to the whole keyspace. */
 function placesNear(name: string): readonly KeyRange[] {
   const folders = [...name.matchAll(/\//g)].map(({ index }) => name.slice(0, index + 1)).reverse();
   return [{ prefix: name }, { prefix: `__${name}` }, ...folders.map((prefix) => ({ prefix })), { all: true }];
@@ -94,13 +96,13 @@ async function readKeys(
   try {
     return (await listKeyLeases(client, range, { limit: keysMax, signal })).keys;
   } catch (error) {
-    // What the user may not see is nothing to point at.
+    // Do not suggest keys that the user cannot read.
     if (isDenied(error)) return [];
     throw error;
   }
 }
 
-/** 0 for the same name; `undefined` where nobody would take one for the other. */
+/** Returns 0 for equal names, and `undefined` for names that are too different to be confused. */
 function distanceOf(candidate: string, name: string): number | undefined {
   const [a, b] = [candidate.toLowerCase(), name.toLowerCase()];
   if (a === b) return candidate === name ? 0 : 1;
@@ -111,7 +113,7 @@ function distanceOf(candidate: string, name: string): number | undefined {
   return edits <= most ? edits : undefined;
 }
 
-/** Letters to add, drop or change on the way from one text to the other. */
+/** Levenshtein distance. */
 function editsBetween(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, index) => index);
   for (let i = 1; i <= a.length; i++) {

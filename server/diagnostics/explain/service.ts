@@ -1,26 +1,26 @@
-// A service: its instances, and those that went lately, in good order or without a word.
+// Explains a service: its instances, and those that recently deregistered or expired.
 import { type InstanceInspection, Registry } from "../../../recipes/index.ts";
 import { isInstanceOf, readEndpoint } from "../../../recipes/registry/endpoint-record.ts";
 import { formatLeaseId } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
-import { type Explanation, type Look, type Party, readPast, secondsSince, toldMax } from "./explanation.ts";
+import { type Explanation, type ExplainContext, type Participant, readPast, secondsSince, maxListed } from "./explanation.ts";
 
 const waitMs = 10_000;
-const instancesToldMax = 20;
+const maxListedInstances = 20;
 
-/** `undefined` where the service has no instances, nor had any lately. */
-export async function explainService(look: Look): Promise<Explanation | undefined> {
-  const { client, name, signal, nowMs } = look;
+/** Returns `undefined` if the service has had no instances recently. */
+export async function explainService(context: ExplainContext): Promise<Explanation | undefined> {
+  const { client, name, signal, nowMs } = context;
   const prefix = `${name}/`;
   const instances = await new Registry(client).inspect(name, { signal, timeout: waitMs });
-  const { departures, remarks } = await readPast(look, prefix);
+  const { departures, remarks } = await readPast(context, prefix);
   const gone = departures.flatMap(({ key, revision, last }) => {
     const record = last === undefined ? undefined : readEndpoint(last.value);
     if (last === undefined || record === undefined || !isInstanceOf(key.slice(prefix.length), record)) return [];
     const { address, instance } = record;
     const since = instance?.since?.toISOString();
-    const party: Party = {
+    const participant: Participant = {
       role: "past",
       key,
       who: address,
@@ -31,23 +31,23 @@ export async function explainService(look: Look): Promise<Explanation | undefine
     const values = { address, revision: Number(revision) };
     const isOrderly = instance?.state === "leaving";
     const story = isOrderly ? finding("note", "service.left", values) : finding("warning", "service.lost", values);
-    return [{ party, story }];
+    return [{ participant, story }];
   });
   if (instances.length === 0 && gone.length === 0) return undefined;
-  // An address that is listed again is no news.
+  // Omit instances that have registered again.
   const stories = gone
-    .filter(({ party }) => !instances.some(({ address }) => address === party.who))
+    .filter(({ participant }) => !instances.some(({ address }) => address === participant.who))
     .map(({ story }) => story);
-  const count = instances.length - instancesToldMax;
+  const count = instances.length - maxListedInstances;
   const findings = [
     ...(instances.length === 0 ? [finding("problem", "service.none", { name })] : []),
-    ...instances.slice(0, instancesToldMax).map((instance) => instanceFinding(instance, nowMs)),
+    ...instances.slice(0, maxListedInstances).map((instance) => instanceFinding(instance, nowMs)),
     ...(count > 0
       ? [finding("note", "service.more", { count }, `quorate service show ${shellQuotePositional(name)}`)]
       : []),
-    ...(stories.length === 0 ? remarks : stories.slice(0, toldMax)),
+    ...(stories.length === 0 ? remarks : stories.slice(0, maxListed)),
   ];
-  const parties = [...instances.map(toParty), ...gone.map(({ party }) => party)];
+  const parties = [...instances.map(toParticipant), ...gone.map(({ participant }) => participant)];
   return { kind: "service", name, isThere: true, findings, parties };
 }
 
@@ -63,7 +63,7 @@ function instanceFinding(instance: InstanceInspection, nowMs: number): Finding {
     : finding("good", "service.instanceSince", { address, lease, leftSeconds, listedSeconds });
 }
 
-const toParty = ({ key, address, since, leaseId, remainingMs, revision }: InstanceInspection): Party => ({
+const toParticipant = ({ key, address, since, leaseId, remainingMs, revision }: InstanceInspection): Participant => ({
   role: "present",
   key,
   who: address,

@@ -1,4 +1,4 @@
-// Answers by UDP and TCP on one port.
+// Serves DNS over UDP and TCP on the same port.
 import { createSocket, type Socket as UdpSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { createServer, isIPv6, type Server, type Socket } from "node:net";
@@ -9,7 +9,7 @@ import { MessageReader, prefixed } from "./tcp-messages.ts";
 
 export interface DnsServerOptions {
   readonly host: string;
-  /** 0 for a free one. */
+  /** 0 selects a free port. */
   readonly port: number;
   readonly responder: Responder;
   readonly metrics: Metrics;
@@ -32,7 +32,7 @@ export class DnsServer {
     this.#tcp = tcp;
     this.port = udp.address().port;
     const logger = options.logger.child("discovery/dns-server");
-    const onFault = (error: unknown): void => logger.log("error", "a question could not be answered", { error });
+    const onFault = (error: unknown): void => logger.log("error", "failed to handle DNS query", { error });
     udp.on("error", onFault);
     tcp.on("error", onFault);
     this.#serveUdp(options, onFault);
@@ -41,7 +41,7 @@ export class DnsServer {
 
   static async start(options: DnsServerOptions): Promise<DnsServer> {
     const { port } = options;
-    // Once, so that UDP and TCP listen at the same address.
+    // Resolve once, so that UDP and TCP bind to the same address.
     const { address: host } = await lookup(options.host);
     for (let attempt = 1; ; attempt++) {
       const udp = await bindUdp(host, port);
@@ -49,7 +49,7 @@ export class DnsServer {
         return new DnsServer(udp, await bindTcp(host, udp.address().port), options);
       } catch (error) {
         udp.close();
-        // A free port for UDP may be taken for TCP; one that was asked for is what it is.
+        // A free UDP port may be in use for TCP. Retry only if the port was chosen automatically.
         if (port !== 0 || attempt === bindAttempts) throw error;
       }
     }
@@ -66,7 +66,7 @@ export class DnsServer {
   #serveUdp({ responder, metrics }: DnsServerOptions, onFault: (error: unknown) => void): void {
     const udp = this.#udp;
     const questions = metrics.counter("quorate_discovery_dns_queries_total", { transport: "udp" });
-    // An answer that cannot be sent is one that got lost: its asker asks again.
+    // Send errors are ignored: UDP clients retry lost responses.
     const send = (answer: Buffer | undefined, port: number, address: string): void => {
       if (answer !== undefined) udp.send(answer, port, address, ignore);
     };
@@ -90,8 +90,8 @@ export class DnsServer {
     socket.on("close", () => this.#connections.delete(socket));
     const send = (answer: Buffer | undefined): void => {
       if (answer === undefined || socket.destroyed || socket.write(prefixed(answer))) return;
-      // Whoever asks and does not listen is not answered on. A thousand questions fit into what has been read already, and their
-      // answers may have 64 kB each.
+      // Backpressure. Pausing the socket is not enough, because its buffer can hold a thousand queries with responses
+      // of 64 kB each.
       reader.hold();
       socket.pause();
     };
@@ -120,7 +120,7 @@ function bindUdp(host: string, port: number): Promise<UdpSocket> {
   const udp = createSocket({
     type: family === 6 ? "udp6" : "udp4",
     recvBufferSize: receiveBufferBytes,
-    // Answers go to addresses, so there is nothing to look up; Node would do it on a later turn for each.
+    // Responses go to IP addresses. Node's default lookup would defer every send by one event loop iteration.
     lookup: (address, _, done) => done(null, address, family),
   });
   return new Promise((resolve, reject) => {

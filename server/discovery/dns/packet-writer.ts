@@ -1,35 +1,35 @@
-// Makes packets. The library encodes what records say; this puts them together, with names written once and pointed to from then
-// on, which makes room for twice as many, and stops where the asker's room ends.
+// Assembles DNS responses. dns-packet encodes the record data; this file adds name compression, which fits twice as
+// many records, and truncation at the client's size limit.
 import { type Answer, encode } from "dns-packet";
 import type { Authority, DnsRecord, RecordType } from "./records.ts";
 
 export const responseCodes = { ok: 0, malformed: 1, failed: 2, unknownName: 3, unsupported: 4, refused: 5 } as const;
 
-/** EDNS has no better word for a version that is not known; its upper bits are in the OPT record. */
+/** BADVERS (RFC 6891). The upper bits of this extended RCODE are stored in the OPT record. */
 const badVersion = 16;
 
-/** What is said about extensions: how large a packet may be that we receive. */
+/** The UDP payload size advertised in our EDNS OPT record. */
 const udpBytesMax = 1_232;
 
 const flag = { response: 0x8000, authoritative: 0x0400, truncated: 0x0200, wanted: 0x0100, available: 0x0080 } as const;
 const headerBytes = 12;
 const optBytes = 11;
 const pointer = 0xc000;
-/** A pointer has 14 bits. */
+/** A compression pointer has a 14-bit offset. */
 const pointerMax = 0x3fff;
-/** Type, class, time to live and length, which are between a record's name and its data. */
+/** Size of the TYPE, CLASS, TTL and RDLENGTH fields of a record. */
 const fixedBytes = 10;
-/** How much of a record's data comes before the name in it. */
+/** Offset of the domain name within the RDATA, by record type. */
 const bytesBeforeName: { readonly [Type in RecordType]?: number } = { SRV: 6, MX: 2 };
 
-/** A query, as far as an answer repeats it. */
+/** The parts of a query that determine the form of its response. */
 export interface Query {
   readonly bytes: Buffer;
-  /** Where the question ends. */
+  /** Offset of the end of the question section. */
   readonly questionEnd: number;
-  /** How much the asker takes. */
+  /** Maximum response size that the client accepts. */
   readonly bytesMax: number;
-  /** It speaks EDNS and wants to hear that we do. */
+  /** Whether the query uses EDNS, in which case the response needs an OPT record. */
   readonly hasExtensions: boolean;
   readonly isVersionKnown: boolean;
 }
@@ -39,11 +39,11 @@ export interface PacketParts {
   readonly records: readonly DnsRecord[];
   readonly authority?: Authority | undefined;
   readonly isAuthoritative: boolean;
-  /** Names outside of our zones are looked up for whoever asks. */
+  /** Whether recursion is available (the RA flag). */
   readonly isRecursive: boolean;
 }
 
-/** All of a record but its name. */
+/** Encodes a record without its owner name. */
 function bodyOf({ type, ttlSeconds, data }: DnsRecord): Buffer {
   const answer = { name: ".", type, ttl: ttlSeconds, data } as Answer;
   return encode({ type: "response", answers: [answer] }).subarray(headerBytes + 1);
@@ -60,16 +60,16 @@ function keptBodyOf(record: DnsRecord): Buffer {
   return body;
 }
 
-/** How much these records take in a packet, without their names. */
+/** Returns the encoded size of the records, excluding their owner names. */
 export const bytesOf = (records: readonly DnsRecord[]): number =>
   records.reduce((sum, record) => sum + keptBodyOf(record).length, 0);
 
-/** The packet that answers `query`, with records from the `first` one on, round to the one before it. */
+/** Encodes the response to `query`, with the records rotated so that they start at index `first`. */
 export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer {
   const { bytes, questionEnd, hasExtensions } = query;
   const code = query.isVersionKnown ? parts.code : badVersion;
-  const room = query.bytesMax - (hasExtensions ? optBytes : 0);
-  const writer = new Writer(bytes.subarray(0, questionEnd), room);
+  const capacity = query.bytesMax - (hasExtensions ? optBytes : 0);
+  const writer = new Writer(bytes.subarray(0, questionEnd), capacity);
   const records = query.isVersionKnown ? parts.records : [];
   const targets: { readonly at: number; readonly addresses: readonly string[]; readonly ttlSeconds: number }[] = [];
   let answers = 0;
@@ -86,7 +86,7 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
     const { labels, soa } = parts.authority;
     authorities = writer.add(suffixAt(bytes, questionEnd, labels.length), keptBodyOf(soa)) ? 1 : 0;
   }
-  // These are a courtesy: where there is no room for them, nothing is missing.
+  // Additional records are optional, so omitting them does not set the TC flag.
   let additionals = 0;
   for (const { at, addresses, ttlSeconds } of targets) {
     if (at > pointerMax) break;
@@ -102,7 +102,7 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   const asked = bytes.readUInt16BE(2);
   writer.setHeader(
     flag.response |
-      // The operation, and whether the asker wants names looked up, are repeated.
+      // Echo the opcode and the RD flag.
       (asked & (0x7800 | flag.wanted)) |
       (parts.isAuthoritative ? flag.authoritative : 0) |
       (answers < records.length ? flag.truncated : 0) |
@@ -113,7 +113,9 @@ export function writePacket(query: Query, parts: PacketParts, first = 0): Buffer
   return writer.packet;
 }
 
-/** Where the last `count` labels of the question's name begin; its whole name for more than it has. */
+/**
+ * Returns the offset of the last `count` labels of the question's name, or of the whole name if it has fewer labels.
+ */
 function suffixAt(bytes: Buffer, questionEnd: number, count: number): number {
   const starts: number[] = [];
   let at = headerBytes;
@@ -126,12 +128,12 @@ function suffixAt(bytes: Buffer, questionEnd: number, count: number): number {
 
 class Writer {
   #buffer: Buffer;
-  readonly #room: number;
+  readonly #capacity: number;
   position: number;
 
-  constructor(start: Buffer, room: number) {
-    this.#room = room;
-    this.#buffer = Buffer.allocUnsafe(Math.min(room, 4_096) + start.length + optBytes);
+  constructor(start: Buffer, capacity: number) {
+    this.#capacity = capacity;
+    this.#buffer = Buffer.allocUnsafe(Math.min(capacity, 4_096) + start.length + optBytes);
     start.copy(this.#buffer);
     this.position = start.length;
   }
@@ -140,10 +142,10 @@ class Writer {
     return this.#buffer.subarray(0, this.position);
   }
 
-  /** Adds a record whose name is written at `nameAt`. False when there is no room for it. */
+  /** Appends a record whose owner name is a pointer to `nameAt`. Returns false if it does not fit. */
   add(nameAt: number, body: Buffer): boolean {
     const end = this.position + 2 + body.length;
-    if (end > this.#room) return false;
+    if (end > this.#capacity) return false;
     this.#grow(end);
     this.#buffer.writeUInt16BE(pointer | nameAt, this.position);
     body.copy(this.#buffer, this.position + 2);

@@ -1,22 +1,22 @@
-// Reads what askers send. It is anything: of a packet that is no question at most the header is looked at.
+// Parses untrusted DNS packets. The header is validated before the packet reaches the library.
 import { decode } from "dns-packet";
 import type { Query } from "./packet-writer.ts";
 import type { Question } from "./records.ts";
 
 const headerBytes = 12;
-/** What every resolver takes. */
+/** The UDP size limit without EDNS (RFC 1035). */
 const plainBytesMax = 512;
-/** Larger ones are cut into fragments on many ways, and those get lost. */
+/** Larger datagrams risk IP fragmentation, and fragments are often dropped. */
 const udpBytesMax = 1_232;
 export const tcpBytesMax = 65_535;
 
 export type ReadQuery =
-  /** No answer: it is no question, or too short to say whose. */
+  /** Send no response: the packet is itself a response, or is shorter than a header. */
   | { readonly kind: "ignored" }
   | { readonly kind: "malformed" | "unsupported" | "refused"; readonly query: Query }
   | { readonly kind: "question"; readonly query: Query; readonly question: Question };
 
-/** Extensions and a signature; whoever sends more has made it up. */
+/** A valid query has at most an OPT record and a signature in its additional section. */
 const additionalsMax = 3;
 
 export function readQuery(bytes: Buffer, isTcp: boolean): ReadQuery {
@@ -33,7 +33,7 @@ export function readQuery(bytes: Buffer, isTcp: boolean): ReadQuery {
   if ((flags & 0x7800) !== 0) return { kind: "unsupported", query: plain };
   const counts = [4, 6, 8, 10].map((at) => bytes.readUInt16BE(at));
   const questionEnd = endOfQuestion(bytes);
-  // The library makes room for as many records as a header names, so what cannot be is left out before.
+  // Validate the record counts first, because the library allocates according to them.
   const isSane = counts[0] === 1 && counts[1] === 0 && counts[2] === 0 && counts[3]! <= additionalsMax;
   if (!isSane || questionEnd === undefined) return { kind: "malformed", query: plain };
   try {
@@ -54,7 +54,10 @@ export function readQuery(bytes: Buffer, isTcp: boolean): ReadQuery {
   }
 }
 
-/** `undefined` where the name is not whole, or points elsewhere, which the first name in a packet has no reason to. */
+/**
+ * Returns `undefined` if the question is truncated or uses a compression pointer, which is invalid in the first name of
+ * a packet.
+ */
 function endOfQuestion(bytes: Buffer): number | undefined {
   let at = headerBytes;
   while (at < bytes.length && bytes[at] !== 0) {

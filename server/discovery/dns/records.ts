@@ -1,41 +1,41 @@
-// What a zone answers with, before it is a packet.
+// DNS records and the zone interface, independent of the wire format.
 import { isIP } from "node:net";
 import type { Answer } from "dns-packet";
 
-/** Types that are answered; of others there are none. */
+/** The supported record types. */
 export type RecordType = "A" | "AAAA" | "CNAME" | "MX" | "NS" | "PTR" | "SOA" | "SRV" | "TXT";
 
-/** The data of a record, in the form that the packet library has for it. */
+/** RDATA in dns-packet's representation. */
 export type RecordData = Extract<Answer, { readonly type: RecordType }>["data"];
 
-/** A record of the name that was asked for. */
+/** A record owned by the queried name. */
 export interface DnsRecord {
   readonly type: RecordType;
   readonly ttlSeconds: number;
   readonly data: RecordData;
-  /** Addresses of the name in `data`, which saves the asker a question. */
+  /** Addresses of the name in `data`, sent as additional records. */
   readonly addresses?: readonly string[];
 }
 
 export interface Question {
-  /** In small letters, from the left: `["web", "service", "quorate"]`. */
+  /** Lowercase labels from left to right, such as `["web", "service", "quorate"]`. */
   readonly labels: readonly string[];
-  /** As its asker calls it; it may be one that nobody knows. */
+  /** The query type, which may be unsupported. */
   readonly type: string;
 }
 
-export interface ZoneAnswer {
-  /** `unknown`: there is no such name. `failed`: it cannot be said now, and another server should be asked. */
+export interface ZoneResult {
+  /** `unknown` maps to NXDOMAIN, and `failed` to SERVFAIL. */
   readonly kind: "known" | "unknown" | "failed";
-  /** None: the name has no records of that type. */
+  /** Empty if the name has no records of the queried type. */
   readonly records: readonly DnsRecord[];
-  /** Other names that this one stands for as well; their addresses belong to the answer. */
+  /** Hostnames of instances, whose addresses must be resolved and added to the response. */
   readonly aliases?: readonly string[];
-  /** It has addresses beside its aliases, perhaps of the other family: then it cannot be called another name for one of those. */
+  /** Whether the name also has IP addresses of either family, which rules out a CNAME response. */
   readonly hasAddresses?: boolean;
-  /** The zone whose start-of-authority record says how long "no" holds; `undefined` outside of any. */
+  /** The zone whose SOA record sets the negative caching TTL, if any. */
   readonly zone: Authority | undefined;
-  /** The answer holds for as long as this returns what it returned when the answer was made. */
+  /** A cached response remains valid until this value changes. */
   version(): number;
 }
 
@@ -45,13 +45,13 @@ export interface Authority {
 }
 
 export interface Zone {
-  /** `undefined` for a name that lies elsewhere. */
-  find(question: Question): ZoneAnswer | undefined;
+  /** Returns `undefined` if the name is outside the zone. */
+  find(question: Question): ZoneResult | undefined;
 }
 
 const soaTimes = { refresh: 3_600, retry: 600, expire: 86_400 } as const;
 
-/** `negativeTtlSeconds`: how long resolvers may remember that something is not there. */
+/** Creates a zone's SOA record. `negativeTtlSeconds` is the TTL of negative responses. */
 export function authorityOf(labels: readonly string[], negativeTtlSeconds: number): Authority {
   const domain = labels.join(".");
   return {
@@ -59,7 +59,7 @@ export function authorityOf(labels: readonly string[], negativeTtlSeconds: numbe
     soa: {
       type: "SOA",
       ttlSeconds: negativeTtlSeconds,
-      // Nobody copies the zone, so its serial number says nothing.
+      // Zone transfers are not supported, so the serial number is constant.
       data: {
         mname: `ns.${domain}`,
         rname: `hostmaster.${domain}`,
@@ -72,14 +72,14 @@ export function authorityOf(labels: readonly string[], negativeTtlSeconds: numbe
 }
 
 const labelBytesMax = 63;
-/** Without the dot at its end. */
+/** Excludes the trailing dot. */
 const nameBytesMax = 253;
-/** With a byte for the length of each text. What is larger leaves no room for the rest of a message. */
+/** Limit on the TXT data of one record, including length bytes. It leaves space for the rest of a TCP message. */
 const textsBytesMax = 60_000;
 
 /**
- * Whether a record can be written at all. Names and texts are whatever somebody has registered, and one that is too long would
- * spoil the whole packet: the records beside it as well.
+ * Whether a record is within DNS size limits. Names and TXT strings come from registrations, and one oversized record
+ * would make the whole response malformed.
  */
 export function isWritable({ type, data }: DnsRecord): boolean {
   if (type === "TXT") {
@@ -91,28 +91,30 @@ export function isWritable({ type, data }: DnsRecord): boolean {
   return !("exchange" in data) || isDomainName(data.exchange);
 }
 
-/** What the hosts behind a name mean for its addresses: those that are names themselves have to be looked up. */
-export function namesAmong(hosts: readonly string[]): Required<Pick<ZoneAnswer, "aliases" | "hasAddresses">> {
+/** Extracts the hosts that are hostnames rather than IP addresses, and therefore need to be resolved. */
+export function namesAmong(hosts: readonly string[]): Required<Pick<ZoneResult, "aliases" | "hasAddresses">> {
   const names = hosts.filter((host) => isIP(host) === 0);
   return { aliases: [...new Set(names)].filter(isDomainName), hasAddresses: names.length < hosts.length };
 }
 
-/** Without a dot at its end. */
+/** Whether `name`, given without a trailing dot, is a valid domain name. */
 export const isDomainName = (name: string): boolean =>
   Buffer.byteLength(name) <= nameBytesMax &&
   name.split(".").every((label) => label !== "" && Buffer.byteLength(label) <= labelBytesMax);
 
-/** `Example.org.` is `example.org`. Empty labels inside stay, for {@link isDomainName} to refuse. */
+/**
+ * Normalizes `Example.org.` to `example.org`. Empty inner labels are kept, so that {@link isDomainName} rejects them.
+ */
 export const canonicalDomain = (text: string): string => text.toLowerCase().replace(/^\.|\.$/g, "");
 
-/** A domain as people write it: `Example.org.` is `["example", "org"]`. */
+/** Splits a domain into lowercase labels: `Example.org.` becomes `["example", "org"]`. */
 export const labelsOf = (domain: string): readonly string[] =>
   domain
     .toLowerCase()
     .split(".")
     .filter((label) => label !== "");
 
-/** What is in front of a zone's name; `undefined` for a name outside of it. */
+/** Returns the labels relative to a zone, or `undefined` if the name is outside it. */
 export function below(labels: readonly string[], zone: readonly string[]): readonly string[] | undefined {
   const at = labels.length - zone.length;
   return at >= 0 && zone.every((label, index) => labels[at + index] === label) ? labels.slice(0, at) : undefined;

@@ -1,43 +1,46 @@
-// From a packet to the packet that answers it. Askers ask the same things again and again, byte for byte but for the packet's
-// number: their answers are kept as packets, several in turn, until what they were made of changes.
+// Maps a query packet to its response. Most queries are identical except for their ID, so encoded responses are cached,
+// one for each rotation of the records, until the zone's data changes.
 import { isIPv6 } from "node:net";
 import { bytesOf, type PacketParts, type Query, responseCodes, writePacket } from "./packet-writer.ts";
 import { readQuery } from "./query-reader.ts";
-import { type DnsRecord, isWritable, type Question, type Zone, type ZoneAnswer } from "./records.ts";
+import { type DnsRecord, isWritable, type Question, type Zone, type ZoneResult } from "./records.ts";
 import type { Upstream } from "./upstream.ts";
 
 export interface ResponderOptions {
-  /** The first that knows a name answers. */
+  /** Consulted in order; the first zone that contains the name responds. */
   readonly zones: readonly Zone[];
-  /** Whom to ask for everything else, and for the addresses of names; without it that is refused. */
+  /** Resolves other names and instance hostnames. Without it, queries for other names get REFUSED. */
   readonly upstream: Upstream | undefined;
-  /** Of addresses that upstream servers have told. */
+  /** TTL of addresses that were resolved upstream. */
   readonly ttlSeconds: number;
 }
 
 /**
- * Of all packets that are kept. Many resolvers put something random into each question, so most of them are asked once; and to a
- * long list one answer by TCP has 64 kB.
+ * Size limit of the cache. Many resolvers randomize each query, so most entries are never reused, and one TCP response
+ * can have 64 kB.
  */
 const keptBytesMax = 64 * 1024 * 1024;
-/** What it costs to remember a question, beside its bytes and its packets. */
+/** Estimated overhead of a cache entry, excluding its key and packets. */
 const keptBytesEach = 1_024;
-/** What it costs to remember a record or a packet, beside its bytes. */
+/** Estimated overhead of a record or packet object. */
 const objectBytes = 256;
-/** Its multiples spread evenly from 0 to 1, and so do every second or tenth of them: no order of askers has favourites. */
+/**
+ * Multiples of the golden ratio, modulo 1, are evenly distributed at any stride, so no query pattern favors particular
+ * records.
+ */
 const goldenShare = (Math.sqrt(5) - 1) / 2;
 
 interface Kept {
   readonly version: number;
-  /** What it was made of has not changed while this returns `version`. */
+  /** The entry is valid while this returns `version`. */
   readonly currentVersion: () => number;
-  /** One for each record: most programs call the first address and no other, so each must come to stand there. */
+  /** One rotation per record. Most clients use only the first address, so each record must take that position. */
   readonly turnCount: number;
-  /** The record that the first turn begins with. */
+  /** Index of the first record of the first rotation. */
   readonly first: number;
-  /** Each is made when it is its turn. */
+  /** The encoded rotations, built lazily. */
   readonly turns: Buffer[];
-  /** What the turns to come are made of; kept from the second time that it is asked until all are there. */
+  /** The input for the remaining rotations. Held from the second query until all rotations are built. */
   parts?: PacketParts | undefined;
   next: number;
 }
@@ -52,9 +55,9 @@ export class Responder {
     this.#options = options;
   }
 
-  /** The answer to a packet, as a promise where others have to be asked. `undefined`: none is sent. */
+  /** Returns the response, a promise if an upstream query is needed, or `undefined` if no response should be sent. */
   respond(packet: Buffer, isTcp: boolean): Buffer | Promise<Buffer | undefined> | undefined {
-    // All but the number; by TCP answers are longer.
+    // The key omits the query ID and includes the transport, because TCP responses can be longer.
     const key = `${isTcp ? "t" : "u"}${packet.toString("latin1", 2)}`;
     const known = this.#kept.get(key);
     const kept = known?.currentVersion() === known?.version ? known : undefined;
@@ -79,15 +82,15 @@ export class Responder {
     if (answer.kind === "failed") return writePacket(query, parts);
     if (kept === undefined) return this.#writeTurn(this.#keep(key, answer, parts), query, parts);
     kept.parts = parts;
-    // Each is there twice: as it is said, and as it is written.
+    // Each record is held twice: as an object and in encoded form.
     this.#countBytes(2 * (bytesOf(parts.records) + parts.records.length * objectBytes));
     return this.#writeTurn(kept, query, parts);
   }
 
-  /** Makes the packet whose turn it is, and keeps it. */
+  /** Encodes and caches the next rotation. */
   #writeTurn(kept: Kept, query: Query, parts: PacketParts): Buffer {
     const written = writePacket(query, parts, kept.first + kept.next);
-    // A copy has no room to spare.
+    // Copy, so that the cache does not retain the writer's spare capacity.
     kept.turns.push(Buffer.from(written));
     kept.next = (kept.next + 1) % kept.turnCount;
     if (kept.next === 0) kept.parts = undefined;
@@ -95,7 +98,7 @@ export class Responder {
     return written;
   }
 
-  #keep(key: string, { version }: ZoneAnswer, { records }: PacketParts): Kept {
+  #keep(key: string, { version }: ZoneResult, { records }: PacketParts): Kept {
     const turnCount = Math.max(1, records.length);
     const first = this.#pick(turnCount);
     const kept: Kept = { version: version(), currentVersion: version, turnCount, first, turns: [], next: 0 };
@@ -104,13 +107,13 @@ export class Responder {
     return kept;
   }
 
-  /** One of `count`, for an asker whose last turn is not known. */
+  /** Picks a starting rotation for a query that has no cache entry. */
   #pick(count: number): number {
     this.#spread = (this.#spread + goldenShare) % 1;
     return Math.floor(this.#spread * count);
   }
 
-  /** Forgets everything when it has become too much: what is asked often is soon there again. */
+  /** Clears the cache when it exceeds its limit. Frequent queries refill it quickly. */
   #countBytes(bytes: number): void {
     this.#keptBytes += bytes;
     if (this.#keptBytes <= keptBytesMax) return;
@@ -118,7 +121,7 @@ export class Responder {
     this.#keptBytes = 0;
   }
 
-  #find(question: Question): ZoneAnswer | undefined {
+  #find(question: Question): ZoneResult | undefined {
     for (const zone of this.#options.zones) {
       const answer = zone.find(question);
       if (answer !== undefined) return answer;
@@ -126,7 +129,7 @@ export class Responder {
     return undefined;
   }
 
-  #partsOf({ kind, zone }: ZoneAnswer, records: readonly DnsRecord[]): PacketParts {
+  #partsOf({ kind, zone }: ZoneResult, records: readonly DnsRecord[]): PacketParts {
     const { ok, unknownName, failed } = responseCodes;
     return {
       code: kind === "known" ? ok : kind === "unknown" ? unknownName : failed,
@@ -142,17 +145,20 @@ export class Responder {
     return writePacket(query, { code: responseCodes[why], records: [], isAuthoritative: false, isRecursive });
   }
 
-  /** Instances that are known by names: their addresses, or, where nobody can be asked, the first name in turn. */
+  /**
+   * Responds for instances registered by hostname: with their addresses, or with a CNAME if there is no upstream
+   * resolver.
+   */
   async #resolve(
     query: Query,
     { type }: Question,
-    answer: ZoneAnswer,
+    answer: ZoneResult,
     aliases: readonly string[],
   ): Promise<Buffer | undefined> {
     const { upstream, ttlSeconds } = this.#options;
     if (upstream === undefined) {
       if (answer.hasAddresses) return this.#writeOnce(query, answer, answer.records);
-      // A name can stand for one other name only, and for nothing beside it.
+      // A CNAME cannot coexist with other records (RFC 1034).
       const alias: DnsRecord = { type: "CNAME", ttlSeconds, data: aliases[this.#pick(aliases.length)]! };
       return writePacket(query, this.#partsOf(answer, [alias]));
     }
@@ -162,13 +168,13 @@ export class Responder {
       (data): DnsRecord => ({ type: isIPv6(data) ? "AAAA" : "A", ttlSeconds, data }),
     );
     const all = [...answer.records, ...records];
-    // An empty list would be believed.
+    // Return SERVFAIL, because clients would cache an empty response.
     const kind = all.length === 0 && found.includes(undefined) ? "failed" : answer.kind;
     return this.#writeOnce(query, { ...answer, kind }, all);
   }
 
-  /** A packet that is not kept. */
-  #writeOnce(query: Query, answer: ZoneAnswer, records: readonly DnsRecord[]): Buffer {
+  /** Encodes a response without caching it. */
+  #writeOnce(query: Query, answer: ZoneResult, records: readonly DnsRecord[]): Buffer {
     return writePacket(query, this.#partsOf(answer, records), this.#pick(records.length));
   }
 }
@@ -178,7 +184,7 @@ async function forward(query: Query, isTcp: boolean, upstream: Upstream): Promis
   return (await upstream.ask(query.bytes, isTcp)) ?? writePacket(query, failure);
 }
 
-/** A copy: the system may still hold the last one. */
+/** Copies a cached response and sets the query's ID. The previous send may still be using its buffer. */
 function numbered(answer: Buffer, packet: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(answer.length);
   answer.copy(bytes);

@@ -1,7 +1,7 @@
-// Which services run at an address.
+// Serves PTR records that map an IP address to the services registered there.
 import type { RegistryView } from "../registry-view.ts";
 import { canonical, reversedAddress } from "./address-names.ts";
-import type { Question, Zone, ZoneAnswer } from "./records.ts";
+import type { Question, Zone, ZoneResult } from "./records.ts";
 
 export interface ReverseZoneOptions {
   readonly ttlSeconds: number;
@@ -11,7 +11,7 @@ export interface ReverseZoneOptions {
 export class ReverseZone implements Zone {
   readonly #view: RegistryView;
   readonly #options: ReverseZoneOptions;
-  /** Services by host, made when somebody asks. */
+  /** Services by host, rebuilt lazily after each change. */
   #hosts: { readonly index: number; readonly services: ReadonlyMap<string, ReadonlySet<string>> } | undefined;
 
   constructor(view: RegistryView, options: ReverseZoneOptions) {
@@ -19,8 +19,8 @@ export class ReverseZone implements Zone {
     this.#options = options;
   }
 
-  /** An address where nothing runs is somebody else's. */
-  find({ labels, type }: Question): ZoneAnswer | undefined {
+  /** Returns `undefined` for an address without instances, so that the query can be forwarded. */
+  find({ labels, type }: Question): ZoneResult | undefined {
     const address = labels.at(-1) === "arpa" ? reversedAddress(labels) : undefined;
     const services = address === undefined ? undefined : this.#servicesByHost().get(address);
     if (services === undefined) return undefined;

@@ -1,11 +1,11 @@
-// The registry as names. With the domain `quorate`:
-//   web.service.quorate              all instances of `web`; `billing.shop.service.quorate` those of `shop/billing`
-//   v2.web.service.quorate           those with the tag `v2`
-//   _grpc._tcp.web.service.quorate   those with a port of that name, by SRV with that port; also those with such a tag
-//   _web._tcp.service.quorate        the same as the first, as RFC 2782 and Consul have it; `_web._v2…` with a tag
-//   service.quorate                  by PTR: which services there are
-//   0a000007.addr.quorate            10.0.0.7, since SRV records name their targets
-// Between `service` and the domain the name of the datacentre may stand.
+// Serves the registry as a DNS zone. With the domain `quorate`:
+//   web.service.quorate              all instances of `web`; `shop/billing` is `billing.shop.service.quorate`
+//   v2.web.service.quorate           instances with the tag `v2`
+//   _grpc._tcp.web.service.quorate   SRV records for the named port `grpc`, or for instances with that tag
+//   _web._tcp.service.quorate        the RFC 2782 form, as in Consul; `_web._v2…` selects a tag
+//   service.quorate                  PTR records for all services
+//   0a000007.addr.quorate            10.0.0.7, because an SRV target must be a name
+// The datacenter name may appear between `service` and the domain.
 import { isIP, isIPv6 } from "node:net";
 import type { Instance } from "../instance.ts";
 import { fieldsOf } from "../instance.ts";
@@ -21,18 +21,18 @@ import {
   namesAmong,
   type Question,
   type Zone,
-  type ZoneAnswer,
+  type ZoneResult,
 } from "./records.ts";
 
 export interface ServiceZoneOptions {
   readonly domain: string;
   readonly datacenter: string;
   readonly ttlSeconds: number;
-  /** Addresses of this server, for those who ask who answers for the domain. */
+  /** Addresses of this server, for the zone's NS record. */
   readonly ownAddresses: readonly string[];
 }
 
-/** What was asked for: some instances, and one of their ports. */
+/** The instances that match a query, each with the selected port. */
 interface Selection {
   readonly services: readonly string[];
   readonly instances: readonly Selected[];
@@ -44,22 +44,22 @@ interface Selected {
 }
 
 const srvPriority = 1;
-/** Weights of instances are about 1 and may be fractions; those of SRV records are whole numbers. */
+/** Instance weights can be fractional, whereas SRV weights are integers. */
 const weightScale = 100;
 const weightMax = 65_535;
 const textBytesMax = 255;
-/** Of all texts of an instance: what is told of one should leave room for the others. */
+/** Limit on the TXT data of one instance, so that other instances fit in the response. */
 const textsBytesMax = 4_096;
 
 export class ServiceZone implements Zone {
   readonly #view: RegistryView;
   readonly #options: ServiceZoneOptions;
   readonly #authority: Authority;
-  /** Services by their name in DNS. Two that differ in capital letters alone have one. */
+  /** Services by DNS name. Names that differ only in case share an entry. */
   readonly #services = new Map<string, Set<string>>();
-  /** How many services lie below a name: `shop` has `billing.shop`. */
+  /** Number of services under each DNS name; for example, `billing.shop` is under `shop`. */
   readonly #descendants = new Map<string, number>();
-  /** Counts how often a name came to stand for other services. */
+  /** Incremented whenever the mapping from DNS names to services changes. */
   #namings = 0;
 
   constructor(view: RegistryView, options: ServiceZoneOptions) {
@@ -72,7 +72,7 @@ export class ServiceZone implements Zone {
     });
   }
 
-  find(question: Question): ZoneAnswer | undefined {
+  find(question: Question): ZoneResult | undefined {
     const path = below(question.labels, this.#authority.labels);
     if (path === undefined) return undefined;
     const last = path.at(-1);
@@ -99,23 +99,23 @@ export class ServiceZone implements Zone {
     return { ...this.#answer(records), ...namesAmong(hosts), version: () => this.#versionOf(services) };
   }
 
-  /** Names in DNS under which a service is found. */
+  /** Returns the fully qualified DNS name of a service. */
   nameOf(service: string): string {
     return `${dnsNameOf(service)}.service.${this.#options.domain}`;
   }
 
-  /** Grows with each change of these services, and when another one may have taken their place. */
+  /** Increases when one of the services changes, or when the name mapping changes. */
   #versionOf(services: readonly string[]): number {
     return services.reduce((sum, service) => sum + this.#view.indexOf(service), this.#namings);
   }
 
-  #answer(records: readonly DnsRecord[] | undefined): ZoneAnswer {
+  #answer(records: readonly DnsRecord[] | undefined): ZoneResult {
     const kind = records === undefined ? "unknown" : "known";
     return { kind, records: records ?? [], zone: this.#authority, version: () => 0 };
   }
 
-  /** An answer that any new service may change. */
-  #whole(records: readonly DnsRecord[] | undefined): ZoneAnswer {
+  /** Creates a result that any registry change invalidates. */
+  #whole(records: readonly DnsRecord[] | undefined): ZoneResult {
     return { ...this.#answer(records), version: () => this.#view.index };
   }
 
@@ -135,8 +135,8 @@ export class ServiceZone implements Zone {
   }
 
   /**
-   * "No such name" says that there is nothing below it either (RFC 8020), and resolvers that go down label by label (RFC 9156)
-   * may stop there. So a name on the way to an answer exists, without records.
+   * Whether the name is an empty non-terminal. It must not get NXDOMAIN, which denies the whole subtree (RFC 8020) and
+   * stops resolvers that use QNAME minimization (RFC 9156).
    */
   #hasNamesBelow(name: readonly string[]): boolean {
     if (this.#descendants.has(name.join("."))) return true;
@@ -160,7 +160,7 @@ export class ServiceZone implements Zone {
     return this.#named(name) ?? this.#tagged(name, taggedPortOf);
   }
 
-  /** The longest end of `name` that is a service; what stands before it is a tag, which may have dots: `v1.2`. */
+  /** Splits `name` into a tag and the longest suffix that is a service. A tag may contain dots, such as `v1.2`. */
   #tagged(name: readonly string[], choose: typeof taggedPortOf): Selection | undefined {
     for (let at = 1; at < name.length; at++) {
       const tag = name.slice(0, at).join(".");
@@ -170,7 +170,10 @@ export class ServiceZone implements Zone {
     return undefined;
   }
 
-  /** `choose` returns the port of an instance that is wanted, and `null` for the others. `undefined`: no such service. */
+  /**
+   * Selects instances of a service. `choose` returns an instance's port, or `null` to exclude it. Returns `undefined`
+   * for an unknown service.
+   */
   #named(
     name: readonly string[],
     choose: (instance: Instance) => number | undefined | null = ({ port }) => port,
@@ -238,12 +241,12 @@ export class ServiceZone implements Zone {
   }
 }
 
-/** `shop/billing` is `billing.shop`: names in DNS begin with what is most particular. */
+/** Converts `shop/billing` to `billing.shop`, because DNS names start with the most specific label. */
 export const dnsNameOf = (service: string): string => service.toLowerCase().split("/").reverse().join(".");
 
 const isAddressType = (type: string): boolean => type === "A" || type === "AAAA" || type === "ANY";
 
-/** Who wants no calls gets none, as long as somebody else does. */
+/** Excludes instances with weight 0, unless all have weight 0. */
 function hostsOf(instances: readonly Selected[]): readonly string[] {
   const willing = instances.filter(({ instance }) => instance.weight > 0);
   return [...new Set((willing.length > 0 ? willing : instances).map(({ instance }) => instance.host))];
@@ -259,18 +262,18 @@ function portOf(instance: Instance, name: string): number | undefined | null {
   return taggedPortOf(instance, name);
 }
 
-/** What is known of an instance, as `name=value`, as far as there is room for it. */
+/** Returns an instance's attributes as `name=value` TXT strings, omitting those that exceed the size limits. */
 function textOf({ id, zone, metadata }: Instance): string[] {
   const told = Object.entries(fieldsOf(metadata)).filter(([, value]) =>
     ["string", "number", "boolean"].includes(typeof value),
   );
   const texts = [`id=${id}`, ...told.map(([name, value]) => `${name}=${value}`)];
   if (zone !== undefined && !("zone" in fieldsOf(metadata))) texts.push(`zone=${zone}`);
-  let room = textsBytesMax;
+  let capacity = textsBytesMax;
   return texts.filter((text) => {
     const bytes = Buffer.byteLength(text);
-    const fits = bytes <= textBytesMax && bytes < room;
-    if (fits) room -= 1 + bytes;
+    const fits = bytes <= textBytesMax && bytes < capacity;
+    if (fits) capacity -= 1 + bytes;
     return fits;
   });
 }

@@ -1,5 +1,5 @@
-// Records that others have written for DNS, where CoreDNS and SkyDNS look for them: `a.b.example.org` is what lies at and below
-// `/skydns/org/example/b/a`, each key with a value such as
+// Serves records stored in the CoreDNS/SkyDNS format. The name `a.b.example.org` maps to the keys at and under
+// `/skydns/org/example/b/a`, with values such as
 //   { "host": "10.0.0.7", "port": 8080, "priority": 10, "weight": 100, "text": "hello", "ttl": 60, "mail": false }
 import { isIP, isIPv6 } from "node:net";
 import { AuthError, bytes, type Client, type Collection } from "../../../sdk/index.ts";
@@ -16,22 +16,22 @@ import {
   namesAmong,
   type Question,
   type Zone,
-  type ZoneAnswer,
+  type ZoneResult,
 } from "./records.ts";
 
 export interface SkyDnsOptions {
-  /** What its keys begin with, such as `/skydns`. */
+  /** The key prefix, such as `/skydns`. */
   readonly prefix: string;
-  /** Domains for which the records are all there is; of others only what is there is answered. */
+  /** Domains for which this zone is authoritative. Outside them, only existing names are served. */
   readonly domains: readonly string[];
-  /** Of records that live under a lease, and of "no". */
+  /** TTL of leased records and of negative responses. */
   readonly ttlSeconds: number;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
 interface Entry {
-  /** The name that the key stands for. */
+  /** The DNS name of the key. */
   readonly name: string;
   readonly host: string;
   readonly port: number;
@@ -42,7 +42,7 @@ interface Entry {
   readonly ttlSeconds: number;
 }
 
-/** Of records that are there until somebody removes them. */
+/** Default TTL of records without a lease. */
 const lastingTtlSeconds = 300;
 const priorityDefault = 10;
 const weightDefault = 100;
@@ -55,7 +55,7 @@ export class SkyDnsZone implements Zone {
   readonly #options: SkyDnsOptions;
   readonly #authorities: readonly Authority[];
   readonly #entries = new Map<string, Entry>();
-  /** Keys at and below each name. */
+  /** The keys at and under each name. */
   readonly #names = new Map<string, Set<string>>();
   #collection: Collection<Uint8Array> | undefined;
   #changes = 0;
@@ -70,7 +70,7 @@ export class SkyDnsZone implements Zone {
     this.#follow();
   }
 
-  find({ labels, type }: Question): ZoneAnswer | undefined {
+  find({ labels, type }: Question): ZoneResult | undefined {
     const zone = this.#authorities.find((authority) => below(labels, authority.labels) !== undefined);
     const name = labels.join(".");
     const keys = this.#names.get(name);
@@ -81,7 +81,7 @@ export class SkyDnsZone implements Zone {
     if (isApex && type === "SOA") return { kind: "known", records: [zone.soa], zone, version };
     if (keys === undefined) return { kind: isApex ? "known" : "unknown", records: [], zone, version };
     const all = [...keys].map((key) => this.#entries.get(key)!);
-    // What lies below a name takes the place of what lies at it.
+    // Records under a name take precedence over the record at the name itself.
     const deeper = all.filter((entry) => entry.name !== name);
     const entries = deeper.length > 0 ? deeper : all;
     const isForAddress = type === "A" || type === "AAAA" || type === "ANY";
@@ -114,7 +114,7 @@ export class SkyDnsZone implements Zone {
           error,
           prefix,
         });
-      } else logger.log("warn", "cannot follow the DNS records; what is known stays", { error, prefix });
+      } else logger.log("warn", "failed to watch the DNS records; serving the cached records", { error, prefix });
       this.#timer = clock.setTimer(retryMs, () => this.#follow());
     });
   }
@@ -131,7 +131,7 @@ export class SkyDnsZone implements Zone {
         ? undefined
         : readEntry(name, kv.value, kv.leaseId === 0n ? lastingTtlSeconds : this.#options.ttlSeconds);
     if (entry === undefined && kv !== undefined) {
-      this.#options.logger.log("warn", "a DNS record cannot be read: expected JSON with a host or a text", { key });
+      this.#options.logger.log("warn", "ignoring invalid DNS record: expected JSON with a host or text field", { key });
     }
     if (entry === undefined) this.#entries.delete(key);
     else this.#entries.set(key, entry);
@@ -181,7 +181,7 @@ const numberOf = (value: unknown, preset: number): number =>
 
 function recordsOf(entries: readonly Entry[], type: string): readonly DnsRecord[] {
   const found = entries.flatMap((entry) => recordOf(entry, type) ?? []);
-  // Two keys with one address are one record.
+  // Deduplicate keys that yield the same record.
   return [...new Map(found.map((record) => [JSON.stringify(record.data), record])).values()];
 }
 
@@ -212,7 +212,7 @@ function recordOf(entry: Entry, type: string): DnsRecord | undefined {
   }
 }
 
-/** A text record is made of strings of at most 255 bytes. */
+/** Splits TXT data into strings of at most 255 bytes (RFC 1035). */
 function chunksOf(text: string): Buffer[] {
   const bytes = Buffer.from(text);
   const count = Math.ceil(bytes.length / textBytesMax);

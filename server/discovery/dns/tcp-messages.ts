@@ -1,4 +1,4 @@
-// Messages on a connection: two bytes say how long each is.
+// DNS over TCP framing: each message has a two-byte length prefix.
 
 export class MessageReader {
   readonly #take: (message: Buffer) => void;
@@ -24,7 +24,7 @@ export class MessageReader {
     return this.#isHeld;
   }
 
-  /** Keeps back what has come already and what is still to come, until {@link resume}. */
+  /** Pauses delivery, including messages already buffered, until {@link resume}. */
   hold(): void {
     this.#isHeld = true;
   }

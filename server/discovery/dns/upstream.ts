@@ -1,5 +1,5 @@
-// Asks other servers what is not ours. Each question goes out from a port of its own with a number that was drawn, so that nobody
-// who does not see it can answer it.
+// Forwards queries to recursive resolvers. Each query uses a new source port and a random ID, to resist off-path
+// spoofing.
 import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { setMaxListeners } from "node:events";
@@ -13,7 +13,7 @@ export interface UpstreamServer {
   readonly port: number;
 }
 
-/** For one server; then the next is asked. */
+/** Timeout for one server, after which the next is tried. */
 const answerMsMax = 2_000;
 const questionsMax = 1_000;
 
@@ -21,22 +21,22 @@ export class Upstream {
   readonly #servers: readonly UpstreamServer[];
   readonly #clock: Clock;
   readonly #ending = new AbortController();
-  #underWay = 0;
+  #inFlight = 0;
 
   constructor(servers: readonly UpstreamServer[], clock: Clock) {
     this.#servers = servers;
     this.#clock = clock;
-    // One for each question that is under way.
+    // Each query in flight adds a listener.
     setMaxListeners(0, this.#ending.signal);
   }
 
   /**
-   * The answer to a query, as it came and with the query's number; `undefined` when no server gives one. Where one cannot help,
-   * the next is asked.
+   * Forwards a query and returns the response with the original ID, or `undefined` if no server responds. Tries the
+   * next server after a timeout or a server error.
    */
   async ask(query: Buffer, isTcp: boolean): Promise<Buffer | undefined> {
-    if (this.#underWay >= questionsMax) return undefined;
-    this.#underWay += 1;
+    if (this.#inFlight >= questionsMax) return undefined;
+    this.#inFlight += 1;
     try {
       const sent = Buffer.from(query);
       sent.writeUInt16BE(randomInt(0x1_0000), 0);
@@ -44,23 +44,23 @@ export class Upstream {
       for (const server of this.#servers) {
         if (this.#ending.signal.aborted) return undefined;
         answer = (await this.#askOne(server, sent, isTcp)) ?? answer;
-        if (answer !== undefined && !isHelpless(answer)) break;
+        if (answer !== undefined && !isServerError(answer)) break;
       }
       if (answer === undefined) return undefined;
       const returned = Buffer.from(answer);
       query.copy(returned, 0, 0, 2);
       return returned;
     } finally {
-      this.#underWay -= 1;
+      this.#inFlight -= 1;
     }
   }
 
-  /** Addresses of a name: none where it has none, `undefined` where nobody can say. */
+  /** Resolves a hostname. Returns an empty array if it has no addresses, and `undefined` if the lookup fails. */
   async resolve(name: string, type: "A" | "AAAA"): Promise<readonly string[] | undefined> {
     const query = encode({ type: "query", flags: RECURSION_DESIRED, questions: [{ name, type }] });
     const short = await this.ask(query, false);
     const answer = short !== undefined && isTruncated(short) ? ((await this.ask(query, true)) ?? short) : short;
-    if (answer === undefined || isHelpless(answer)) return undefined;
+    if (answer === undefined || isServerError(answer)) return undefined;
     try {
       const { answers = [] } = decode(answer);
       return answers.flatMap((record) => (record.type === type ? [record.data] : []));
@@ -93,12 +93,12 @@ export class Upstream {
   }
 }
 
-/** It failed, does not know how, or will not: that says nothing about the name. */
-const isHelpless = (answer: Buffer): boolean => [2, 4, 5].includes(answer[3]! & 0x0f);
+/** Whether the RCODE is SERVFAIL, NOTIMP or REFUSED, none of which proves that the name is absent. */
+const isServerError = (answer: Buffer): boolean => [2, 4, 5].includes(answer[3]! & 0x0f);
 
 const isTruncated = (answer: Buffer): boolean => (answer[2]! & 0x02) !== 0;
 
-/** It has the query's number and question; letters may have changed their size. */
+/** Whether a packet is a response with the query's ID and question, compared case-insensitively. */
 function isAnswerTo(answer: Buffer, query: Buffer): boolean {
   if (answer.length < 12 || answer.readUInt16BE(0) !== query.readUInt16BE(0) || (answer[2]! & 0x80) === 0) return false;
   let end = 12;
@@ -116,7 +116,8 @@ const askByUdp: Ask = ({ host, port }, query, take, giveUp) => {
   socket.once("connect", () => {
     if (isOpen) socket.send(query);
   });
-  // Connected, it takes no packets from others. A callback here would be called for a failure too, in the place of "error".
+  // A connected socket ignores datagrams from other sources. Do not pass a callback: it would receive failures instead
+  // of the "error" event.
   socket.connect(port, host);
   socket.on("message", take);
   return () => {

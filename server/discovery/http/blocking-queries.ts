@@ -1,16 +1,16 @@
-// Requests whose answer is to come when something changes. Each ends by that, by its time, with its asker or with the server.
+// Consul-style blocking queries. Each ends on a change, a timeout, a client disconnect or shutdown.
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { Gauge, Metrics } from "../../lib/metrics.ts";
-import { notNow, Refusal } from "./response.ts";
+import { unavailable, HttpError } from "./response.ts";
 
-export interface HeldQueriesOptions {
+export interface BlockingQueriesOptions {
   readonly countMax: number;
   readonly clock: Clock;
   readonly metrics: Metrics;
 }
 
-export class HeldQueries<Subject> {
+export class BlockingQueries<Subject> {
   readonly #clock: Clock;
   readonly #countMax: number;
   readonly #gauge: Gauge;
@@ -18,7 +18,7 @@ export class HeldQueries<Subject> {
   #count = 0;
   #isClosed = false;
 
-  constructor({ countMax, clock, metrics }: HeldQueriesOptions) {
+  constructor({ countMax, clock, metrics }: BlockingQueriesOptions) {
     this.#clock = clock;
     this.#countMax = countMax;
     this.#gauge = metrics.gauge("quorate_discovery_http_blocking_queries");
@@ -26,33 +26,33 @@ export class HeldQueries<Subject> {
   }
 
   /**
-   * Resolves when the subject has changed, and after `waitMs`.
+   * Resolves when the subject changes, or after `waitMs`.
    *
-   * @throws {Refusal} when too many are held, when the asker leaves, and when the server ends.
+   * @throws {HttpError} if too many queries are blocked, the client disconnects, or the server is shutting down.
    */
-  async hold(subject: Subject, waitMs: number, asker: AbortSignal): Promise<void> {
-    if (this.#count >= this.#countMax) throw notNow(`${this.#countMax} queries wait already: ask again later`);
+  async hold(subject: Subject, waitMs: number, client: AbortSignal): Promise<void> {
+    if (this.#count >= this.#countMax) throw unavailable(`too many blocking queries (limit ${this.#countMax}); retry later`);
     const { promise: released, resolve } = createDeferred<void>();
     const release = (): void => resolve();
     const others = this.#releases.get(subject) ?? new Set();
     this.#releases.set(subject, others.add(release));
     const timer = this.#clock.setTimer(waitMs, release);
-    asker.addEventListener("abort", release);
+    client.addEventListener("abort", release);
     this.#gauge.set(++this.#count);
-    if (!asker.aborted && !this.#isClosed) await released;
+    if (!client.aborted && !this.#isClosed) await released;
     this.#gauge.set(--this.#count);
-    asker.removeEventListener("abort", release);
+    client.removeEventListener("abort", release);
     timer.cancel();
     others.delete(release);
     if (others.size === 0 && this.#releases.get(subject) === others) this.#releases.delete(subject);
-    if (this.#isClosed) throw notNow("the server ends");
-    if (asker.aborted) throw new Refusal(499, "the asker has gone");
+    if (this.#isClosed) throw unavailable("server is shutting down");
+    if (client.aborted) throw new HttpError(499, "client closed the request");
   }
 
   onChanged(subjects: Iterable<Subject>): void {
     for (const subject of subjects) {
       const releases = this.#releases.get(subject);
-      // Who asks again at once waits for the next change.
+      // Remove the set first, so that a query that blocks again waits for the next change.
       this.#releases.delete(subject);
       for (const release of releases ?? []) release();
     }

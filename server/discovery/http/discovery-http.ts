@@ -1,4 +1,4 @@
-// Services for programs that ask over HTTP: as Consul's catalogue shows them, and as targets for Prometheus. It only reads.
+// The read-only HTTP server for the Consul API and Prometheus service discovery.
 import { randomInt } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -8,51 +8,51 @@ import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import { createRandom } from "../../lib/random.ts";
 import type { RegistryView } from "../registry-view.ts";
-import { HeldQueries } from "./blocking-queries.ts";
+import { BlockingQueries } from "./blocking-queries.ts";
 import { ConsulApi } from "./consul/consul-api.ts";
 import { type MetricsPage, pageRoutes } from "./pages.ts";
 import { prometheusRoutes } from "./prometheus-targets.ts";
 import { parseTarget } from "./request.ts";
-import { type Answer, Refusal, text } from "./response.ts";
-import { RecentAnswers } from "./response-cache.ts";
+import { type HttpResponse, HttpError, text } from "./response.ts";
+import { ResponseCache } from "./response-cache.ts";
 import { findRoute, type Route } from "./route.ts";
 
 export interface DiscoveryHttpOptions {
   readonly view: RegistryView;
-  /** Port 0 takes a free one. */
+  /** Port 0 selects a free port. */
   readonly address: { readonly host: string; readonly port: number };
-  /** What Consul's readers take for the name of the datacenter. */
+  /** The datacenter name reported to Consul clients. */
   readonly datacenter: string;
-  /** Default: without TLS. In PEM. */
+  /** PEM certificate and key. Default: plaintext HTTP. */
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
   readonly metrics: MetricsPage;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Queries that may wait for a change at a time. Default: 10,000. */
+  /** Maximum number of concurrent blocking queries. Default: 10,000. */
   readonly heldMax?: number;
 }
 
 const heldMaxDefault = 10_000;
-/** Beside those that wait, so that it can still be asked whether it is well. */
+/** Connections allowed in addition to blocking queries, so that health checks still succeed at the limit. */
 const spareConnections = 1000;
 const headerBytesMax = 16 * 1024;
 const headersTimeoutMs = 10_000;
 const requestTimeoutMs = 30_000;
-/** Readers come back every half minute; a connection that ends just then costs them an error. */
+/** Well above the 30 s polling interval of clients, which get an error if the connection closes as they reuse it. */
 const idleTimeoutMs = 150_000;
-/** Longer than any query waits: nobody is there who reads its answer. */
+/** Socket inactivity timeout. It exceeds the longest blocking query. */
 const silenceMsMax = 900_000;
 
 export class DiscoveryHttp {
   readonly #server: Server;
   readonly #routes: readonly Route[];
   readonly #consul: ConsulApi;
-  readonly #recent: RecentAnswers;
+  readonly #recent: ResponseCache;
   readonly #metrics: MetricsPage;
   readonly #clock: Clock;
   readonly #logger: Logger;
   #isClosing = false;
-  /** Aborted when a connection has gone. Several requests may come on one, before the first is answered. */
+  /** One abort signal per connection, shared by its pipelined requests. It aborts when the connection closes. */
   readonly #connections = new WeakMap<Socket, AbortSignal>();
 
   private constructor(options: DiscoveryHttpOptions) {
@@ -60,12 +60,12 @@ export class DiscoveryHttp {
     this.#logger = logger.child("discovery/http");
     this.#metrics = metrics;
     this.#clock = clock;
-    this.#recent = new RecentAnswers(view);
+    this.#recent = new ResponseCache(view);
     this.#consul = new ConsulApi({
       view,
       datacenter,
       recent: this.#recent,
-      held: new HeldQueries({ countMax: heldMax, clock, metrics }),
+      held: new BlockingQueries({ countMax: heldMax, clock, metrics }),
       clock,
       random: createRandom(randomInt(2 ** 32)),
     });
@@ -88,7 +88,7 @@ export class DiscoveryHttp {
     this.#server.timeout = silenceMsMax;
   }
 
-  /** @throws Node's error when the address cannot be had. */
+  /** @throws The Node.js error if listening fails. */
   static async start(options: DiscoveryHttpOptions): Promise<DiscoveryHttp> {
     const { host, port } = options.address;
     const http = new DiscoveryHttp(options);
@@ -96,11 +96,11 @@ export class DiscoveryHttp {
     try {
       await new Promise<void>((resolve, reject) => server.once("error", reject).listen({ host, port }, resolve));
     } catch (error) {
-      http.#stopFollowing();
+      http.#unsubscribe();
       throw error;
     }
-    // Connections that the system refuses, for want of files for instance.
-    server.on("error", (error) => http.#logger.log("warn", "cannot take a connection", { error }));
+    // Accept errors, such as EMFILE.
+    server.on("error", (error) => http.#logger.log("warn", "failed to accept connection", { error }));
     return http;
   }
 
@@ -108,18 +108,20 @@ export class DiscoveryHttp {
     return (this.#server.address() as AddressInfo).port;
   }
 
-  /** Answers those who wait, and ends. What is still being sent after `timeoutMs` is broken off. Closing twice is fine. */
+  /**
+   * Ends blocking queries and closes the server. Connections still active after `timeoutMs` are destroyed. Idempotent.
+   */
   async close(timeoutMs: number): Promise<void> {
     this.#isClosing = true;
-    this.#stopFollowing();
+    this.#unsubscribe();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     const timer = this.#clock.setTimer(timeoutMs, () => this.#server.closeAllConnections());
     await closed;
     timer.cancel();
   }
 
-  /** Whoever waits is answered. */
-  #stopFollowing(): void {
+  /** Unsubscribes from the view and ends all blocking queries. */
+  #unsubscribe(): void {
     this.#consul.close();
     this.#recent.close();
   }
@@ -127,14 +129,14 @@ export class DiscoveryHttp {
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const signal = this.#untilGone(request.socket);
     let endpoint = "unknown";
-    let answer: Answer;
+    let answer: HttpResponse;
     try {
-      // Those who only want to know whether it lives send HEAD; Node leaves the body of the answer out.
+      // Health checkers may send HEAD. Node.js omits the response body automatically.
       if (request.method !== "GET" && request.method !== "HEAD")
-        throw new Refusal(405, "only GET is answered: nothing is changed here", { Allow: "GET, HEAD" });
+        throw new HttpError(405, "method not allowed: this API is read-only", { Allow: "GET, HEAD" });
       const { path, query } = parseTarget(request.url ?? "");
       const found = findRoute(this.#routes, path);
-      if (found === undefined) throw new Refusal(404, "nothing is here: ask for / to see what there is");
+      if (found === undefined) throw new HttpError(404, "not found; GET / lists the endpoints");
       endpoint = found.route.path;
       answer = await found.route.answer({ query, host: request.headers.host, signal }, found.name);
     } catch (error) {
@@ -148,10 +150,10 @@ export class DiscoveryHttp {
     response.writeHead(status, { "Content-Type": type, ...length, ...headers, ...ending }).end(body);
   }
 
-  #answerFor(error: unknown, { url }: IncomingMessage): Answer {
-    if (error instanceof Refusal) return { ...text(`${error.message}\n`, error.status), headers: error.headers };
-    this.#logger.log("error", "a question could not be answered", { url, error });
-    return text("this server has a fault: its log says more\n", 500);
+  #answerFor(error: unknown, { url }: IncomingMessage): HttpResponse {
+    if (error instanceof HttpError) return { ...text(`${error.message}\n`, error.status), headers: error.headers };
+    this.#logger.log("error", "failed to handle HTTP request", { url, error });
+    return text("internal server error; see the server log\n", 500);
   }
 
   #untilGone(socket: Socket): AbortSignal {

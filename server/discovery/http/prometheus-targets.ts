@@ -1,10 +1,10 @@
-// Targets for Prometheus, in the words of its HTTP service discovery. It refuses a whole list for one field too many, or for a
-// label that is no text.
+// Prometheus HTTP service discovery. Prometheus rejects the whole list if it has an unknown field or a label value that
+// is not a string.
 import { fieldsOf, type Instance, isPort } from "../instance.ts";
 import type { RegistryView } from "../registry-view.ts";
-import type { Question } from "./request.ts";
-import type { Answer } from "./response.ts";
-import type { RecentAnswers } from "./response-cache.ts";
+import type { HttpRequest } from "./request.ts";
+import type { HttpResponse } from "./response.ts";
+import type { ResponseCache } from "./response-cache.ts";
 import type { Route } from "./route.ts";
 import { hasTags } from "./selection.ts";
 import { textsOfMetadata } from "./texts-of-metadata.ts";
@@ -14,15 +14,15 @@ interface TargetGroup {
   readonly labels: { readonly [name: string]: string };
 }
 
-export function prometheusRoutes(view: RegistryView, recent: RecentAnswers): readonly Route[] {
-  // Prometheus fetches the whole list again and again. An instance that has changed is another object.
+export function prometheusRoutes(view: RegistryView, recent: ResponseCache): readonly Route[] {
+  // Prometheus polls the full list, so each instance's JSON is cached. An updated instance is a new object.
   const texts = new WeakMap<Instance, string>();
   const textOf = (instance: Instance): string => {
     const text = texts.get(instance) ?? JSON.stringify(toGroup(instance)) ?? "";
     texts.set(instance, text);
     return text;
   };
-  const answer = (path: string, name: string, { query }: Question): Answer => {
+  const answer = (path: string, name: string, { query }: HttpRequest): HttpResponse => {
     const list = (): string => {
       const instances = (name === "" ? view.names : [name]).flatMap((service) => view.instances(service));
       const groups = instances.filter((one) => hasTags(one, query)).map(textOf);
@@ -33,14 +33,16 @@ export function prometheusRoutes(view: RegistryView, recent: RecentAnswers): rea
   };
   return ["/prometheus/targets", "/prometheus/targets/"].map((path) => ({
     path,
-    answer: (question, name) => answer(path, name, question),
+    answer: (request, name) => answer(path, name, request),
   }));
 }
 
 /**
- * Where its metrics are: as `metadata.prometheus` says, else at the port called `metrics`, else where it was registered.
- * `undefined` for an instance that wants no visits, and for one without a port: some versions of Prometheus would then ask at port
- * 80 and others refuse the target.
+ * Builds an instance's target. The port is `metadata.prometheus.port`, the named port `metrics`, or the registered
+ * port.
+ *
+ * Returns `undefined` if the instance has opted out or has no port. Depending on its version, Prometheus would scrape
+ * port 80 or reject a target without one.
  */
 function toGroup(instance: Instance): TargetGroup | undefined {
   const { service, id, host, port, ports, tags, zone, metadata } = instance;

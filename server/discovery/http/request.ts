@@ -1,21 +1,20 @@
-// A request, taken apart.
-import { Refusal } from "./response.ts";
+// Parses the request target.
+import { HttpError } from "./response.ts";
 
-/** Longer ones come from nobody who means it. */
 const targetCharactersMax = 8192;
 
-export interface Question {
+export interface HttpRequest {
   readonly query: URLSearchParams;
-  /** Where the asker found us, if it said so. */
+  /** The Host header. */
   readonly host: string | undefined;
-  /** Aborted when the asker has gone. */
+  /** Aborts when the client disconnects. */
   readonly signal: AbortSignal;
 }
 
-/** The path stays as it was written: only behind an endpoint's own part may it have a name. */
+/** Splits the target into path and query. The path stays percent-encoded until routing has isolated the name. */
 export function parseTarget(target: string): { readonly path: string; readonly query: URLSearchParams } {
   if (target.length > targetCharactersMax) {
-    throw new Refusal(414, `the address is too long: at most ${targetCharactersMax} characters`);
+    throw new HttpError(414, `URI too long: the limit is ${targetCharactersMax} characters`);
   }
   const end = target.indexOf("?");
   return end < 0

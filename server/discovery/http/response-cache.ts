@@ -1,48 +1,49 @@
-// Answers since the last change. Many ask the same: when a change has woken them, or one after the other because they ask every
-// few seconds.
+// Caches response bodies until the next registry change. Many clients send the same request, either when a change ends
+// their blocking queries or by polling.
 import type { RegistryView } from "../registry-view.ts";
-import { notNow } from "./response.ts";
+import { unavailable } from "./response.ts";
 
 const bytesMax = 64 * 1024 * 1024;
 
-export class RecentAnswers {
+export class ResponseCache {
   readonly #view: RegistryView;
-  readonly #stopFollowing: () => void;
+  readonly #unsubscribe: () => void;
   readonly #bodies = new Map<string, Buffer>();
   #bytes = 0;
 
   constructor(view: RegistryView) {
     this.#view = view;
-    this.#stopFollowing = view.onChange(() => this.#forget());
+    this.#unsubscribe = view.onChange(() => this.#forget());
   }
 
   /**
-   * The answer to what `question` stands for, made of the view and of nothing else.
+   * Returns the cached body for a key, or builds it with `make`, which must depend only on the view.
    *
-   * @throws {Refusal} while the registry is not known: an empty answer would make readers drop all that they have.
+   * @throws {HttpError} 503 until the registry is loaded, because an empty response would make clients drop their
+   *   instances.
    */
-  find(question: string, make: () => string): Buffer {
+  find(request: string, make: () => string): Buffer {
     this.assertReady();
-    const known = this.#bodies.get(question);
+    const known = this.#bodies.get(request);
     if (known !== undefined) return known;
     const body = Buffer.from(make());
-    this.#bytes += body.length + question.length;
+    this.#bytes += body.length + request.length;
     if (this.#bytes > bytesMax) this.#forget();
-    else this.#bodies.set(question, body);
+    else this.#bodies.set(request, body);
     return body;
   }
 
-  /** @throws {Refusal} as {@link find}. */
+  /** @throws {HttpError} 503 until the registry is loaded. */
   assertReady(): void {
     if (this.#view.isReady) return;
     const { refusal } = this.#view;
-    throw notNow(
-      refusal === undefined ? "the cluster has not answered yet" : `cannot read the registry: ${refusal.message}`,
+    throw unavailable(
+      refusal === undefined ? "the registry has not been loaded yet" : `failed to read the registry: ${refusal.message}`,
     );
   }
 
   close(): void {
-    this.#stopFollowing();
+    this.#unsubscribe();
   }
 
   #forget(): void {

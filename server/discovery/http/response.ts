@@ -1,16 +1,16 @@
-// What is sent back, and why something else was not.
+// HTTP responses and errors.
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number;
   readonly type: string;
   readonly body: string | Buffer;
   readonly headers?: { readonly [name: string]: string };
 }
 
-export const text = (body: string, status = 200): Answer => ({ status, type: "text/plain; charset=utf-8", body });
+export const text = (body: string, status = 200): HttpResponse => ({ status, type: "text/plain; charset=utf-8", body });
 
-/** A question that cannot be answered. Its message goes to the asker, and says what to ask instead. */
-export class Refusal extends Error {
+/** An error whose status and message are sent to the client. */
+export class HttpError extends Error {
   readonly status: number;
   readonly headers: { readonly [name: string]: string };
 
@@ -21,5 +21,5 @@ export class Refusal extends Error {
   }
 }
 
-/** For what will pass by itself. Nobody should take it for an empty list. */
-export const notNow = (message: string): Refusal => new Refusal(503, message, { "Retry-After": "1" });
+/** Creates a 503 error for a transient condition. */
+export const unavailable = (message: string): HttpError => new HttpError(503, message, { "Retry-After": "1" });

@@ -1,13 +1,13 @@
-// What can be asked for, by path.
+// Routes requests by path.
 
-import type { Question } from "./request.ts";
-import { type Answer, Refusal } from "./response.ts";
+import type { HttpRequest } from "./request.ts";
+import { type HttpResponse, HttpError } from "./response.ts";
 
 export interface Route {
-  /** Where it ends with a slash, a name follows. */
+  /** A path that ends with a slash is a prefix, followed by a name. */
   readonly path: string;
-  /** `name` is empty where none belongs to the path. */
-  readonly answer: (question: Question, name: string) => Answer | Promise<Answer>;
+  /** `name` is empty for a route that takes none. */
+  readonly answer: (request: HttpRequest, name: string) => HttpResponse | Promise<HttpResponse>;
 }
 
 export interface Found {
@@ -22,11 +22,11 @@ export function findRoute(routes: readonly Route[], path: string): Found | undef
   return route && { route, name: decodedName(path.slice(route.path.length)) };
 }
 
-/** Names of services may have slashes, which some clients escape and others do not. */
+/** Service names may contain slashes, which only some clients percent-encode. */
 function decodedName(escaped: string): string {
   try {
     return decodeURIComponent(escaped);
   } catch {
-    throw new Refusal(400, "the path has a % that begins no character: write %25 for the sign itself");
+    throw new HttpError(400, "invalid percent-encoding in path; encode a literal % as %25");
   }
 }

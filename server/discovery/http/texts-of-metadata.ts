@@ -1,10 +1,10 @@
-// Metadata for readers that know only texts.
+// Converts metadata for APIs that support only string values.
 import { fieldsOf, type Instance } from "../instance.ts";
 
-/** Shown in places of their own. */
+/** Fields that have dedicated representations. */
 const shownElsewhere = new Set(["tags", "ports"]);
 
-/** Each field as a text: what is none is written as JSON. Fields without a value are left out. */
+/** Returns the metadata as string pairs. Non-string values are JSON-encoded, and nulls are omitted. */
 export function textsOfMetadata({ metadata }: Instance): readonly (readonly [name: string, text: string])[] {
   return Object.entries(fieldsOf(metadata))
     .filter(([name, value]) => value !== null && !shownElsewhere.has(name))

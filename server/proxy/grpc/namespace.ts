@@ -1,4 +1,4 @@
-// `--namespace`: clients see the keys below a prefix as if there were no others. Only messages that hold keys are opened.
+// Implements `--namespace`, which confines clients to a key prefix. Only messages that contain keys are decoded.
 import {
   DeleteRangeRequest,
   DeleteRangeResponse,
@@ -26,14 +26,14 @@ import { prefixEnd } from "../../../sdk/index.ts";
 
 type Rewrite = (message: Uint8Array) => Uint8Array;
 
-/** What is done to a call's messages; nothing where there is none. */
+/** Transformations of a call's messages. An absent one leaves the message unchanged. */
 export interface Rewrites {
   readonly request?: Rewrite;
   readonly response?: Rewrite;
 }
 
 export interface Namespace {
-  /** By path. Calls that are not listed pass as they are. */
+  /** Keyed by gRPC path. Other calls are forwarded unchanged. */
   readonly rewrites: ReadonlyMap<string, Rewrites>;
   toMemberWatch(range: KeyRange): KeyRange;
   toClientEvent(event: Uint8Array): Uint8Array;
@@ -63,7 +63,7 @@ export function createNamespace(prefix: Uint8Array): Namespace {
     if (rangeEnd.length === 0) return rangeEnd;
     return isOpen(rangeEnd) ? end : keyThere(rangeEnd);
   };
-  // A request without a key is refused by the member, which must therefore see that there is none.
+  // Leave an empty key empty, so that the member rejects the request.
   const there = <Range extends { readonly key: Uint8Array }>(range: Range): Range =>
     range.key.length === 0 ? range : { ...range, key: keyThere(range.key) };
   const rangeThere = <Range extends KeyRange>(range: Range): Range =>
@@ -175,7 +175,7 @@ export function createNamespace(prefix: Uint8Array): Namespace {
       ["/v3electionpb.Election/Leader", { request: rewriting(LeaderRequest, nameThere), response: observed }],
       ["/v3electionpb.Election/Observe", { request: rewriting(LeaderRequest, nameThere), response: observed }],
     ]),
-    // A watch without a key begins at the first one.
+    // An empty watch key means the lowest key.
     toMemberWatch: ({ key, rangeEnd }) => ({
       key: keyThere(key.length === 0 ? new Uint8Array(1) : key),
       rangeEnd: endThere(rangeEnd),

@@ -1,4 +1,4 @@
-// What the proxy answers over plain HTTP: its own health and metrics below /proxy/, the cluster's beside them.
+// The proxy's HTTP endpoints: its own health and metrics under /proxy/, and the cluster's at the usual paths.
 import type { Client } from "../../../sdk/index.ts";
 import { ClientError } from "../../../sdk/index.ts";
 import { type HttpTlsOptions, httpGetText } from "../../lib/system-http-get.ts";
@@ -16,7 +16,7 @@ const bodyBytesMax = 64 * 1024;
 const healthMs = 5_000;
 
 export function createPages({ client, metrics, endpoints, tls }: PagesOptions): HttpHandler {
-  /** The cluster can serve when it answers a linearizable read; not being allowed to read is an answer, too. */
+  /** The cluster is healthy if it responds to a linearizable read. An auth error counts as a response. */
   const health = async (): Promise<HttpResponse> => {
     let reason = "";
     try {
@@ -29,17 +29,17 @@ export function createPages({ client, metrics, endpoints, tls }: PagesOptions): 
     const body = JSON.stringify({ health: String(isHealthy), reason });
     return { status: isHealthy ? 200 : 503, headers: { "content-type": "application/json" }, body };
   };
-  /** Those of the first member that answers. */
+  /** Returns the metrics of the first reachable member. */
   const memberMetrics = async (): Promise<HttpResponse> => {
     for (const endpoint of endpoints) {
       try {
         const body = await httpGetText(endpoint, "/metrics", tls);
         return { status: 200, headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8" }, body };
       } catch {
-        // The next one may answer.
+        // Try the next member.
       }
     }
-    return textResponse(503, "no member answers");
+    return textResponse(503, "failed to fetch metrics: no member is reachable");
   };
   return async (request) => {
     await readBody(request, bodyBytesMax);

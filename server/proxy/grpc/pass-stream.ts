@@ -1,11 +1,10 @@
-// Calls with one request and many answers, a snapshot for example. The client sets the pace: while it does not take what
-// was sent, the member is not read.
+// Forwards a server-streaming call, such as Snapshot, with backpressure from the client to the member.
 import type { CallContext } from "nice-grpc-common";
 import type { CallFailure, StreamCall } from "../../../sdk/index.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
 import { metadataOf, toServerError, type Upstream } from "./upstream.ts";
 
-/** Messages that wait for the client before the member's stream is paused. */
+/** The upstream call is paused when this many messages are buffered. */
 const waitingMax = 8;
 
 export function passStream(
@@ -19,11 +18,11 @@ export function passStream(
   let call: StreamCall | undefined;
   let isPaused = false;
   let failure: CallFailure | undefined;
-  const outlet: ResponseStream<Uint8Array> = new ResponseStream({
+  const responseStream: ResponseStream<Uint8Array> = new ResponseStream({
     signal: context.signal,
     next: () => waiting.shift(),
     onSent: () => {
-      if (failure !== undefined && waiting.length === 0) outlet.end(toServerError(failure));
+      if (failure !== undefined && waiting.length === 0) responseStream.end(toServerError(failure));
       if (!isPaused || waiting.length > waitingMax / 2) return;
       isPaused = false;
       call?.resume();
@@ -31,14 +30,14 @@ export function passStream(
     onEnd: () => call?.cancel(),
   });
   const onEnd = (ended: CallFailure | undefined): void => {
-    // What came before the failure is the client's.
+    // Deliver the buffered messages before the error.
     failure = ended;
-    if (ended === undefined) outlet.finish();
-    else if (waiting.length === 0) outlet.end(toServerError(ended));
+    if (ended === undefined) responseStream.finish();
+    else if (waiting.length === 0) responseStream.end(toServerError(ended));
   };
   const onMessage = (message: Uint8Array): void => {
     waiting.push(rewrite(message));
-    outlet.wake();
+    responseStream.wake();
     if (waiting.length < waitingMax || isPaused) return;
     isPaused = true;
     call?.pause();
@@ -49,5 +48,5 @@ export function passStream(
     opened.write(request);
     opened.endWriting();
   }, onEnd);
-  return outlet;
+  return responseStream;
 }

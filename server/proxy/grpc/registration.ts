@@ -1,5 +1,5 @@
-// `--resolver-prefix`: proxies find one another through keys that live as long as they do, and their clients are told of
-// proxies where they ask for members. The keys are those of etcd's endpoint manager.
+// Implements `--resolver-prefix`. Each proxy registers under a leased key, in the format of etcd's endpoint manager,
+// and MemberList returns the registered proxies.
 import { hostname } from "node:os";
 import { ClusterDefinition, type Member, MemberListResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Client } from "../../../sdk/index.ts";
@@ -12,7 +12,7 @@ export interface RegistrationOptions {
   readonly client: Client;
   readonly prefix: string;
   readonly ttlSeconds: number;
-  /** Where clients reach this proxy. */
+  /** The advertised client address of this proxy. */
   readonly address: string;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -35,13 +35,13 @@ export async function register(options: RegistrationOptions, signal: AbortSignal
       });
     } catch (error) {
       if (signal.aborted) return;
-      logger.log("warn", "the proxy could not be registered", { addr: address, error: (error as Error).message });
+      logger.log("warn", "failed to register the proxy", { addr: address, error: (error as Error).message });
     }
     if (!signal.aborted) await new Promise<void>((resolve) => clock.setTimer(retryMs, resolve));
   }
 }
 
-/** The members that clients are told of: the proxies that are registered, or this one. */
+/** Returns the registered proxies as members, or only this proxy if none is registered. */
 export async function listProxies(client: Client, prefix: string, address: string): Promise<readonly Member[]> {
   const found = prefix === "" ? [] : (await client.kv.list({ prefix: `${prefix}/` })).items.map(({ value }) => value);
   const proxies = found.flatMap((text) => {
@@ -49,7 +49,7 @@ export async function listProxies(client: Client, prefix: string, address: strin
       const { Addr, Metadata } = JSON.parse(text) as { readonly Addr: string; readonly Metadata?: string };
       return memberOf(Addr, (JSON.parse(Metadata ?? "{}") as { readonly name?: string }).name ?? "");
     } catch {
-      // A key that is no registration hides none of the others.
+      // Skip a malformed registration.
       return [];
     }
   });
@@ -64,7 +64,7 @@ const memberOf = (address: string, name: string): Member => ({
   isLearner: false,
 });
 
-/** A member's answer with other members in it. */
+/** Replaces the members in an encoded MemberList response. */
 export function withMembers(answer: Uint8Array, members: readonly Member[]): Uint8Array {
   const { header } = MemberListResponse.decode(answer);
   return MemberListResponse.encode({ header, members: [...members] }).finish();

@@ -1,5 +1,5 @@
-// Every call of etcd's API, as the proxy serves it. Messages are bytes that pass as they are, except where a namespace has
-// to be put in front of keys; watches, keepalives, serializable reads and the list of members are handled by themselves.
+// Defines the proxy's gRPC services. Messages are forwarded as opaque bytes unless a namespace applies. Watches,
+// keepalives, serializable reads and MemberList have their own handlers.
 import type { CompatServiceDefinition, MethodDefinition } from "nice-grpc";
 import type { CallContext } from "nice-grpc-common";
 import {
@@ -29,9 +29,9 @@ const definitions = [
   HealthDefinition,
 ] as const;
 
-/** What answers a call here instead of a member. */
+/** A handler that replaces plain forwarding for one method. */
 export interface OwnCall {
-  /** Reads a request; what it throws is the client's mistake. Default: bytes as they came. */
+  /** Decodes a request. A thrown error is reported as an invalid request. Default: the raw bytes. */
   readonly decode?: (request: Uint8Array) => unknown;
   readonly answer: (request: never, context: CallContext) => unknown;
 }
@@ -43,7 +43,7 @@ export interface PassedService {
 
 const same = <Bytes>(bytes: Bytes): Bytes => bytes;
 
-/** @param own By path. What is not listed goes to a member. */
+/** @param own Handlers keyed by gRPC path. All other methods are forwarded. */
 export function createPassedServices(
   upstream: Upstream,
   own: ReadonlyMap<string, OwnCall>,

@@ -1,8 +1,8 @@
-// Serializable reads that ask for the same at the same time are made once. Nothing is kept when the answer is there, so no
-// answer is older than one that the member itself could have given.
+// Coalesces identical concurrent serializable reads. Responses are not cached, so none is staler than the member's own
+// would be.
 import type { CallContext } from "nice-grpc-common";
 import { WireReader } from "../../lib/wire-reader.ts";
-import { metadataOf, rightsOf } from "./upstream.ts";
+import { metadataOf, credentialsKeyOf } from "./upstream.ts";
 
 export type Read = (request: Uint8Array, context: CallContext) => Promise<Uint8Array>;
 
@@ -19,13 +19,13 @@ export function isSerializable(request: Uint8Array): boolean {
   return isIt;
 }
 
-/** The same read, answered by the cluster: of a field that comes twice the last one counts. */
+/** Appends `serializable: false` to an encoded request. In protobuf, the last occurrence of a scalar field wins. */
 export const toLinearizable = (request: Uint8Array): Uint8Array =>
   Buffer.concat([request, Buffer.from([serializableTag, 0])]);
 
 export class SharedReads {
   readonly #read: Read;
-  readonly #underWay = new Map<string, Promise<Uint8Array>>();
+  readonly #inFlight = new Map<string, Promise<Uint8Array>>();
   #hits = 0;
   #misses = 0;
 
@@ -33,22 +33,22 @@ export class SharedReads {
     this.#read = read;
   }
 
-  /** For metrics: reads that another one answered, reads that were made, and those under way. */
-  get counts(): { readonly hits: number; readonly misses: number; readonly underWay: number } {
-    return { hits: this.#hits, misses: this.#misses, underWay: this.#underWay.size };
+  /** For metrics: reads that were coalesced, sent upstream, and still in flight. */
+  get counts(): { readonly hits: number; readonly misses: number; readonly inFlight: number } {
+    return { hits: this.#hits, misses: this.#misses, inFlight: this.#inFlight.size };
   }
 
   async read(request: Uint8Array, context: CallContext): Promise<Uint8Array> {
-    const name = `${rightsOf(metadataOf(context))} ${Buffer.from(request).toString("latin1")}`;
-    const known = this.#underWay.get(name);
+    const name = `${credentialsKeyOf(metadataOf(context))} ${Buffer.from(request).toString("latin1")}`;
+    const known = this.#inFlight.get(name);
     if (known !== undefined) {
       this.#hits += 1;
-      // Whoever began may have had less time, or have given up: that is not this caller's failure.
+      // The first caller may have timed out or cancelled, so retry with this caller's context.
       return known.catch(() => this.#read(request, context));
     }
     this.#misses += 1;
-    const reading = this.#read(request, context).finally(() => this.#underWay.delete(name));
-    this.#underWay.set(name, reading);
+    const reading = this.#read(request, context).finally(() => this.#inFlight.delete(name));
+    this.#inFlight.set(name, reading);
     return reading;
   }
 }

@@ -1,25 +1,25 @@
-// The way to the members, for calls of others: each goes with the rights of whoever made it. Remembers the highest
-// revision that any answer has shown, so that no client is told something older than what another one here has seen.
+// Forwards calls to the members with the caller's credentials. Tracks the highest revision in any response, so that the
+// proxy can keep revisions monotonic across its clients.
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { ResponseHeader } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { CallFailure, type Client, type Metadata, type StreamCall, type StreamHandlers } from "../../../sdk/index.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { isTransportContext } from "../../transport/call-context.ts";
 
-/** Fields of a request that are the proxy's own business, or the connection's. */
+/** Transport-level and binary headers, which are not forwarded. */
 const notPassed = /^(grpc-|content-|te$|user-agent$|host$|connection$|:|.*-bin$)/;
-/** As long as a member would take at most. */
+/** Timeout of a forwarded call that has no deadline. */
 const timeoutMsDefault = 60_000;
 
-/** The metadata that a member should see: tokens, `hasleader`, the client's version. */
+/** Returns the metadata to forward, such as tokens, `hasleader` and the client's API version. */
 export function metadataOf(context: CallContext): Metadata {
   const passed: { [name: string]: string } = {};
   for (const [name, values] of context.metadata) if (!notPassed.test(name)) passed[name] = values.join(", ");
   return passed;
 }
 
-/** Calls with the same rights have the same text; only what they ask for may be shared. */
-export const rightsOf = ({ token = "", authorization = "" }: Metadata): string =>
+/** Returns a key that identifies the caller's credentials. Only calls with the same key may be coalesced. */
+export const credentialsKeyOf = ({ token = "", authorization = "" }: Metadata): string =>
   JSON.stringify([token, authorization]);
 
 export class Upstream {
@@ -31,12 +31,12 @@ export class Upstream {
     this.#client = client;
   }
 
-  /** Highest revision of the store that any answer has shown. */
+  /** The highest revision seen in any response. */
   get revision(): number {
     return this.#revision;
   }
 
-  /** The header that a member put above an answer, for answers that are made here. */
+  /** The latest response header from a member, used in responses that the proxy generates. */
   get header(): ResponseHeader {
     return this.#header;
   }
@@ -46,7 +46,7 @@ export class Upstream {
     if (header !== undefined) this.#header = header;
   }
 
-  /** Makes a call as it came. Throws what the client is to be told. */
+  /** Forwards a unary call. Throws the status to return to the client. */
   async unary(path: string, message: Uint8Array, context: CallContext): Promise<Uint8Array> {
     const leftMs =
       isTransportContext(context) && context.deadlineMs !== undefined
@@ -71,14 +71,14 @@ export class Upstream {
   }
 }
 
-/** A member's status and text, as the client would have got them from it. */
+/** Converts an upstream failure to a server error with the same status and message. */
 export const toServerError = (error: unknown): unknown =>
   error instanceof CallFailure ? new ServerError(error.status, error.message) : error;
 
 const headerTag = 10;
 const revisionTag = 24;
 
-/** The revision in the header of any answer; 0 where there is none. */
+/** Returns the revision in the header of an encoded response, or 0 if it has none. */
 export function revisionOf(answer: Uint8Array): number {
   const reader = new WireReader(answer);
   if (!reader.hasMore || reader.readTag() !== headerTag) return 0;

@@ -1,21 +1,22 @@
-// Keepalives of all clients with the same rights on one stream to a member. Requests for the same lease are joined, but
-// never with one that has left already: whoever counts a lease from its own request must not get an older renewal.
+// Multiplexes the keepalives of clients with the same credentials onto one upstream stream. Requests for the same lease
+// are coalesced, but never with one already in flight: a client measures the TTL from its own request, so an earlier
+// renewal would be unsafe.
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
-import { metadataOf, rightsOf, type Upstream } from "../grpc/upstream.ts";
+import { metadataOf, credentialsKeyOf, type Upstream } from "../grpc/upstream.ts";
 
 const path = "/etcdserverpb.Lease/LeaseKeepAlive";
 const requestIdTag = 8;
 const responseIdTag = 16;
 const unavailable = 14;
-/** Answers that may wait for a client before its requests are left unread. */
+/** The proxy stops reading from a client that has this many pending responses. */
 const waitingMax = 1_000;
 
-/** The id of the lease that a message is about; proto fields differ between request and response. */
+/** Reads the lease ID from an encoded message. Its field number differs between requests and responses. */
 function leaseOf(message: Uint8Array, idTag: number): bigint {
   const reader = new WireReader(message);
   let id = 0n;
@@ -27,7 +28,7 @@ function leaseOf(message: Uint8Array, idTag: number): bigint {
   return id;
 }
 
-/** A request: the lease that it is about, and its bytes. */
+/** An encoded keepalive request and its lease ID. */
 export interface KeepAlive {
   readonly id: bigint;
   readonly request: Uint8Array;
@@ -35,64 +36,67 @@ export interface KeepAlive {
 
 export const readKeepAlive = (request: Uint8Array): KeepAlive => ({ id: leaseOf(request, requestIdTag), request });
 
-/** A client's request that waits for its answer. Answers leave in the order of the requests. */
-interface Question {
+/** A request that awaits its response. Responses are sent in request order. */
+interface PendingRenewal {
   readonly client: ClientKeepAlives;
   answer: EncodedMessage | undefined;
 }
 
-/** Who asks for one lease: those whose question is under way, and those who are for the next one. Some ask twice. */
+/**
+ * The requests for one lease: those in flight, and those waiting for the next renewal. A client may appear more than
+ * once.
+ */
 interface LeaseQueue {
   readonly request: Uint8Array;
-  asked: readonly Question[];
-  next: Question[];
+  asked: readonly PendingRenewal[];
+  next: PendingRenewal[];
 }
 
-/** One client's stream. */
+/** One client's keepalive stream. */
 class ClientKeepAlives {
-  readonly outlet: ResponseStream<EncodedMessage>;
-  readonly #questions: Question[] = [];
-  readonly #inlet: RequestStream<KeepAlive> | undefined;
-  #hasSaidAll = false;
+  readonly responseStream: ResponseStream<EncodedMessage>;
+  readonly #renewals: PendingRenewal[] = [];
+  readonly #requestStream: RequestStream<KeepAlive> | undefined;
+  #isHalfClosed = false;
 
   constructor(requests: AsyncIterable<KeepAlive>, context: CallContext, shared: SharedKeepAlives) {
-    this.outlet = new ResponseStream({
+    this.responseStream = new ResponseStream({
       signal: context.signal,
-      next: () => (this.#questions[0]?.answer === undefined ? undefined : this.#questions.shift()!.answer),
+      next: () => (this.#renewals[0]?.answer === undefined ? undefined : this.#renewals.shift()!.answer),
       onSent: () => {
-        if (this.#questions.length < waitingMax / 2) this.#inlet?.resume();
+        if (this.#renewals.length < waitingMax / 2) this.#requestStream?.resume();
         this.#finishIfDone();
       },
       onEnd: () => {
-        this.#inlet?.stop();
+        this.#requestStream?.stop();
         shared.leave(this);
       },
     });
-    this.#inlet = new RequestStream(requests, {
+    this.#requestStream = new RequestStream(requests, {
       take: (keepAlive) => {
-        const question: Question = { client: this, answer: undefined };
-        this.#questions.push(question);
-        shared.ask(keepAlive, question);
-        return this.#questions.length < waitingMax;
+        const renewal: PendingRenewal = { client: this, answer: undefined };
+        this.#renewals.push(renewal);
+        shared.ask(keepAlive, renewal);
+        return this.#renewals.length < waitingMax;
       },
       onEnd: (error) => {
-        this.#hasSaidAll = true;
-        if (error !== undefined) this.outlet.end(error);
+        this.#isHalfClosed = true;
+        if (error !== undefined) this.responseStream.end(error);
         else this.#finishIfDone();
       },
     });
   }
 
   get isWaiting(): boolean {
-    return this.#questions.length > 0;
+    return this.#renewals.length > 0;
   }
 
   #finishIfDone(): void {
-    if (this.#hasSaidAll && this.#questions.length === 0) this.outlet.finish();
+    if (this.#isHalfClosed && this.#renewals.length === 0) this.responseStream.finish();
   }
 }
 
-/** Clients with the same rights, and their stream to a member. */
+/** The clients that have the same credentials, and their upstream stream. */
 class SharedKeepAlives {
   readonly #upstream: Upstream;
   readonly #metadata: Metadata;
@@ -112,7 +116,7 @@ class SharedKeepAlives {
   join(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
     const client = new ClientKeepAlives(requests, context, this);
     this.#clients.add(client);
-    return client.outlet;
+    return client.responseStream;
   }
 
   leave(client: ClientKeepAlives): void {
@@ -127,10 +131,10 @@ class SharedKeepAlives {
     this.#call?.cancel();
   }
 
-  ask({ id, request }: KeepAlive, question: Question): void {
+  ask({ id, request }: KeepAlive, renewal: PendingRenewal): void {
     const queue = this.#leases.get(id) ?? { request, asked: [], next: [] };
     this.#leases.set(id, queue);
-    queue.next.push(question);
+    queue.next.push(renewal);
     if (this.#call === undefined) this.#open();
     else this.#send(queue);
   }
@@ -172,18 +176,18 @@ class SharedKeepAlives {
     if (queue.next.length === 0) this.#leases.delete(id);
     else this.#send(queue);
     const answer = new EncodedMessage([message]);
-    for (const question of asked) {
-      question.answer = answer;
-      question.client.outlet.wake();
+    for (const renewal of asked) {
+      renewal.answer = answer;
+      renewal.client.responseStream.wake();
     }
   }
 
-  /** Nobody knows which renewals arrived: who waits is told, and asks again, which does no harm. */
+  /** Fails the clients with pending requests. The outcome is unknown, but retrying a keepalive is safe. */
   #onEnd(failure: CallFailure | undefined): void {
     this.#call = undefined;
     this.#leases.clear();
-    const error = new ServerError(failure?.status ?? unavailable, failure?.message ?? "the member ended the stream");
-    for (const client of [...this.#clients]) if (client.isWaiting) client.outlet.end(error);
+    const error = new ServerError(failure?.status ?? unavailable, failure?.message ?? "upstream stream closed");
+    for (const client of [...this.#clients]) if (client.isWaiting) client.responseStream.end(error);
   }
 }
 
@@ -197,13 +201,13 @@ export class KeepAliveService {
 
   keepAlive(requests: AsyncIterable<KeepAlive>, context: CallContext): AsyncIterable<EncodedMessage> {
     const metadata = metadataOf(context);
-    const rights = rightsOf(metadata);
+    const credentialsKey = credentialsKeyOf(metadata);
     const shared =
-      this.#shared.get(rights) ??
+      this.#shared.get(credentialsKey) ??
       new SharedKeepAlives(this.#upstream, metadata, () => {
-        if (this.#shared.get(rights) === shared) this.#shared.delete(rights);
+        if (this.#shared.get(credentialsKey) === shared) this.#shared.delete(credentialsKey);
       });
-    this.#shared.set(rights, shared);
+    this.#shared.set(credentialsKey, shared);
     return shared.join(requests, context);
   }
 

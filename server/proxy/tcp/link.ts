@@ -1,22 +1,22 @@
-// Two sockets that stand for one connection: what comes in on one goes out on the other, ends and breaks included. Bytes
-// are never held but in the sockets' own buffers, which stop the sender when they are full.
+// Pipes two sockets in both directions, propagating FIN and RST. Data is buffered only in the sockets, with
+// backpressure.
 import type { Socket } from "node:net";
 
 export interface Link {
-  /** Milliseconds on the caller's clock at which the last bytes passed. */
+  /** Time of the last data transfer, in milliseconds on the caller's clock. */
   readonly passedMs: number;
-  /** Ends both sides after what is under way. */
+  /** Closes both sockets after flushing buffered data. */
   end(): void;
-  /** Closes both sides at once. */
+  /** Closes both sockets immediately. */
   destroy(): void;
-  /** The same, so that both know that it was not in order. */
+  /** Resets both connections (RST). */
   breakOff(): void;
-  /** Nothing passes until {@link Link.release}; what comes waits in the sockets' buffers, or with who sends it. */
+  /** Stops forwarding until {@link Link.release}. Data accumulates in the socket buffers. */
   hold(): void;
   release(): void;
 }
 
-/** Passes everything on until both sides have ended. `onClosed` is called once, when both sockets are closed. */
+/** Forwards data until both directions have ended. Calls `onClosed` once, when both sockets are closed. */
 export function linkSockets(client: Socket, server: Socket, nowMs: () => number, onClosed: () => void): Link {
   let passedMs = nowMs();
   let isClosed = false;
@@ -29,11 +29,11 @@ export function linkSockets(client: Socket, server: Socket, nowMs: () => number,
     to.on("drain", () => {
       if (!isHeld) from.resume();
     });
-    // Half of a connection may end before the other: whoever said all can still be answered.
+    // Propagate a half-close: the side that finished sending can still receive.
     from.on("end", () => to.end());
     from.on("error", () => undefined);
     from.on("close", () => {
-      // Broken off in the middle: an ordinary end would make what has come look complete.
+      // Propagate an abort as RST. A FIN would make a partial response look complete.
       if (!from.readableEnded) breakOff(to);
       if (!client.destroyed || !server.destroyed || isClosed) return;
       isClosed = true;
@@ -71,9 +71,9 @@ export function linkSockets(client: Socket, server: Socket, nowMs: () => number,
   };
 }
 
-/** Ends a connection so that the other side knows that it was not in order. */
+/** Resets a connection, so that the peer sees an abnormal close. */
 export function breakOff(socket: Socket): void {
-  // Node loses track of a socket that is reset while its shutdown is under way, and then never exits.
+  // Node.js leaks the handle of a socket that is reset during its shutdown, which prevents the process from exiting.
   if (socket.connecting || socket.writableEnded) socket.destroy();
   else if (!socket.destroyed) socket.resetAndDestroy();
 }

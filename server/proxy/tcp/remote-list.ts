@@ -1,13 +1,13 @@
-// The members that a gateway passes connections on to: which of them answer, and which one is next.
+// The gateway's backends, with health tracking and least-connections load balancing.
 import type { Clock, Timer } from "../../lib/clock.ts";
 
-/** One member's address, and how it is doing. */
+/** A member's address and health. */
 export interface Remote {
   readonly host: string;
   readonly port: number;
-  /** Connections that go there now. */
+  /** Number of open connections. */
   connections: number;
-  /** Nobody answers there; it is left out until somebody does. */
+  /** Whether the last connection attempt failed. Such a member is tried last until it recovers. */
   isLost: boolean;
   /** Until this time, it counts as having as many connections as the busiest member. */
   penaltyEndMs: number;
@@ -19,9 +19,9 @@ const penaltyMs = 10_000;
 
 export interface RemoteListOptions {
   readonly clock: Clock;
-  /** Time between two looks at a member that is lost. */
+  /** Interval between probes of an unreachable member. */
   readonly retryDelayMs: number;
-  /** Whether somebody answers there. */
+  /** Probes whether the member accepts connections. */
   readonly isAnswered: (remote: Remote) => Promise<boolean>;
   readonly onChange: (remote: Remote) => void;
 }
@@ -45,7 +45,7 @@ export class RemoteList {
     return this.#remotes;
   }
 
-  /** Replaces the list; what is known of members that stay on it is kept. */
+  /** Replaces the list, keeping the state of the members that remain. */
   set(addresses: readonly Pick<Remote, "host" | "port">[]): void {
     const known = new Map(this.#remotes.map((remote) => [remoteName(remote), remote]));
     const names = new Map(addresses.map((address) => [remoteName(address), address]));
@@ -55,8 +55,8 @@ export class RemoteList {
   }
 
   /**
-   * Members to try for one connection, the best first: those that answer, with the fewest connections, in turn where
-   * these are equal; then those that are lost, since with nobody else left one of them may be back.
+   * Returns the members in the order to try: reachable ones by fewest connections, round-robin among equals, and then
+   * the unreachable ones, which may have recovered.
    */
   candidates(): readonly Remote[] {
     const count = this.#remotes.length;
@@ -84,7 +84,7 @@ export class RemoteList {
     };
   }
 
-  /** A connection there was made, or could not be. */
+  /** Records the result of a connection attempt. */
   report(remote: Remote, isAnswering: boolean): void {
     if (remote.isLost === !isAnswering) return;
     remote.isLost = !isAnswering;

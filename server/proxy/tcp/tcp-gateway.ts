@@ -1,5 +1,4 @@
-// A gateway: one address that stands for a whole cluster. It passes TCP connections on to members that answer and knows
-// nothing of what is said on them, so TLS goes through it from end to end.
+// A TCP proxy that gives a cluster one address. It does not inspect the traffic, so TLS is end to end.
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
@@ -9,18 +8,18 @@ import { type Remote, RemoteList, remoteName } from "./remote-list.ts";
 export interface TcpGatewayOptions {
   readonly listen: { readonly host: string; readonly port: number };
   readonly endpoints: readonly Pick<Remote, "host" | "port">[];
-  /** Time between two looks at a member that does not answer. */
+  /** Interval between probes of an unreachable member. */
   readonly retryDelayMs: number;
-  /** Time that connecting to one member may take before the next one is tried. */
+  /** Connect timeout for one member, after which the next is tried. */
   readonly connectTimeoutMs: number;
   readonly connectionsMax: number;
   readonly logger: Logger;
   readonly clock: Clock;
 }
 
-/** Both sides are asked for a sign of life when they have been silent for so long. */
+/** Idle time before TCP keepalive probes start, on both sockets. */
 const keepaliveMs = 30_000;
-/** A connection on which nothing passed for so long is taken to be between two answers. */
+/** During shutdown, a connection idle for this long is assumed to have no response in progress. */
 const quietMs = 200;
 
 export class TcpGateway implements AsyncDisposable {
@@ -56,13 +55,13 @@ export class TcpGateway implements AsyncDisposable {
     });
     this.#server.maxConnections = options.connectionsMax;
     this.#server.on("drop", () =>
-      this.#logger.log("warn", "turned a connection away: there are as many as may be", {
+      this.#logger.log("warn", "rejected connection: connection limit reached", {
         "connections-max": options.connectionsMax,
       }),
     );
   }
 
-  /** Resolves when it listens. */
+  /** Resolves when the gateway is listening. */
   static async start(options: TcpGatewayOptions): Promise<TcpGateway> {
     const gateway = new TcpGateway(options);
     await new Promise<void>((resolve, reject) => {
@@ -75,26 +74,22 @@ export class TcpGateway implements AsyncDisposable {
     return gateway;
   }
 
-  /** The port that it listens on. */
   get port(): number {
     const address = this.#server.address();
     return typeof address === "object" && address !== null ? address.port : 0;
   }
 
-  /** Connections that are passed on now. */
+  /** Number of open proxied connections. */
   get connectionCount(): number {
     return this.#links.size;
   }
 
-  /** Replaces the members. Connections to those that are gone from the list go on. */
+  /** Replaces the members. Existing connections to removed members stay open. */
   setEndpoints(endpoints: readonly Pick<Remote, "host" | "port">[]): void {
     this.#remotes.set(endpoints);
   }
 
-  /**
-   * Takes no further connections, ends each of the others at a moment when nothing passes on it, and breaks off what is
-   * left after `timeoutMs`.
-   */
+  /** Stops accepting connections, closes each open one when it is idle, and destroys the rest after `timeoutMs`. */
   async close(timeoutMs = 0): Promise<void> {
     const { clock } = this.#options;
     this.#isClosing = true;
@@ -125,7 +120,7 @@ export class TcpGateway implements AsyncDisposable {
 
   async #serve(client: Socket): Promise<void> {
     this.#waiting.add(client);
-    // The client is not read before there is a member, so there is nothing to lose if it goes or none is found.
+    // The client socket stays paused until a member is connected, so an error here loses no data.
     client.on("error", () => undefined);
     const found = await this.#findMember(client);
     this.#waiting.delete(client);
@@ -158,11 +153,11 @@ export class TcpGateway implements AsyncDisposable {
       if (socket !== undefined) return { remote, socket };
       if (client.destroyed || this.#isClosing) return undefined;
     }
-    this.#logger.log("warn", "no endpoint answers", { endpoints: this.#remotes.all.map(remoteName) });
+    this.#logger.log("warn", "failed to connect to any endpoint", { endpoints: this.#remotes.all.map(remoteName) });
     return undefined;
   }
 
-  /** A connected socket, or undefined where nobody answers in time. */
+  /** Returns a connected socket, or `undefined` after an error or timeout. */
   #connect({ host, port }: Remote): Promise<Socket | undefined> {
     const { clock, connectTimeoutMs } = this.#options;
     return new Promise((resolve) => {
@@ -177,7 +172,7 @@ export class TcpGateway implements AsyncDisposable {
       socket.once("connect", () => {
         timer.cancel();
         socket.off("error", fail);
-        // Nobody hears of an error before the sockets are linked; the close that follows is noticed then.
+        // Ignore errors until the sockets are linked; the link handles the close event that follows.
         socket.on("error", () => undefined);
         resolve(socket);
       });

@@ -1,5 +1,5 @@
-// Asks a member whether a range may still be watched, by a watch that ends as soon as it was allowed. Whoever joins a watch
-// that began earlier is so judged by the rights of now.
+// Checks that a range may still be watched, by creating a watch and cancelling it immediately. A client that joins an
+// existing watch is thereby authorized against current permissions.
 import type { WatchCreateRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { UpstreamStream, UpstreamWatcher } from "./upstream-stream.ts";
 import type { WatchSpec } from "./watch-broadcast.ts";
@@ -10,7 +10,7 @@ export class AccessCheck implements UpstreamWatcher {
   readonly #stream: UpstreamStream;
   readonly #onVerdict: (refusal: UpstreamResponse | undefined) => void;
 
-  /** Begins at once. `onVerdict` is called once, with the member's refusal if it is one. */
+  /** Starts the check. `onVerdict` is called once, with the member's rejection or `undefined`. */
   constructor(spec: WatchSpec, stream: UpstreamStream, onVerdict: (refusal: UpstreamResponse | undefined) => void) {
     this.#spec = spec;
     this.#stream = stream;

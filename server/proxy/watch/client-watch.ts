@@ -1,12 +1,12 @@
-// One watch of a client, between the source that serves it and the stream that it is on.
+// One client watch. It connects a broadcast to the client's stream.
 import type { WatchCreateRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
-import type { Receiver, Source, WatchSpec } from "./watch-broadcast.ts";
+import type { Receiver, WatchBroadcast, WatchSpec } from "./watch-broadcast.ts";
 import type { EventBatch, UpstreamResponse } from "./watch-message.ts";
 
 export interface ClientWatchEvents {
-  /** The member has said yes or no. */
+  /** The member has accepted or rejected the watch. */
   onDecided(): void;
-  /** Called only once the client knows of the watch. */
+  /** Called only after the created response has been queued for the client. */
   onEvents(watch: ClientWatch, batch: EventBatch): void;
   onProgress(watch: ClientWatch, revision: number): void;
   onCanceled(watch: ClientWatch, response: UpstreamResponse): void;
@@ -17,13 +17,13 @@ export class ClientWatch implements Receiver {
   readonly request: WatchCreateRequest;
   readonly #events: ClientWatchEvents;
   next: number;
-  source: Source | undefined = undefined;
-  /** Known once the client was told of the watch. */
+  broadcast: WatchBroadcast | undefined = undefined;
+  /** Assigned when the created response is queued. */
   id: bigint | undefined;
   isCreated = false;
-  /** Why there is nothing more to come: refused, or compacted. */
+  /** The response that ended the watch: a rejection or a compaction. */
   end: UpstreamResponse | undefined;
-  /** Left its source because the client is not ready for events; goes on from `next`. */
+  /** Whether the watch is detached for backpressure. It resumes from `next`. */
   isHeld = false;
   isOver = false;
 
@@ -34,16 +34,16 @@ export class ClientWatch implements Receiver {
     this.next = toSafeInteger(request.startRevision);
   }
 
-  /** Stops receiving until somebody attaches it again. */
+  /** Detaches the watch from its broadcast until it is attached again. */
   hold(): void {
     this.isHeld = true;
-    this.source?.leave(this);
+    this.broadcast?.leave(this);
   }
 
-  /** The client does not want it any more. */
+  /** Ends the watch after the client has cancelled it or disconnected. */
   finish(): void {
     this.isOver = true;
-    this.source?.leave(this);
+    this.broadcast?.leave(this);
   }
 
   onCreated(): void {
@@ -54,7 +54,7 @@ export class ClientWatch implements Receiver {
 
   onEvents(batch: EventBatch): void {
     if (batch.last < this.next) return;
-    // The client learns of its watch in the order of its requests; until then the events stay with the member.
+    // Created responses are sent in request order. Until this one is sent, detach and replay the events later.
     if (this.id === undefined) {
       this.hold();
       return;
@@ -77,7 +77,7 @@ export class ClientWatch implements Receiver {
   }
 }
 
-/** Revisions beyond it are as far away as it is. */
+/** Clamps a revision to the safe integer range, and maps any negative revision to -1. */
 function toSafeInteger(revision: bigint): number {
   if (revision > Number.MAX_SAFE_INTEGER) return Number.MAX_SAFE_INTEGER;
   return revision < 0n ? -1 : Number(revision);

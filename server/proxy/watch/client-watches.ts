@@ -1,5 +1,6 @@
-// One client's watch stream. Requests are answered in their order, as a member does, though members are asked for all of
-// them at once. A client that does not take its events is kept waiting at the member, where the history is, not here.
+// One client's watch stream. Requests are forwarded concurrently, but their responses are sent in order, as on a
+// member. The proxy does not buffer for a slow client: it detaches the watch, and later replays the events from the
+// member's history.
 import { type CallContext, ServerError } from "nice-grpc-common";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
@@ -8,30 +9,30 @@ import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Upstream } from "../grpc/upstream.ts";
 import { ClientWatch } from "./client-watch.ts";
 import type { UpstreamStream } from "./upstream-stream.ts";
-import type { Source, WatchSpec } from "./watch-broadcast.ts";
-import type { WatchShares } from "./watch-coalescer.ts";
+import type { WatchBroadcast, WatchSpec } from "./watch-broadcast.ts";
+import type { WatchCoalescer } from "./watch-coalescer.ts";
 import { messageOf, type UpstreamResponse } from "./watch-message.ts";
 
 export interface ClientWatchesOptions {
-  readonly shares: WatchShares;
+  readonly coalescer: WatchCoalescer;
   readonly upstream: Upstream;
   readonly context: CallContext;
-  /** What clients give as keys, as the member knows them. */
+  /** Applies the namespace to a client's key range. */
   readonly toMember: (spec: WatchSpec) => WatchSpec;
-  /** Size above which a revision is split for clients that take it in parts. */
+  /** Responses above this size are fragmented for clients that allow it. */
   readonly fragmentBytes: number;
   readonly onEnd: () => void;
 }
 
-/** What a client asked for and has no answer to yet. */
+/** A client request that awaits its response. */
 type Step =
   | { readonly kind: "create"; readonly watch: ClientWatch }
   | { readonly kind: "cancel"; readonly id: bigint }
   | { readonly kind: "progress" };
 
-/** Events that may wait for a client. Above it its watches wait too. */
+/** Watches are detached when the client's send queue exceeds this size. */
 const queueBytesMax = 4 * 1024 * 1024;
-/** Messages and requests that may wait before the client's further requests are left unread. */
+/** The proxy stops reading from a client that has this many queued responses and pending requests. */
 const waitingMax = 10_000;
 const everyWatch = -1n;
 const unavailable = 14;
@@ -43,18 +44,18 @@ export class ClientWatches {
   readonly #steps: Step[] = [];
   readonly #queue: EncodedMessage[] = [];
   #queueBytes = 0;
-  /** Watches that go on when the client has taken what waits. */
+  /** Detached watches, which resume when the send queue drains. */
   readonly #held = new Set<ClientWatch>();
-  readonly #inlet: RequestStream<WatchRequest> | undefined;
-  readonly outlet: ResponseStream<EncodedMessage>;
+  readonly #requestStream: RequestStream<WatchRequest> | undefined;
+  readonly responseStream: ResponseStream<EncodedMessage>;
   #nextId = 0n;
-  /** Questions for progress, by number. An answer to one is an answer to those before it. */
+  /** Sequence numbers of progress requests. A response also satisfies all earlier requests. */
   #progressAsked = 0;
   #progressAnswered = 0;
 
   constructor(requests: AsyncIterable<WatchRequest>, options: ClientWatchesOptions) {
     this.#options = options;
-    this.outlet = new ResponseStream({
+    this.responseStream = new ResponseStream({
       signal: options.context.signal,
       next: () => {
         const message = this.#queue.shift();
@@ -64,30 +65,30 @@ export class ClientWatches {
       onSent: () => this.#onSent(),
       onEnd: () => this.#onEnd(),
     });
-    this.#inlet = new RequestStream(requests, {
+    this.#requestStream = new RequestStream(requests, {
       take: (request) => {
         this.#take(request);
-        return this.#isRoomy();
+        return this.#hasCapacity();
       },
-      // A client that has said everything still listens.
+      // A half-closed client still receives events.
       onEnd: (error) => {
-        if (error !== undefined) this.outlet.end(error);
+        if (error !== undefined) this.responseStream.end(error);
       },
     });
   }
 
-  /** Ends the stream if the client wants to hear that there is no leader. */
-  tellNoLeader(): void {
+  /** Ends the stream if the client requires a leader. */
+  failIfLeaderRequired(): void {
     if (!this.#options.context.metadata.has("hasleader")) return;
-    this.outlet.end(new ServerError(unavailable, "etcdserver: no leader"));
+    this.responseStream.end(new ServerError(unavailable, "etcdserver: no leader"));
   }
 
-  #isRoomy(): boolean {
+  #hasCapacity(): boolean {
     return this.#queue.length + this.#steps.length < waitingMax;
   }
 
   #onSent(): void {
-    if (this.#isRoomy()) this.#inlet?.resume();
+    if (this.#hasCapacity()) this.#requestStream?.resume();
     if (this.#held.size === 0 || this.#queueBytes > queueBytesMax / 2) return;
     const held = [...this.#held];
     this.#held.clear();
@@ -96,11 +97,11 @@ export class ClientWatches {
 
   #release(watch: ClientWatch): void {
     watch.isHeld = false;
-    this.#options.shares.attach(watch);
+    this.#options.coalescer.attach(watch);
   }
 
   #onEnd(): void {
-    this.#inlet?.stop();
+    this.#requestStream?.stop();
     for (const watch of this.#watches.values()) watch.finish();
     for (const step of this.#steps) if (step.kind === "create") step.watch.finish();
     this.#steps.length = 0;
@@ -112,14 +113,14 @@ export class ClientWatches {
   #send(message: EncodedMessage): void {
     this.#queue.push(message);
     this.#queueBytes += message.sizeBytes;
-    this.outlet.wake();
+    this.responseStream.wake();
   }
 
   #take({ requestUnion }: WatchRequest): void {
     if (requestUnion?.$case === "createRequest") {
       const watch = this.#createWatch(requestUnion.value);
       this.#steps.push({ kind: "create", watch });
-      this.#options.shares.attach(watch);
+      this.#options.coalescer.attach(watch);
     }
     if (requestUnion?.$case === "cancelRequest") this.#steps.push({ kind: "cancel", id: requestUnion.value.watchId });
     if (requestUnion?.$case === "progressRequest") this.#steps.push({ kind: "progress" });
@@ -138,22 +139,22 @@ export class ClientWatches {
         this.#held.add(watch);
       },
       onProgress: ({ id }, revision) => this.#send(messageOf({ header: this.#header(revision), watchId: id! })),
-      onCanceled: (watch, response) => this.#tellEnd(watch, response),
+      onCanceled: (watch, response) => this.#sendCanceled(watch, response),
     });
   }
 
-  /** Answers what can be answered, in order. */
+  /** Processes pending requests in order, up to the first create request that is still undecided. */
   #advance(): void {
     for (let step = this.#steps[0]; step !== undefined; step = this.#steps[0]) {
       if (step.kind === "create" && !step.watch.isCreated && step.watch.end === undefined) return;
       this.#steps.shift();
-      if (step.kind === "create") this.#tellCreated(step.watch);
+      if (step.kind === "create") this.#sendCreated(step.watch);
       else if (step.kind === "cancel") this.#cancel(step.id);
       else this.#askProgress();
     }
   }
 
-  #tellCreated(watch: ClientWatch): void {
+  #sendCreated(watch: ClientWatch): void {
     const { end, request } = watch;
     if (!watch.isCreated) {
       this.#send(messageOf({ ...end!.about, watchId: everyWatch }));
@@ -168,11 +169,11 @@ export class ClientWatches {
       return;
     }
     watch.id = id;
-    // What this proxy has shown to anybody is not new to who begins now.
+    // A watch without a start revision begins after the highest revision that the proxy has returned to any client.
     if (watch.next === 0) watch.next = Number(header.revision) + 1;
     this.#watches.set(id, watch);
     this.#send(messageOf({ header, watchId: id, created: true }));
-    if (end !== undefined) this.#tellEnd(watch, end);
+    if (end !== undefined) this.#sendCanceled(watch, end);
     else if (watch.isHeld) this.#release(watch);
   }
 
@@ -181,13 +182,15 @@ export class ClientWatches {
     return this.#nextId++;
   }
 
-  /** The watch gets nothing more. After a compaction its id stays taken until the client cancels it, as with a member. */
-  #tellEnd(watch: ClientWatch, { about }: UpstreamResponse): void {
+  /**
+   * Sends the cancellation. After a compaction, the watch ID stays in use until the client cancels it, as on a member.
+   */
+  #sendCanceled(watch: ClientWatch, { about }: UpstreamResponse): void {
     // The token was valid when the client created the watch, and only the client can get a new one. Clients do that when
     // they reopen a broken stream, and resume their watches; a cancellation would be final.
     if (about.created && staleToken.test(about.cancelReason)) {
       const text = "grpc-proxy: failed to resume a watch: the auth token is no longer valid; open a new stream";
-      this.outlet.end(new ServerError(unavailable, text));
+      this.responseStream.end(new ServerError(unavailable, text));
       return;
     }
     this.#send(messageOf({ ...about, created: false, watchId: watch.id! }));
@@ -203,22 +206,25 @@ export class ClientWatches {
     this.#send(messageOf({ header: this.#header(), watchId, canceled: true }));
   }
 
-  /** Answers once the member has said how far each source is; not at all while a watch is behind or begins later. */
+  /**
+   * Responds to a progress request once every broadcast has reported progress. Sends nothing while a watch is behind or
+   * starts at a future revision.
+   */
   #askProgress(): void {
     const asked = ++this.#progressAsked;
-    const sources = new Set<Source | undefined>([...this.#watches.values()].map(({ source }) => source));
-    // Nothing is watched, or something cannot be up to date.
-    if (sources.size === 0 || sources.has(undefined)) return;
+    const broadcasts = new Set<WatchBroadcast | undefined>([...this.#watches.values()].map(({ broadcast }) => broadcast));
+    // There are no watches, or a detached watch is behind.
+    if (broadcasts.size === 0 || broadcasts.has(undefined)) return;
     const revisions = new Map<UpstreamStream, number | undefined>();
-    for (const source of sources) revisions.set(source!.stream, undefined);
+    for (const broadcast of broadcasts) revisions.set(broadcast!.stream, undefined);
     for (const stream of [...revisions.keys()]) {
       stream.requestProgress((revision) => {
         revisions.set(stream, revision);
         const reached = [...revisions.values()];
         if (asked <= this.#progressAnswered || reached.includes(undefined)) return;
         const least = Math.min(...(reached as number[]));
-        // What began or moved meanwhile was not asked about.
-        const isThere = ({ next, source }: ClientWatch): boolean => sources.has(source) && next <= least + 1;
+        // The upstream responses do not cover watches that were created or moved since the request.
+        const isThere = ({ next, broadcast }: ClientWatch): boolean => broadcasts.has(broadcast) && next <= least + 1;
         if (![...this.#watches.values()].every(isThere)) return;
         this.#progressAnswered = asked;
         this.#send(messageOf({ header: this.#header(least), watchId: everyWatch }));

@@ -1,5 +1,6 @@
-// One watch stream to a member, for watches with the same rights. When it breaks, another one is opened wherever a member
-// is to be had, and each watch asks again from where it stands.
+// One upstream watch stream, for watches with the same credentials. After a failure, it reconnects to any member and
+// resumes each watch from its position.
+import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import { type WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
@@ -8,9 +9,9 @@ import type { Upstream } from "../grpc/upstream.ts";
 import { readResponse, type UpstreamResponse } from "./watch-message.ts";
 
 export interface UpstreamWatcher {
-  /** What to ask for: from where the watch stands now. */
+  /** Returns the create request that resumes the watch from its current position. */
   createRequest(): Omit<WatchCreateRequest, "watchId" | "fragment">;
-  /** Whatever the member says of this watch. */
+  /** Receives every upstream response for this watch. */
   onResponse(response: UpstreamResponse): void;
 }
 
@@ -19,24 +20,23 @@ export interface UpstreamStreamOptions {
   readonly metadata: Metadata;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Changes events on their way. */
+  /** Transforms each encoded event, to remove the namespace. */
   readonly rewrite?: (event: Uint8Array) => Uint8Array;
-  /** No member could be used for a while: whoever insists on a leader must be told. */
+  /** Called when no member has been usable for `downMs`, to notify clients that require a leader. */
   readonly onDown: () => void;
 }
 
 const path = "/etcdserverpb.Watch/Watch";
 const everyWatch = -1n;
-const reopenMsFirst = 20;
-const reopenMsMax = 1_000;
-/** Three election timeouts, as a member waits before it tells that there is no leader. */
+const reconnectBackoff = { initialMs: 40, maxMs: 1_000 };
+/** Three election timeouts, the time after which a member reports that it has no leader. */
 const downMs = 3_000;
 
 export class UpstreamStream {
   readonly #options: UpstreamStreamOptions;
   readonly #watchers = new Map<bigint, UpstreamWatcher>();
   readonly #ids = new Map<UpstreamWatcher, bigint>();
-  /** Creations that are not answered yet, in order: a refusal does not say which it is about. */
+  /** IDs of pending create requests, in order, because a rejection does not include the watch ID. */
   #asked: bigint[] = [];
   readonly #closing = new AbortController();
   #call: StreamCall | undefined;
@@ -45,7 +45,7 @@ export class UpstreamStream {
   #timer: Timer | undefined;
   #brokenMs: number | undefined;
   #nextId = 1n;
-  /** Who waits to hear how far the stream has come. */
+  /** Callbacks of pending progress requests. */
   #progressWaiters: ((revision: number) => void)[] = [];
 
   constructor(options: UpstreamStreamOptions) {
@@ -60,7 +60,7 @@ export class UpstreamStream {
     else this.#create(id, watcher);
   }
 
-  /** Nothing is delivered to the watcher from here on. */
+  /** Cancels the watch. The watcher receives no further responses. */
   remove(watcher: UpstreamWatcher): void {
     const id = this.#ids.get(watcher);
     if (id === undefined) return;
@@ -68,7 +68,7 @@ export class UpstreamStream {
     this.#send({ $case: "cancelRequest", value: { watchId: id } });
   }
 
-  /** Calls back with a revision up to which all watches have everything; never, if the member does not say. */
+  /** Calls back with a revision up to which all watches are synced. The member may never respond. */
   requestProgress(onProgress: (revision: number) => void): void {
     this.#progressWaiters.push(onProgress);
     this.#send({ $case: "progressRequest", value: {} });
@@ -108,10 +108,10 @@ export class UpstreamStream {
       onMessage: (message: Uint8Array) => this.#onMessage(message),
       onEnd: (failure: CallFailure | undefined) => {
         isEnded = true;
-        if (call !== undefined && this.#call === call) this.#onEnd(failure?.message ?? "the member ended the stream");
+        if (call !== undefined && this.#call === call) this.#onEnd(failure?.message ?? "upstream stream closed");
       },
     };
-    // A member that is cut off from the others must say so instead of being silent for ever.
+    // Require a leader, so that a partitioned member ends the stream instead of stalling it.
     upstream.stream(path, { ...metadata, hasleader: "true" }, handlers, this.#closing.signal).then(
       (opened) => {
         this.#isOpening = false;
@@ -119,7 +119,7 @@ export class UpstreamStream {
         if (this.#closing.signal.aborted) return opened.cancel();
         this.#call = opened;
         this.#asked = [];
-        if (isEnded) return this.#onEnd("the member ended the stream");
+        if (isEnded) return this.#onEnd("upstream stream closed");
         for (const [id, watcher] of this.#watchers) this.#create(id, watcher);
       },
       (error: Error) => {
@@ -137,9 +137,8 @@ export class UpstreamStream {
     this.#brokenMs ??= clock.nowMs();
     if (clock.nowMs() - this.#brokenMs >= downMs) onDown();
     this.#failures += 1;
-    logger.log("info", "watch stream to a member ended, opening another", { reason });
-    const delayMs = Math.min(reopenMsMax, reopenMsFirst * 2 ** Math.min(this.#failures, 10));
-    this.#timer = clock.setTimer(delayMs, () => this.#open());
+    logger.log("info", "upstream watch stream closed; reconnecting", { reason });
+    this.#timer = clock.setTimer(backoffMs(reconnectBackoff, this.#failures), () => this.#open());
   }
 
   #onMessage(message: Uint8Array): void {
@@ -152,7 +151,7 @@ export class UpstreamStream {
     if (about.watchId === everyWatch && !about.created && !about.canceled) {
       const waiters = this.#progressWaiters;
       this.#progressWaiters = [];
-      // The latest question first: who has asked again needs no answer to the one before.
+      // Newest first, so that a client's latest request supersedes its earlier ones.
       for (const waiter of waiters.reverse()) waiter(revision);
       return;
     }

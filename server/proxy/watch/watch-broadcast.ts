@@ -1,54 +1,56 @@
-// One watch at a member, and the clients that it serves. A source is a position in the history of a range: whoever wants
-// events from behind that position on can join it and misses nothing.
+// One upstream watch and the client watches that it serves. A broadcast has a position in the history of its range; a
+// client that needs only later events can join without missing any.
 import type { WatchCreateRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { UpstreamStream, UpstreamWatcher } from "./upstream-stream.ts";
 import { EventBatch, type UpstreamResponse } from "./watch-message.ts";
 
-/** What is watched: all but where to begin, and what concerns one client alone. */
+/** The parts of a create request that must match for two watches to be coalesced. */
 export type WatchSpec = Pick<WatchCreateRequest, "key" | "rangeEnd" | "filters" | "prevKv">;
 
-/** One watch of a client. */
+/** A client watch, as seen by a broadcast. */
 export interface Receiver {
   readonly spec: WatchSpec;
-  /** First revision that it has not got; 0 while it is to begin now, whenever that is. */
+  /** The next revision to deliver, or 0 to start at the current revision. */
   next: number;
-  /** What serves it; set by the source. */
-  source: Source | undefined;
-  /** Its client does not want it any more. */
+  /** The broadcast that serves this watch. Set by the broadcast. */
+  broadcast: WatchBroadcast | undefined;
+  /** Whether the client has cancelled the watch or disconnected. */
   readonly isOver: boolean;
-  /** The member watches: from now on nothing is missed. Called again when another source takes over. */
+  /** The upstream watch is established. Called again when the watch moves to another broadcast. */
   onCreated(): void;
   onEvents(batch: EventBatch): void;
-  /** It has everything up to and including this revision. */
+  /** All events up to and including this revision have been delivered. */
   onProgress(revision: number): void;
-  /** The member refused the watch, or has forgotten what it needs next. It is served no more. */
+  /** The member rejected the watch, or compacted a revision that it needs. No further calls follow. */
   onCanceled(response: UpstreamResponse): void;
 }
 
-export interface SourceOptions {
+export interface WatchBroadcastOptions {
   readonly spec: WatchSpec;
   readonly stream: UpstreamStream;
-  /** First revision to ask for; 0 for now. */
+  /** Start revision, or 0 for the current revision. */
   readonly start: number;
-  /** Its position has moved, or it has ended. */
+  /** Called when the broadcast advances or ends. */
   readonly onChange: () => void;
-  /** It cannot go on, but this client has everything that was lost. */
+  /** Called after a compaction for each receiver that needs none of the compacted revisions, to attach it elsewhere. */
   readonly onLeft: (receiver: Receiver) => void;
-  /** The member has allowed the watch. */
+  /** Called when the member accepts the watch. */
   readonly onAllowed: () => void;
-  /** Events went to more than one client; called with what that spared. */
+  /** Called with the number of upstream events that coalescing saved. */
   readonly onShared: (events: number) => void;
 }
 
-export class Source implements UpstreamWatcher {
-  readonly #options: SourceOptions;
+export class WatchBroadcast implements UpstreamWatcher {
+  readonly #options: WatchBroadcastOptions;
   readonly receivers = new Set<Receiver>();
-  /** Every event up to and including this revision was handed over; undefined as long as "now" is not known. */
+  /**
+   * All events up to and including this revision have been delivered. `undefined` until the start revision is known.
+   */
   #level: number | undefined;
   #isCreated = false;
   #isEnded = false;
 
-  constructor(options: SourceOptions) {
+  constructor(options: WatchBroadcastOptions) {
     this.#options = options;
     this.#level = options.start > 0 ? options.start - 1 : undefined;
     options.stream.add(this);
@@ -70,7 +72,7 @@ export class Source implements UpstreamWatcher {
     return this.#isEnded;
   }
 
-  /** Whether who has not got `next` yet will get it here. */
+  /** Whether this broadcast will deliver every event from revision `next`. */
   canServe(next: number): boolean {
     if (this.#isEnded) return false;
     return next === 0 ? this.#isCreated || this.#options.start === 0 : this.#level !== undefined && next > this.#level;
@@ -78,18 +80,18 @@ export class Source implements UpstreamWatcher {
 
   join(receiver: Receiver): void {
     this.receivers.add(receiver);
-    receiver.source = this;
+    receiver.broadcast = this;
     if (this.#isCreated) receiver.onCreated();
   }
 
   leave(receiver: Receiver): void {
     if (!this.receivers.delete(receiver)) return;
-    receiver.source = undefined;
+    receiver.broadcast = undefined;
     if (this.receivers.size === 0) this.end();
   }
 
-  /** Hands its clients to another source, which is not ahead of it. */
-  mergeInto(other: Source): void {
+  /** Moves the receivers to another broadcast, which must not be ahead of this one. */
+  mergeInto(other: WatchBroadcast): void {
     for (const receiver of this.receivers) other.join(receiver);
     this.receivers.clear();
     this.end();
@@ -102,7 +104,7 @@ export class Source implements UpstreamWatcher {
     this.#options.onChange();
   }
 
-  /** The member says that everything up to this revision was sent. */
+  /** Advances the position after a progress notification. */
   reach(revision: number): void {
     if (!this.#isCreated || this.#isEnded || revision <= this.#level!) return;
     this.#level = revision;
@@ -126,7 +128,8 @@ export class Source implements UpstreamWatcher {
     if (about.created) {
       this.#options.onAllowed();
       if (this.#isCreated) return;
-      // A client that begins in the future must not keep others from what happens until then.
+      // Restart from the current revision, so that a future start revision does not hide earlier events from other
+      // clients.
       if (this.#level !== undefined && this.#level > revision) {
         this.#level = revision;
         this.stream.remove(this);
@@ -139,7 +142,7 @@ export class Source implements UpstreamWatcher {
       this.#options.onChange();
       return;
     }
-    // After a broken stream the member may repeat what was under way.
+    // Drop events that the member repeats after a reconnect.
     const fresh = events.filter((event) => event.revision > (this.#level ?? 0));
     if (fresh.length > 0) {
       const batch = new EventBatch(about.header, fresh);
@@ -160,7 +163,7 @@ export class Source implements UpstreamWatcher {
     this.#isEnded = true;
     this.#options.onChange();
     for (const receiver of receivers) {
-      receiver.source = undefined;
+      receiver.broadcast = undefined;
       if (compactRevision > 0 && receiver.next >= compactRevision) this.#options.onLeft(receiver);
       else receiver.onCanceled(response);
     }

@@ -1,54 +1,57 @@
-// Joins watches: all clients with the same rights that watch the same range are served by one watch at a member. A client
-// that asks for older events gets a source of its own, until that has caught up with the others'.
+// Coalesces watches: one upstream watch serves all clients with the same credentials and range. A client that needs
+// older events gets its own broadcast until it has caught up.
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { AccessCheck } from "./access-check.ts";
 import { UpstreamStream, type UpstreamStreamOptions } from "./upstream-stream.ts";
-import { type Receiver, Source, type WatchSpec } from "./watch-broadcast.ts";
+import { type Receiver, WatchBroadcast, type WatchSpec } from "./watch-broadcast.ts";
 
-/** Sources of one range. */
-interface Line {
-  /** On the stream that all ranges have in common. */
-  main: Source | undefined;
-  /** Still reading history, each on a stream of its own, so that the common one can say how far it is. */
-  readonly behind: Set<Source>;
-  /** When a member last allowed a watch of the range. */
+/** The broadcasts of one range. */
+interface RangeBroadcasts {
+  /** Runs on the upstream stream that all ranges share. */
+  main: WatchBroadcast | undefined;
+  /**
+   * Broadcasts that are replaying history. Each has its own stream, so that it does not block progress notifications on
+   * the shared one.
+   */
+  readonly behind: Set<WatchBroadcast>;
+  /** When a member last authorized a watch of the range. */
   allowedMs: number;
-  /** Clients that may join if they are still allowed to, while that is asked. */
+  /** Watches that are waiting for the access check in progress. */
   asking: Receiver[] | undefined;
 }
 
-/** For so long nobody is asked again whether a range may be watched. */
+/** How long a successful access check is cached. */
 const allowedForMs = 1_000;
-/** How often the member is asked how far those are that are behind. */
+/** Interval of progress requests for broadcasts that are catching up. */
 const askMs = 250;
 /**
- * How often it is asked for all others. Where nothing happens for long, a compaction could otherwise pass the last event,
- * and a watch that then has to begin anew at another member would seem to have missed something.
+ * Interval of progress requests on the shared stream. Without them, a compaction could pass the position of an idle
+ * watch, which would then fail to resume after a reconnect.
  */
 const askMainMs = 30_000;
 
-export interface WatchSharesOptions extends UpstreamStreamOptions {
+export interface WatchCoalescerOptions extends UpstreamStreamOptions {
   readonly onShared: (events: number) => void;
 }
 
-/** The watches of all clients that have the same rights. */
-export class WatchShares {
-  readonly #options: WatchSharesOptions;
+/** The watches of all clients that have the same credentials. */
+export class WatchCoalescer {
+  readonly #options: WatchCoalescerOptions;
   readonly #clock: Clock;
-  readonly #lines = new Map<string, Line>();
+  readonly #lines = new Map<string, RangeBroadcasts>();
   readonly #stream: UpstreamStream;
-  readonly #behind = new Set<Source>();
+  readonly #behind = new Set<WatchBroadcast>();
   #timer: Timer | undefined;
   #mainTimer: Timer | undefined;
 
-  constructor(options: WatchSharesOptions) {
+  constructor(options: WatchCoalescerOptions) {
     this.#options = options;
     this.#clock = options.clock;
     this.#stream = new UpstreamStream(options);
     this.#askMainLater();
   }
 
-  /** Watches of clients that are served by a watch which others began. */
+  /** Number of client watches that share another client's upstream watch. */
   get joinedCount(): number {
     let joined = 0;
     for (const { main, behind } of this.#lines.values()) {
@@ -58,22 +61,22 @@ export class WatchShares {
     return joined;
   }
 
-  /** Serves a client's watch from `receiver.next` on. */
+  /** Serves a client's watch from revision `receiver.next`. */
   attach(receiver: Receiver): void {
     const name = nameOf(receiver.spec);
     const line = this.#lines.get(name) ?? newLine();
     this.#lines.set(name, line);
     const { next } = receiver;
     const known = line.main === undefined ? [...line.behind] : [line.main, ...line.behind];
-    // What is wrong with a start below 0 concerns nobody else.
-    const source = known.find((candidate) => next >= 0 && candidate.canServe(next));
-    if (source === undefined) this.#start(name, line, receiver).join(receiver);
-    else if (source.isCreated && this.#clock.nowMs() - line.allowedMs > allowedForMs) this.#askFor(line, receiver);
-    else source.join(receiver);
+    // A negative start revision gets its own broadcast, so that its error affects no other client.
+    const broadcast = known.find((candidate) => next >= 0 && candidate.canServe(next));
+    if (broadcast === undefined) this.#start(name, line, receiver).join(receiver);
+    else if (broadcast.isCreated && this.#clock.nowMs() - line.allowedMs > allowedForMs) this.#askFor(line, receiver);
+    else broadcast.join(receiver);
   }
 
-  /** Attaches the client once a member has said that it may still watch the range. */
-  #askFor(line: Line, receiver: Receiver): void {
+  /** Attaches the watch after an access check succeeds. */
+  #askFor(line: RangeBroadcasts, receiver: Receiver): void {
     if (line.asking !== undefined) {
       line.asking.push(receiver);
       return;
@@ -95,67 +98,67 @@ export class WatchShares {
     this.#timer?.cancel();
     this.#mainTimer?.cancel();
     this.#stream.close();
-    for (const source of this.#behind) source.stream.close();
+    for (const broadcast of this.#behind) broadcast.stream.close();
   }
 
-  #start(name: string, line: Line, { spec, next }: Receiver): Source {
+  #start(name: string, line: RangeBroadcasts, { spec, next }: Receiver): WatchBroadcast {
     const isMain = line.main === undefined && next >= 0;
-    const source: Source = new Source({
+    const broadcast: WatchBroadcast = new WatchBroadcast({
       spec,
       stream: isMain ? this.#stream : new UpstreamStream(this.#options),
       start: next,
-      onChange: () => this.#onChange(name, line, source),
+      onChange: () => this.#onChange(name, line, broadcast),
       onLeft: (receiver) => this.attach(receiver),
       onShared: this.#options.onShared,
       onAllowed: () => {
         line.allowedMs = this.#clock.nowMs();
       },
     });
-    if (isMain) line.main = source;
+    if (isMain) line.main = broadcast;
     else {
-      line.behind.add(source);
-      this.#behind.add(source);
+      line.behind.add(broadcast);
+      this.#behind.add(broadcast);
       this.#askLater();
     }
-    return source;
+    return broadcast;
   }
 
-  #onChange(name: string, line: Line, source: Source): void {
-    if (source.isEnded) {
-      if (line.main === source) line.main = undefined;
-      if (line.behind.delete(source)) {
-        this.#behind.delete(source);
-        source.stream.close();
+  #onChange(name: string, line: RangeBroadcasts, broadcast: WatchBroadcast): void {
+    if (broadcast.isEnded) {
+      if (line.main === broadcast) line.main = undefined;
+      if (line.behind.delete(broadcast)) {
+        this.#behind.delete(broadcast);
+        broadcast.stream.close();
       }
       const isDone = line.main === undefined && line.behind.size === 0;
       if (isDone && this.#lines.get(name) === line) this.#lines.delete(name);
       return;
     }
     const { main } = line;
-    if (main === undefined || source === main || !main.isCreated || !source.isCreated) return;
-    if (source.level! >= main.level!) source.mergeInto(main);
+    if (main === undefined || broadcast === main || !main.isCreated || !broadcast.isCreated) return;
+    if (broadcast.level! >= main.level!) broadcast.mergeInto(main);
   }
 
   #askLater(): void {
     this.#timer ??= this.#clock.setTimer(askMs, () => {
       this.#timer = undefined;
-      for (const source of this.#behind) source.stream.requestProgress((revision) => source.reach(revision));
+      for (const broadcast of this.#behind) broadcast.stream.requestProgress((revision) => broadcast.reach(revision));
       if (this.#behind.size > 0) this.#askLater();
     });
   }
 
   #askMainLater(): void {
     this.#mainTimer = this.#clock.setTimer(askMainMs, () => {
-      const sources = [...this.#lines.values()].flatMap(({ main }) => main ?? []);
+      const broadcasts = [...this.#lines.values()].flatMap(({ main }) => main ?? []);
       this.#stream.requestProgress((revision) => {
-        for (const source of sources) source.reach(revision);
+        for (const broadcast of broadcasts) broadcast.reach(revision);
       });
       this.#askMainLater();
     });
   }
 }
 
-const newLine = (): Line => ({
+const newLine = (): RangeBroadcasts => ({
   main: undefined,
   behind: new Set(),
   allowedMs: Number.NEGATIVE_INFINITY,

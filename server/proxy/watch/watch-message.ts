@@ -1,16 +1,16 @@
-// Watch responses as a proxy handles them: what is about the watch is read, events stay as they came, and one copy of them
-// goes out to every client under its own id.
+// Partial decoding of watch responses. Events stay encoded, and one copy of them is sent to every client under its own
+// watch ID.
 import { type ResponseHeader, WatchResponse } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import { WireReader } from "../../lib/wire-reader.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 
-/** An event with its tag and length, as it stands in a response. */
+/** An encoded event, including its protobuf tag and length. */
 export interface WireEvent {
   readonly bytes: Uint8Array;
   readonly revision: number;
 }
 
-/** A member's response: all but the events, and the events. */
+/** An upstream response, split into its decoded fields and its encoded events. */
 export interface UpstreamResponse {
   readonly about: WatchResponse;
   readonly events: readonly WireEvent[];
@@ -20,7 +20,7 @@ const eventsTag = 0x5a;
 const keyValueTag = 0x12;
 const modRevisionTag = 0x18;
 
-/** Reads a response; `rewrite` changes an event before it is passed on. */
+/** Parses a response. `rewrite` transforms each encoded event. */
 export function readResponse(message: Uint8Array, rewrite?: (event: Uint8Array) => Uint8Array): UpstreamResponse {
   const reader = new WireReader(message);
   const events: WireEvent[] = [];
@@ -68,7 +68,7 @@ function toField(event: Uint8Array): Uint8Array {
   return Buffer.concat([Buffer.from(header), event]);
 }
 
-/** Events that are sent to many; their bytes are put together once. */
+/** Events for many clients. Their bytes are concatenated only once. */
 export class EventBatch {
   readonly header: ResponseHeader | undefined;
   readonly events: readonly WireEvent[];
@@ -92,7 +92,7 @@ export class EventBatch {
     return this.#body;
   }
 
-  /** The events from a revision on. */
+  /** Returns the events at or after a revision. */
   from(revision: number): EventBatch {
     if (revision <= this.first) return this;
     return new EventBatch(
@@ -101,7 +101,7 @@ export class EventBatch {
     );
   }
 
-  /** Messages with these events for one client: one, or several of about `fragmentBytes` where it takes them. */
+  /** Encodes the batch for one client, in fragments of about `fragmentBytes` if it is larger. */
   *messagesFor(watchId: bigint, fragmentBytes: number): Iterable<EncodedMessage> {
     if (this.body.length <= fragmentBytes) {
       yield new EncodedMessage([aboutBytes({ header: this.header, watchId }), this.body]);
@@ -136,5 +136,5 @@ const nothing: WatchResponse = {
 const aboutBytes = (about: Partial<WatchResponse>): Uint8Array =>
   WatchResponse.encode({ ...nothing, ...about }).finish();
 
-/** A message without events. */
+/** Encodes a response without events. */
 export const messageOf = (about: Partial<WatchResponse>): EncodedMessage => new EncodedMessage([aboutBytes(about)]);

@@ -1,4 +1,4 @@
-// The Watch service of the proxy: clients with the same rights have their watches joined, others never.
+// The proxy's Watch service. Watches are coalesced only among clients with the same credentials.
 import type { CallContext } from "nice-grpc-common";
 import type { WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -6,9 +6,9 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Namespace } from "../grpc/namespace.ts";
-import { metadataOf, rightsOf, type Upstream } from "../grpc/upstream.ts";
+import { metadataOf, credentialsKeyOf, type Upstream } from "../grpc/upstream.ts";
 import { ClientWatches } from "./client-watches.ts";
-import { WatchShares } from "./watch-coalescer.ts";
+import { WatchCoalescer } from "./watch-coalescer.ts";
 
 export interface WatchServiceOptions {
   readonly upstream: Upstream;
@@ -19,9 +19,9 @@ export interface WatchServiceOptions {
   readonly fragmentBytes: number;
 }
 
-/** Clients with the same rights. */
+/** Clients with the same credentials. */
 interface Group {
-  readonly shares: WatchShares;
+  readonly coalescer: WatchCoalescer;
   readonly clients: Set<ClientWatches>;
 }
 
@@ -33,19 +33,19 @@ export class WatchService {
     this.#options = options;
   }
 
-  /** Watches of clients that are served by a watch which another client began. */
+  /** Number of client watches that share another client's upstream watch. */
   get joinedCount(): number {
-    return [...this.#groups.values()].reduce((sum, { shares }) => sum + shares.joinedCount, 0);
+    return [...this.#groups.values()].reduce((sum, { coalescer }) => sum + coalescer.joinedCount, 0);
   }
 
   watch(requests: AsyncIterable<WatchRequest>, context: CallContext): AsyncIterable<EncodedMessage> {
     const { upstream, namespace, fragmentBytes } = this.#options;
     const { hasleader: _, ...metadata } = metadataOf(context);
-    const rights = rightsOf(metadata);
-    const group = this.#groups.get(rights) ?? this.#createGroup(metadata);
-    this.#groups.set(rights, group);
+    const credentialsKey = credentialsKeyOf(metadata);
+    const group = this.#groups.get(credentialsKey) ?? this.#createGroup(metadata);
+    this.#groups.set(credentialsKey, group);
     const client: ClientWatches = new ClientWatches(requests, {
-      shares: group.shares,
+      coalescer: group.coalescer,
       upstream,
       context,
       toMember: (spec) => (namespace === undefined ? spec : { ...spec, ...namespace.toMemberWatch(spec) }),
@@ -53,34 +53,34 @@ export class WatchService {
       onEnd: () => {
         group.clients.delete(client);
         if (group.clients.size > 0) return;
-        this.#groups.delete(rights);
-        group.shares.close();
+        this.#groups.delete(credentialsKey);
+        group.coalescer.close();
       },
     });
     group.clients.add(client);
-    return client.outlet;
+    return client.responseStream;
   }
 
   #createGroup(metadata: { readonly [name: string]: string }): Group {
     const { upstream, namespace, clock, logger, metrics } = this.#options;
     const spared = metrics.counter("etcd_grpc_proxy_events_coalescing_total");
     const clients = new Set<ClientWatches>();
-    const shares = new WatchShares({
+    const coalescer = new WatchCoalescer({
       upstream,
       metadata,
       clock,
       logger: logger.child("proxy/watch"),
       ...(namespace === undefined ? {} : { rewrite: namespace.toClientEvent }),
       onDown: () => {
-        for (const client of [...clients]) client.tellNoLeader();
+        for (const client of [...clients]) client.failIfLeaderRequired();
       },
       onShared: (events) => spared.add(events),
     });
-    return { shares, clients };
+    return { coalescer, clients };
   }
 
   close(): void {
-    for (const { shares } of this.#groups.values()) shares.close();
+    for (const { coalescer } of this.#groups.values()) coalescer.close();
     this.#groups.clear();
   }
 }

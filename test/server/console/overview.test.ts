@@ -129,7 +129,7 @@ test("when the console's only endpoint dies, all members keep their names and th
   await asked.kill();
   // A look that was under way may still have had the list of members.
   await waitFor("the list is missed", async () =>
-    (await watched.watch.show(watched.client)).findings.some(({ code }) => code === "cluster.silent"),
+    (await watched.watch.show(watched.client)).findings.some(({ code }) => code === "cluster.unreachable"),
   );
   await waitFor("only one is silent", async () => (await shown()) === `m1 silent,m2 ${other.endpoint}`);
 });

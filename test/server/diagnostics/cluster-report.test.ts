@@ -91,7 +91,7 @@ test("a dead member of three is an entry with its reason, and so is a cluster th
     const restless = report!.members.filter(({ metrics }) => (metrics?.leaderChanges ?? 0) >= 4);
     assert.deepEqual(
       findings.filter(({ level }) => level !== "good").map(({ code, values }) => [code, values["member"]]),
-      [["member.dead", "m2"], ["quorum.bare", undefined], ...restless.map(({ name }) => ["leader.restless", name])],
+      [["member.dead", "m2"], ["quorum.bare", undefined], ...restless.map(({ name }) => ["leader.flapping", name])],
     );
     await servers[2]!.kill();
     await waitFor("the last one knows that it is alone", async () => {

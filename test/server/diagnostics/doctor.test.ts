@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { createServer } from "node:tls";
 import { connect } from "../../../sdk/index.ts";
 import type { ClusterReport, MemberReport, StatusReport } from "../../../server/diagnostics/cluster-report.ts";
-import type { Patient } from "../../../server/diagnostics/doctor/check-context.ts";
+import type { CheckContext } from "../../../server/diagnostics/doctor/check-context.ts";
 import { judge } from "../../../server/diagnostics/doctor.ts";
 import { examine } from "../../../server/diagnostics/index.ts";
 import { type MemberMetrics, readMemberMetrics } from "../../../server/diagnostics/member-metrics.ts";
@@ -49,18 +49,18 @@ function member(index: number, change: Change = {}): MemberReport {
 
 const release = (version: string): Change => ({ version, metrics: { productVersion: version } });
 
-interface PatientChange extends Partial<Omit<Patient, "report">> {
+interface PatientChange extends Partial<Omit<CheckContext, "report">> {
   readonly members?: readonly MemberReport[];
   readonly report?: Partial<ClusterReport>;
 }
 
-function patient({ members = [member(1), member(2), member(3)], report = {}, ...rest }: PatientChange = {}): Patient {
+function patient({ members = [member(1), member(2), member(3)], report = {}, ...rest }: PatientChange = {}): CheckContext {
   return {
     report: {
       ...{ atMs: nowMs, clusterId: "c", leaderId: "a1", members, alarms: [], deadEndpoints: [], failure: undefined },
       ...report,
     },
-    ...{ peerPorts: [], certificates: [], trustsAnybody: false, ownCertificateEndsAtMs: undefined },
+    ...{ peerPorts: [], certificates: [], skipsVerification: false, ownCertificateEndsAtMs: undefined },
     ...rest,
   };
 }
@@ -130,12 +130,12 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
   [
     "a member that is cut off",
     { members: [member(1), member(2), member(3, { status: { leaderId: undefined } })] },
-    ["leader.cutOff"],
+    ["leader.partitioned"],
   ],
   [
     "a restless cluster",
     { members: [member(1), member(2), member(3, { metrics: { leaderChanges: 900 } })] },
-    ["leader.restless"],
+    ["leader.flapping"],
   ],
   [
     "a member far behind",
@@ -193,13 +193,13 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
   [
     "a store that fills up",
     { members: [member(1), member(2), member(3, { status: { usedBytes: 1.7 * gigabyte } })] },
-    ["space.little"],
+    ["space.low"],
     "quorate compaction 900 && quorate defrag --cluster",
   ],
   [
     "a file with much empty room",
     { members: [member(1), member(2), member(3, { status: looseStore })] },
-    ["space.loose"],
+    ["space.fragmented"],
     "quorate defrag --endpoints=http://10.0.0.3:2379",
   ],
   [
@@ -227,12 +227,12 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
   [
     "a certificate that ends soon",
     { certificates: [{ ...certificate, endsAtMs: nowMs + 9.5 * dayMs }] },
-    ["certificate.ends"],
+    ["certificate.expiring"],
   ],
   [
     "a certificate that has ended",
     { certificates: [{ ...certificate, endsAtMs: nowMs - dayMs }] },
-    ["certificate.ended"],
+    ["certificate.expired"],
   ],
   ["a certificate for others", { certificates: [{ ...certificate, isForHost: false }] }, ["certificate.name"]],
   [
@@ -333,7 +333,7 @@ test("a certificate that ends soon is found on a real connection", async () => {
   const client = await connect({ endpoints: `https://127.0.0.1:${frontPort}`, tls });
   try {
     const findings = await examine(client, { tls, ...unhurried });
-    const found = findings.find(({ code }) => code === "certificate.ends");
+    const found = findings.find(({ code }) => code === "certificate.expiring");
     assert.deepEqual(found?.values["days"], 10);
     assert.equal(
       findings.find(({ level }) => level === "problem"),

@@ -36,14 +36,14 @@ eachServer((world) => {
       "lock.heldSince",
       "holder.lease",
       "lock.waitingSince",
-      "lock.takeAway",
+      "lock.revoke",
       "lock.before",
     ]);
     const [holder, waiter, past] = explanation.parties;
     assert.deepEqual([holder?.role, holder?.pid, holder?.token], ["present", process.pid, Number(held.token)]);
     assert.deepEqual([waiter?.role, past?.role], ["waiting", "past"]);
     assert.match(explanation.findings[0]!.text, new RegExp(`\\(pid ${process.pid}, report\\) holds .*orders/42`));
-    assert.equal(adviceFor(explanation, "lock.takeAway"), `quorate lease revoke ${sessions[1]!.id.toString(16)}`);
+    assert.equal(adviceFor(explanation, "lock.revoke"), `quorate lease revoke ${sessions[1]!.id.toString(16)}`);
     assert.deepEqual(JSON.parse(JSON.stringify(explanation)), explanation);
 
     await held.release();
@@ -105,7 +105,7 @@ eachServer((world) => {
     const bad = await queue.take();
     await bad.fail(new Error("no such recipient"));
     const idle = await explain(client, "queue", name);
-    assert.deepEqual(codes(idle), ["queue.items", "queue.nobody", "queue.poison"]);
+    assert.deepEqual(codes(idle), ["queue.items", "queue.idle", "queue.deadLetter"]);
     assert.match(idle.findings[2]!.text, /no such recipient/);
     const slow = await queue.take();
     const busy = await explain(client, "queue", name);
@@ -175,7 +175,7 @@ eachServer((world) => {
     const waiting = new Mutex(client, name, { session: other }).acquire();
     await untilInLine(client, `${name}/`, 3);
     const explanation = await explain(client, "lock", name);
-    assert.equal(adviceFor(explanation, "lock.inTheWay"), `quorate get ${name}/note`);
+    assert.equal(adviceFor(explanation, "lock.foreignKey"), `quorate get ${name}/note`);
     await held.release();
     await (await waiting).release();
   });
@@ -214,6 +214,6 @@ testEachStore("a truncated listing is not reported as a free lock or a vacant el
   await fill(client, "orders/!", 100_000);
   for (const kind of ["lock", "election"] as const) {
     const found = codes(await explain(client, kind, "orders"));
-    assert.deepEqual([found.includes("name.crowded"), found.includes(`${kind}.none`)], [true, false]);
+    assert.deepEqual([found.includes("name.truncated"), found.includes(`${kind}.none`)], [true, false]);
   }
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { finding, translate } from "../../../server/diagnostics/finding.ts";
 import { texts } from "../../../server/diagnostics/messages.ts";
-import { textsZh } from "../../../server/diagnostics/messages-zh.ts";
+import { messagesZh } from "../../../server/diagnostics/messages-zh.ts";
 
 const placeholders = (text: string): readonly string[] =>
   [...new Set([...text.matchAll(/\{(\w+)\}/g)].map(([, name]) => name!))].sort();
@@ -11,11 +11,11 @@ const placeholders = (text: string): readonly string[] =>
 test("both tables have the same codes and placeholders", () => {
   const shape = (table: { readonly [code: string]: string }) =>
     Object.entries(table).map(([code, text]) => [code, placeholders(text)]);
-  assert.deepEqual(shape(textsZh), shape(texts));
+  assert.deepEqual(shape(messagesZh), shape(texts));
 });
 
 test("times and sizes are written for people", () => {
-  const { text } = finding("note", "space.little", { member: "m1", usedBytes: 1_900_000_000, quotaBytes: 2 ** 31 });
+  const { text } = finding("note", "space.low", { member: "m1", usedBytes: 1_900_000_000, quotaBytes: 2 ** 31 });
   assert.equal(text.split(".").slice(0, 2).join("."), "The store of m1 has 1.8 GiB of the 2 GiB that it may have");
   const waited = (waitedSeconds: number) => finding("note", "lock.waitingSince", { who: "a", place: 1, waitedSeconds });
   const shown = [0.0123, 2.34, 59.7, 200, 7200, 200_000].map(

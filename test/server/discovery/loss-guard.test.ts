@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Instance } from "../../../server/discovery/instance.ts";
-import { LossGuard } from "../../../server/discovery/self-preservation.ts";
+import { SelfPreservation } from "../../../server/discovery/self-preservation.ts";
 
 const instance = (service: string, number: number): Instance => ({
   service,
@@ -18,7 +18,7 @@ const instance = (service: string, number: number): Instance => ({
 
 /** A guard beside a registry of which the test says what is listed. */
 class World {
-  readonly guard = new LossGuard({ share: 0.5, keepMs: 60_000 });
+  readonly guard = new SelfPreservation({ share: 0.5, keepMs: 60_000 });
   readonly listed = new Map<string, Instance[]>();
 
   constructor(services: { readonly [name: string]: number }) {
@@ -33,7 +33,7 @@ class World {
   lose(service: string, count: number, atMs: number): string[] {
     const instances = this.listed.get(service)!;
     this.guard.onVanished(service, instances.splice(0, count), atMs);
-    return this.judge(atMs);
+    return this.evaluate(atMs);
   }
 
   list(service: string, numbers: readonly number[], atMs: number): string[] {
@@ -42,15 +42,15 @@ class World {
       numbers.map((number) => instance(service, number)),
     );
     this.guard.onListed(service, this.listed.get(service)!);
-    return this.judge(atMs);
+    return this.evaluate(atMs);
   }
 
-  judge(atMs: number): string[] {
+  evaluate(atMs: number): string[] {
     const count = (service?: string): number =>
       service === undefined
         ? [...this.listed.values()].reduce((sum, { length }) => sum + length, 0)
         : this.listed.get(service)!.length;
-    return [...this.guard.judge(count, atMs)].sort();
+    return [...this.guard.evaluate(count, atMs)].sort();
   }
 
   kept(service: string): string[] {
@@ -73,8 +73,8 @@ test("more than the share of a service is kept, also when it went one by one, an
   assert.deepEqual(world.kept("web"), ["web-1", "web-2", "web-3"]);
   assert.deepEqual(world.guard.services, ["web"]);
   assert.equal(world.guard.nextAtMs, 69_000);
-  assert.deepEqual(world.judge(68_999), []);
-  assert.deepEqual(world.judge(69_000), ["web"]);
+  assert.deepEqual(world.evaluate(68_999), []);
+  assert.deepEqual(world.evaluate(69_000), ["web"]);
   assert.deepEqual([world.kept("web"), world.guard.nextAtMs], [[], undefined]);
 });
 
@@ -107,10 +107,10 @@ test("a second outage is kept for as long as the first, which ends in its own ti
   assert.deepEqual(world.lose("web", 3, 0), ["web"]);
   world.lose("web", 2, 59_000);
   assert.equal(world.kept("web").length, 5);
-  assert.deepEqual(world.judge(60_000), ["web"]);
+  assert.deepEqual(world.evaluate(60_000), ["web"]);
   assert.deepEqual(world.kept("web"), ["web-4", "web-5"]);
   assert.equal(world.guard.keptSinceMs("web"), 59_000);
-  assert.deepEqual(world.judge(119_000), ["web"]);
+  assert.deepEqual(world.evaluate(119_000), ["web"]);
   assert.deepEqual([world.kept("web"), world.guard.nextAtMs], [[], undefined]);
 });
 
@@ -118,15 +118,15 @@ test("after an outage one that dies is gone at once again, also while something 
   const world = new World({ web: 10, other: 40 });
   world.lose("web", 6, 0);
   world.lose("web", 1, 50_000);
-  world.judge(60_000);
+  world.evaluate(60_000);
   assert.deepEqual(world.kept("web"), ["web-7"]);
   world.lose("web", 1, 70_000);
   assert.deepEqual(world.kept("web"), ["web-7"]);
 });
 
 test("keeping can be turned off", () => {
-  const guard = new LossGuard({ share: 0.5, keepMs: 0 });
+  const guard = new SelfPreservation({ share: 0.5, keepMs: 0 });
   guard.onVanished("web", [instance("web", 1), instance("web", 2)], 0);
-  assert.equal(guard.judge(() => 0, 0).size, 0);
+  assert.equal(guard.evaluate(() => 0, 0).size, 0);
   assert.deepEqual(guard.keptOf("web"), []);
 });

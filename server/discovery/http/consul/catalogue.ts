@@ -1,9 +1,12 @@
-// The view as Consul's readers divide it: services with their tags, the machines that they run on, and an index for each
-// thing that somebody can wait for.
+// Maps the registry view to Consul's catalog model: services with tags, nodes, and an index for each subject of a
+// blocking query.
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
 
-/** What can change. Names of services and nodes are in lower case: Consul's readers may ask in any. */
+/**
+ * What a blocking query waits for. Service and node names are lowercase, because Consul matches them
+ * case-insensitively.
+ */
 export type Subject = "services" | "nodes" | "health" | `service ${string}` | `node ${string}`;
 
 export const serviceSubject = (name: string): Subject => `service ${name.toLowerCase()}`;
@@ -11,12 +14,12 @@ export const nodeSubject = (name: string): Subject => `node ${name.toLowerCase()
 
 type InstancesByName = ReadonlyMap<string, readonly Instance[]>;
 
-/** The machine of some instances: their host. */
+/** A Consul node, which corresponds to the host of one or more instances. */
 export interface Node {
   readonly name: string;
-  /** As the last of its instances says that told one. */
+  /** The zone of the most recently updated instance that has one. */
   readonly zone: string | undefined;
-  /** By service. None is empty. */
+  /** Instances by service name. No list is empty. */
   readonly services: InstancesByName;
 }
 
@@ -25,32 +28,32 @@ interface OpenNode extends Node {
   readonly services: Map<string, readonly Instance[]>;
 }
 
-export class ConsulCatalogue {
+export class ConsulCatalog {
   readonly #view: RegistryView;
-  readonly #stopFollowing: () => void;
-  /** As they are in the view, or were before the change that is being taken over. */
+  readonly #unsubscribe: () => void;
+  /** The instances as of the last processed change, used to compute differences. */
   readonly #instances = new Map<string, readonly Instance[]>();
   /** The tags of each service, sorted. */
   readonly #tags = new Map<string, readonly string[]>();
   readonly #namesByLowerCase = new Map<string, Set<string>>();
   readonly #nodes = new Map<Subject, OpenNode>();
-  /** Of nodes that there are. */
+  /** Contains existing nodes only. */
   readonly #nodeIndexes = new Map<Subject, number>();
   #servicesIndex = 0;
   #nodesIndex = 0;
 
   constructor(view: RegistryView, onChange: (subjects: ReadonlySet<Subject>) => void) {
     this.#view = view;
-    this.#stopFollowing = view.onChange((changed) => onChange(this.#take(changed)));
+    this.#unsubscribe = view.onChange((changed) => onChange(this.#take(changed)));
     if (view.isReady) this.#take(view.names);
   }
 
-  /** Changes with each change of what it stands for, and hardly ever without one. */
+  /** Returns an index that changes whenever the subject does, and rarely otherwise. */
   indexOf(subject: Subject): number {
     if (subject === "health") return this.#view.index;
     if (subject === "services") return this.#servicesIndex;
     if (subject.startsWith("service ")) return this.#view.indexOf(subject.slice("service ".length));
-    // One that is gone went with a change of the list.
+    // A removed node has the index of the node list, which changed with its removal.
     return this.#nodeIndexes.get(subject) ?? this.#nodesIndex;
   }
 
@@ -59,7 +62,7 @@ export class ConsulCatalogue {
     return this.#tags;
   }
 
-  /** Names of the services that somebody means: the one that is written so, else those that differ in upper and lower case. */
+  /** Returns the exact match for a service name, or else all case-insensitive matches. */
   namesLike(name: string): readonly string[] {
     return this.#instances.has(name) ? [name] : [...(this.#namesByLowerCase.get(name.toLowerCase()) ?? [])];
   }
@@ -73,7 +76,7 @@ export class ConsulCatalogue {
   }
 
   close(): void {
-    this.#stopFollowing();
+    this.#unsubscribe();
   }
 
   #take(changed: Iterable<string>): ReadonlySet<Subject> {
@@ -103,7 +106,7 @@ export class ConsulCatalogue {
     return subjects;
   }
 
-  /** Whether the list of services and their tags has changed. */
+  /** Updates a service's tags. Returns whether the service list or the tags changed. */
   #takeTags(name: string, instances: readonly Instance[]): boolean {
     const before = this.#tags.get(name);
     const lowerCase = name.toLowerCase();
@@ -120,7 +123,7 @@ export class ConsulCatalogue {
     return JSON.stringify(before) !== JSON.stringify(tags);
   }
 
-  /** Whether the list of nodes has changed. */
+  /** Updates a node. Returns whether the node list changed. */
   #takeNode(subject: Subject, host: string, service: string, instances: readonly Instance[]): boolean {
     const before = this.#nodes.get(subject);
     const node: OpenNode = before ?? { name: host, zone: undefined, services: new Map() };

@@ -1,32 +1,32 @@
-// Consul's catalogue, for those who read it: GET below /v1/. What nobody asks for who reads is not here.
+// The read-only part of Consul's catalog and health APIs under /v1/.
 import type { Clock } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { RegistryView } from "../../registry-view.ts";
-import type { HeldQueries } from "../blocking-queries.ts";
-import type { Question } from "../request.ts";
-import { type Answer, Refusal } from "../response.ts";
-import type { RecentAnswers } from "../response-cache.ts";
+import type { BlockingQueries } from "../blocking-queries.ts";
+import type { HttpRequest } from "../request.ts";
+import { type HttpResponse, HttpError } from "../response.ts";
+import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
 import { parseIndex, parseWaitMs } from "./blocking.ts";
-import { ConsulCatalogue, type Subject } from "./catalogue.ts";
+import { ConsulCatalog, type Subject } from "./catalog.ts";
 import { type Reading, Readings } from "./readings.ts";
 
 export interface ConsulApiOptions {
   readonly view: RegistryView;
   readonly datacenter: string;
-  readonly held: HeldQueries<Subject>;
-  readonly recent: RecentAnswers;
+  readonly held: BlockingQueries<Subject>;
+  readonly recent: ResponseCache;
   readonly clock: Clock;
   readonly random: Random;
 }
 
 /**
- * An index above all that there can be comes from a discovery server that is a moment ahead of this one, or from before the store
- * was replaced by an older state. Nobody knows which, so the asker waits, but not for long.
+ * Wait limit for an index from the future. It comes either from another discovery server that is slightly ahead, or
+ * from before a snapshot restore. The two cases are indistinguishable, so the query blocks only briefly.
  */
 const strangeIndexWaitMs = 5000;
 
-/** Parameters that change when an answer comes, and not what it says. */
+/** Parameters that do not affect the response body, and are excluded from the cache key. */
 const timing = new Set(["index", "wait", "stale", "consistent", "cached", "near"]);
 
 export class ConsulApi {
@@ -34,9 +34,9 @@ export class ConsulApi {
   readonly #datacenter: string;
   readonly #clock: Clock;
   readonly #random: Random;
-  readonly #held: HeldQueries<Subject>;
-  readonly #catalogue: ConsulCatalogue;
-  readonly #recent: RecentAnswers;
+  readonly #held: BlockingQueries<Subject>;
+  readonly #catalog: ConsulCatalog;
+  readonly #recent: ResponseCache;
   readonly routes: readonly Route[];
 
   constructor({ view, datacenter, held, recent, clock, random }: ConsulApiOptions) {
@@ -46,8 +46,8 @@ export class ConsulApi {
     this.#random = random;
     this.#held = held;
     this.#recent = recent;
-    this.#catalogue = new ConsulCatalogue(view, (subjects) => held.onChanged(subjects));
-    const readings = new Readings({ view, catalogue: this.#catalogue, datacenter, clock });
+    this.#catalog = new ConsulCatalog(view, (subjects) => held.onChanged(subjects));
+    const readings = new Readings({ view, catalog: this.#catalog, datacenter, clock });
     this.routes = [
       this.#constant("/v1/agent/self", { Config: { Datacenter: datacenter, NodeName: "quorate" } }),
       this.#constant("/v1/catalog/datacenters", [datacenter]),
@@ -61,10 +61,10 @@ export class ConsulApi {
     ];
   }
 
-  /** Answers all who wait, with an error: they keep what they had. */
+  /** Fails all blocking queries, so that clients keep their last result. */
   close(): void {
     this.#held.close();
-    this.#catalogue.close();
+    this.#catalog.close();
   }
 
   #constant(path: string, value: unknown): Route {
@@ -72,18 +72,18 @@ export class ConsulApi {
   }
 
   #reading(path: string, find: (name: string, query: URLSearchParams) => Reading): Route {
-    const answer = async (question: Question, name: string): Promise<Answer> => {
-      const { query } = question;
-      if (path.endsWith("/") && name === "") throw new Refusal(400, `Missing name: ask for ${path}NAME`);
+    const answer = async (request: HttpRequest, name: string): Promise<HttpResponse> => {
+      const { query } = request;
+      if (path.endsWith("/") && name === "") throw new HttpError(400, `Missing name: expected ${path}NAME`);
       this.#check(query);
       const reading = find(name, query);
-      await this.#untilChanged(reading.subject, question);
+      await this.#untilChanged(reading.subject, request);
       const staleForMs = this.#view.staleForMs();
       const asked = new URLSearchParams([...query].filter(([parameter]) => !timing.has(parameter)));
       return {
         ...json(this.#recent.find(`${path} ${name} ${asked}`, () => jsonOf(reading.read(), query))),
         headers: {
-          "X-Consul-Index": String(this.#catalogue.indexOf(reading.subject)),
+          "X-Consul-Index": String(this.#catalog.indexOf(reading.subject)),
           "X-Consul-KnownLeader": String(staleForMs === 0),
           "X-Consul-LastContact": String(Math.round(staleForMs)),
         },
@@ -96,23 +96,23 @@ export class ConsulApi {
     this.#recent.assertReady();
     const datacenter = query.get("dc") ?? "";
     if (datacenter !== "" && datacenter !== this.#datacenter) {
-      throw new Refusal(500, `No path to datacenter: this is ${this.#datacenter}`);
+      throw new HttpError(500, `No path to datacenter: only ${this.#datacenter} is served`);
     }
     for (const name of ["ns", "partition"]) {
       if (!["", "default"].includes(query.get(name) ?? ""))
-        throw new Refusal(400, `Invalid ${name}: there is only default`);
+        throw new HttpError(400, `Invalid ${name}: only "default" is supported`);
     }
     if (!query.has("consistent")) return;
-    if (query.has("stale")) throw new Refusal(400, "Cannot specify ?stale with ?consistent, conflicting semantics.");
+    if (query.has("stale")) throw new HttpError(400, "Cannot specify ?stale with ?consistent, conflicting semantics.");
     if (this.#view.staleForMs() > 0)
-      throw new Refusal(500, "No cluster leader: ask with ?stale for what was known last");
+      throw new HttpError(500, "No cluster leader: use ?stale to read the last known state");
   }
 
-  /** Holds a question that came with an index until there is more to say, or its time is over. */
-  async #untilChanged(subject: Subject, { query, signal }: Question): Promise<void> {
+  /** Blocks a query until its subject's index exceeds the `index` parameter, or until its wait time elapses. */
+  async #untilChanged(subject: Subject, { query, signal }: HttpRequest): Promise<void> {
     const seen = parseIndex(query.get("index"));
     const endMs = this.#clock.nowMs() + parseWaitMs(query.get("wait"), this.#random.next());
-    while (seen > 0 && seen >= this.#catalogue.indexOf(subject)) {
+    while (seen > 0 && seen >= this.#catalog.indexOf(subject)) {
       const restMs = endMs - this.#clock.nowMs();
       if (restMs <= 0) return;
       const isStrange = seen > this.#view.horizon;
@@ -122,8 +122,8 @@ export class ConsulApi {
   }
 }
 
-/** Some clients hand out a text where the type is not exactly this. */
-const json = (body: string | Buffer): Answer => ({ status: 200, type: "application/json", body });
+/** Some clients parse the body only if the content type has no charset parameter. */
+const json = (body: string | Buffer): HttpResponse => ({ status: 200, type: "application/json", body });
 
 const jsonOf = (value: unknown, query: URLSearchParams): string =>
   `${JSON.stringify(value, undefined, query.has("pretty") ? 4 : undefined)}\n`;

@@ -1,7 +1,7 @@
-// Consul's filter expressions, over the records that we answer with:
+// Evaluates Consul filter expressions, such as
 //   Service.Tags contains "v2" and not (Node.Meta.zone == "eu-1" or Service.Meta["team"] is empty)
 import { fieldsOf } from "../../instance.ts";
-import { Refusal } from "../response.ts";
+import { HttpError } from "../response.ts";
 
 export type Filter = (record: object) => boolean;
 
@@ -10,12 +10,14 @@ const tokens = /\s*(?:([A-Za-z][\w/]*|-?\d+(?:\.\d+)?)|("(?:[^"\\]|\\.)*"|`[^`]*
 
 type Token = { readonly kind: "word" | "text" | "sign"; readonly text: string };
 
-/** Where in a record, by the names of the fields that lead there. */
+/** A selector: the field names that lead to a value in a record. */
 type Path = readonly string[];
 
 /**
- * @param sample A record with every field that there can be. Whatever leads elsewhere is refused, so that a slip of the pen
- *   does not look like an empty list. Objects without fields may have any.
+ * Compiles a filter expression.
+ *
+ * @param sample A record with every valid field. Other selectors are rejected, so that a typo is an error and not an
+ *   empty result. An empty object in the sample accepts any field.
  */
 export function parseFilter(expression: string, sample: object): Filter {
   return new Parser(expression, sample).parse();
@@ -34,7 +36,7 @@ class Parser {
 
   parse(): Filter {
     const filter = this.#either();
-    if (this.#at < this.#tokens.length) throw this.#unexpected("`and`, `or` or the end");
+    if (this.#at < this.#tokens.length) throw this.#unexpected("`and`, `or` or end of input");
     return filter;
   }
 
@@ -83,7 +85,7 @@ class Parser {
     if (this.#takes("contains")) return this.#contains(path, this.#value(), isNegated);
     if (this.#takes("in")) return this.#contains(this.#path(), path.join("."), isNegated);
     if (this.#tokens[this.#at]?.text === "matches") {
-      throw refusal("`matches` is not offered: `==`, `contains` and `in` are, with `and`, `or` and `not`");
+      throw refusal("`matches` is not supported; use `==`, `contains` or `in`");
     }
     throw this.#unexpected("`==`, `!=`, `contains`, `in` or `is empty`");
   }
@@ -104,7 +106,7 @@ class Parser {
     return over(path, (value) => contains(value, wanted) !== isNegated, isNegated);
   }
 
-  /** @throws {Refusal} where a path leads to nothing, or to what an operator is not made for. */
+  /** @throws {HttpError} if the selector is unknown, or its type does not support the operator. */
   #check(path: Path, ...kinds: readonly string[]): void {
     let value: unknown = this.#sample;
     for (const name of path) {
@@ -112,32 +114,32 @@ class Parser {
       const names = Object.keys(fields);
       if (typeof value === "object" && !Array.isArray(value) && names.length === 0) return;
       if (!Object.hasOwn(fields, name)) {
-        const choice = names.length === 0 ? "it has no fields" : `there are ${names.join(", ")}`;
-        throw refusal(`\`${path.join(".")}\` leads nowhere: ${choice}`);
+        const choice = names.length === 0 ? "the value has no fields" : `valid fields are ${names.join(", ")}`;
+        throw refusal(`unknown selector \`${path.join(".")}\`: ${choice}`);
       }
       value = fields[name];
     }
     const kind = typeof value;
     if (kinds.includes(kind)) return;
     const choice = kind === "object" ? "`contains` and `is empty`" : "`==` and `!=`";
-    throw refusal(`\`${path.join(".")}\` can be asked with ${choice} only`);
+    throw refusal(`\`${path.join(".")}\` supports only ${choice}`);
   }
 
   #path(): Path {
     const first = this.#tokens[this.#at++];
-    if (first?.kind !== "word") throw this.#unexpected("the name of a field", this.#at - 1);
+    if (first?.kind !== "word") throw this.#unexpected("a field name", this.#at - 1);
     const path = [first.text];
     for (;;) {
       const isIndex = this.#takes("[");
       if (!isIndex && !this.#takes(".")) return path;
       const next = this.#tokens[this.#at++];
-      if (next?.kind !== (isIndex ? "text" : "word")) throw this.#unexpected("the name of a field", this.#at - 1);
+      if (next?.kind !== (isIndex ? "text" : "word")) throw this.#unexpected("a field name", this.#at - 1);
       if (isIndex && !this.#takes("]")) throw this.#unexpected("`]`");
       path.push(next.text);
     }
   }
 
-  /** A text may go without quotes where it looks like a name. */
+  /** Parses a value. Quotes are optional if it has the form of an identifier. */
   #value(): string {
     const token = this.#tokens[this.#at];
     if (token?.kind === "word" && !/^[-\d]/.test(token.text)) return this.#path().join(".");
@@ -154,12 +156,12 @@ class Parser {
   }
 
   #nested(parse: () => Filter): Filter {
-    if (++this.#nesting > nestingMax) throw refusal(`it has more than ${nestingMax} parts`);
+    if (++this.#nesting > nestingMax) throw refusal(`expression has more than ${nestingMax} terms`);
     return parse();
   }
 
-  #unexpected(wanted: string, at = this.#at): Refusal {
-    return refusal(`expected ${wanted}, found ${this.#tokens[at]?.text ?? "the end"}`);
+  #unexpected(wanted: string, at = this.#at): HttpError {
+    return refusal(`expected ${wanted}, found ${this.#tokens[at]?.text ?? "end of input"}`);
   }
 }
 
@@ -169,7 +171,7 @@ function tokensOf(expression: string): readonly Token[] {
   for (let at = 0; at < text.length; at = tokens.lastIndex) {
     tokens.lastIndex = at;
     const match = tokens.exec(text);
-    if (match === null) throw refusal(`it cannot be read from ${text.slice(at, at + 20).trim()} on`);
+    if (match === null) throw refusal(`syntax error at ${text.slice(at, at + 20).trim()}`);
     const [, word, quoted, sign] = match;
     if (word !== undefined) found.push({ kind: "word", text: word });
     else if (quoted !== undefined) found.push({ kind: "text", text: unquoted(quoted) });
@@ -183,11 +185,11 @@ function unquoted(quoted: string): string {
   try {
     return JSON.parse(quoted) as string;
   } catch {
-    throw refusal(`${quoted} is no text: put a backslash before quotes and backslashes only`);
+    throw refusal(`invalid escape sequence in string ${quoted}`);
   }
 }
 
-const refusal = (why: string): Refusal => new Refusal(400, `Invalid filter: ${why}`);
+const refusal = (why: string): HttpError => new HttpError(400, `Invalid filter: ${why}`);
 
 function valueAt(record: object, path: Path): unknown {
   let value: unknown = record;
@@ -199,7 +201,9 @@ function valueAt(record: object, path: Path): unknown {
   return value;
 }
 
-/** `ifMissing`: the outcome for a field that one record has and another has not, such as those of `Meta`. */
+/**
+ * Applies a test to the selected value. `ifMissing` is the result if a record lacks the field, as can happen in `Meta`.
+ */
 const over =
   (path: Path, test: (value: unknown) => boolean, ifMissing: boolean): Filter =>
   (record) => {

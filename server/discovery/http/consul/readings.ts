@@ -1,34 +1,34 @@
-// What Consul's endpoints say, and what each answer is made of.
+// Builds the response of each Consul endpoint, and names the subject that it depends on.
 import type { Clock } from "../../../lib/clock.ts";
 import type { Instance } from "../../instance.ts";
 import type { RegistryView } from "../../registry-view.ts";
-import { Refusal } from "../response.ts";
+import { HttpError } from "../response.ts";
 import { hasTags } from "../selection.ts";
-import { type ConsulCatalogue, nodeSubject, type Subject, serviceSubject } from "./catalogue.ts";
+import { type ConsulCatalog, nodeSubject, type Subject, serviceSubject } from "./catalog.ts";
 import { type Filter, parseFilter } from "./filter.ts";
 import { catalogRecord, checkRecord, healthRecord, nodeRecord, serviceRecord } from "./records.ts";
 
 export interface Reading {
-  /** The answer stays the same until this changes. */
+  /** The response changes only when this subject does. */
   readonly subject: Subject;
-  /** Makes the answer from what there is now. */
+  /** Builds the response from the current state. */
   readonly read: () => unknown;
 }
 
 export interface ReadingsOptions {
   readonly view: RegistryView;
-  readonly catalogue: ConsulCatalogue;
+  readonly catalog: ConsulCatalog;
   readonly datacenter: string;
   readonly clock: Clock;
 }
 
 interface Listed {
   readonly instance: Instance;
-  /** Of one that has vanished, and is shown all the same. */
+  /** Set if the instance has expired and is listed only because of self-preservation. */
   readonly keptSince: Date | undefined;
 }
 
-/** An instance without anything of its own: what its records have, all records have. */
+/** A minimal instance, from which the sample records for filter validation are built. */
 const bare: Instance = {
   service: "",
   id: "",
@@ -46,20 +46,20 @@ const everything: Filter = () => true;
 
 export class Readings {
   readonly #view: RegistryView;
-  readonly #catalogue: ConsulCatalogue;
+  readonly #catalog: ConsulCatalog;
   readonly #datacenter: string;
   readonly #clock: Clock;
 
-  constructor({ view, catalogue, datacenter, clock }: ReadingsOptions) {
+  constructor({ view, catalog, datacenter, clock }: ReadingsOptions) {
     this.#view = view;
-    this.#catalogue = catalogue;
+    this.#catalog = catalog;
     this.#datacenter = datacenter;
     this.#clock = clock;
   }
 
   services(_: string, query: URLSearchParams): Reading {
     if (!query.has("filter") && !query.has("node-meta")) {
-      return { subject: "services", read: () => Object.fromEntries(this.#catalogue.services) };
+      return { subject: "services", read: () => Object.fromEntries(this.#catalog.services) };
     }
     const toRecord = (instance: Instance) => catalogRecord(instance, this.#datacenter);
     const passes = filterOf(query, toRecord(bare));
@@ -91,10 +91,10 @@ export class Readings {
 
   state(state: string, query: URLSearchParams): Reading {
     if (!["any", "passing", "warning", "critical"].includes(state)) {
-      throw new Refusal(400, "Invalid state: there are any, passing, warning and critical");
+      throw new HttpError(400, "Invalid state: expected any, passing, warning or critical");
     }
     const passes = filterOf(query, checkRecord(bare, undefined));
-    // Instances that are not well take themselves off the list.
+    // Unhealthy instances deregister, so every listed instance is passing.
     const names = (): readonly string[] => (state === "any" || state === "passing" ? this.#view.names : []);
     const read = (): object =>
       names()
@@ -107,7 +107,7 @@ export class Readings {
   nodes(_: string, query: URLSearchParams): Reading {
     const passes = filterOf(query, nodeRecord({ name: "", zone: undefined }, this.#datacenter));
     const read = (): object =>
-      this.#catalogue.nodes
+      this.#catalog.nodes
         .filter(({ zone }) => hasNodeMeta(zone, query))
         .map((node) => nodeRecord(node, this.#datacenter))
         .filter(passes);
@@ -117,12 +117,12 @@ export class Readings {
   node(name: string, query: URLSearchParams): Reading {
     const passes = filterOf(query, serviceRecord(bare));
     const read = (): unknown => {
-      const node = this.#catalogue.node(name);
+      const node = this.#catalog.node(name);
       if (node === undefined) return null;
       const instances = [...node.services.values()].flat().filter((instance) => passes(serviceRecord(instance)));
       return {
         Node: nodeRecord(node, this.#datacenter),
-        // Instances of two services may have one id.
+        // Instance IDs are unique only within a service.
         Services: Object.fromEntries(
           instances.map((instance) => [`${instance.service}/${instance.id}`, serviceRecord(instance)]),
         ),
@@ -134,7 +134,7 @@ export class Readings {
   #ofService(name: string, query: URLSearchParams, toRecord: (listed: Listed) => object): Reading {
     const passes = filterOf(query, toRecord({ instance: bare, keptSince: undefined }));
     const read = (): object =>
-      this.#catalogue
+      this.#catalog
         .namesLike(name)
         .flatMap((one) => this.#instances(one, query))
         .map(toRecord)
@@ -156,6 +156,6 @@ function filterOf(query: URLSearchParams, sample: object): Filter {
   return filter.trim() === "" ? everything : parseFilter(filter, sample);
 }
 
-/** `node-meta=zone:eu-1`. Nothing but the zone is known of a machine. */
+/** Applies `node-meta=zone:eu-1`. The zone is the only node metadata. */
 const hasNodeMeta = (zone: string | undefined, query: URLSearchParams): boolean =>
   query.getAll("node-meta").every((wanted) => zone !== undefined && wanted === `zone:${zone}`);

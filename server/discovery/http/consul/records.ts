@@ -1,7 +1,7 @@
-// Instances in the shapes that Consul gives them. Readers in Go refuse a whole answer for one field of another kind.
+// Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type.
 import type { Instance } from "../../instance.ts";
 import { textsOfMetadata } from "../texts-of-metadata.ts";
-import type { Node } from "./catalogue.ts";
+import type { Node } from "./catalog.ts";
 
 export interface Texts {
   readonly [name: string]: string;
@@ -39,8 +39,8 @@ export interface CheckRecord {
   readonly ServiceTags: readonly string[];
   readonly Type: string;
   /**
-   * Differs after each change of the instance. Traefik watches nothing but the list of all checks, and compares it with the last
-   * one: an instance that has only moved to another port would be missed.
+   * Changes with every update of the instance. Traefik detects changes by comparing the list of checks, so without this
+   * field it would miss a port change.
    */
   readonly ModifyIndex: number;
 }
@@ -51,7 +51,7 @@ export interface HealthRecord {
   readonly Checks: readonly CheckRecord[];
 }
 
-/** Weights are whole numbers there. */
+/** Consul weights are integers. */
 const weightMax = 65_535;
 
 export function nodeRecord({ name, zone }: Pick<Node, "name" | "zone">, datacenter: string): NodeRecord {
@@ -79,18 +79,18 @@ export function serviceRecord(instance: Instance): ServiceRecord {
   };
 }
 
-/** Only instances that pass are listed. `keptSince`: of one that has vanished, and is shown all the same. */
+/** Builds an instance's check, which is always passing. `keptSince` is set during self-preservation. */
 export function checkRecord({ service, id, host, tags, revision }: Instance, keptSince: Date | undefined): CheckRecord {
   return {
     Node: host,
     CheckID: `service:${id}`,
-    Name: "Listed in the registry",
+    Name: "Registry lease",
     Status: "passing",
     Notes: "",
     Output:
       keptSince === undefined
-        ? "It is listed."
-        : `It vanished together with many others, which looks like an outage: kept since ${keptSince.toISOString()}.`,
+        ? "The instance is registered."
+        : `The lease expired during a suspected outage; preserved since ${keptSince.toISOString()}.`,
     ServiceID: id,
     ServiceName: service,
     ServiceTags: tags,
@@ -107,7 +107,7 @@ export function healthRecord(instance: Instance, keptSince: Date | undefined, da
   };
 }
 
-/** One instance as `/v1/catalog/service/` shows it: all in one. */
+/** Builds the flattened node and service record of `/v1/catalog/service/`. */
 export function catalogRecord(instance: Instance, datacenter: string) {
   const { Meta, ...node } = nodeRecord({ name: instance.host, zone: instance.zone }, datacenter);
   const service = serviceRecord(instance);

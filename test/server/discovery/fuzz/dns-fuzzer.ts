@@ -74,7 +74,7 @@ function spoil(packet: Buffer, random: Random): Buffer {
   return bytes;
 }
 
-function judge(packet: Buffer, answer: Buffer | Promise<unknown> | undefined, isTcp: boolean): "answered" | "ignored" {
+function evaluate(packet: Buffer, answer: Buffer | Promise<unknown> | undefined, isTcp: boolean): "answered" | "ignored" {
   if (answer === undefined) {
     assert(packet.length < 12 || (packet[2]! & 0x80) !== 0, "only what is no question gets no answer");
     return "ignored";
@@ -119,7 +119,7 @@ export async function fuzzDns(
       const packet = spoil(question(random), random);
       const isTcp = random.below(8) === 0;
       try {
-        outcomes[judge(packet, responder.respond(packet, isTcp), isTcp)] += 1;
+        outcomes[evaluate(packet, responder.respond(packet, isTcp), isTcp)] += 1;
       } catch (error) {
         throw new Error(`packet ${index} of seed ${seed}, ${isTcp ? "TCP" : "UDP"}: ${packet.toString("hex")}`, {
           cause: error,
