@@ -11,7 +11,7 @@ import { ServiceZone } from "./dns/service-zone.ts";
 import { SkyDnsZone } from "./dns/skydns-zone.ts";
 import { Upstream, type UpstreamServer } from "./dns/upstream.ts";
 import { DiscoveryHttp } from "./http/discovery-http.ts";
-import type { MetricsPage } from "./http/pages.ts";
+import type { MetricsPage } from "./http/status-endpoints.ts";
 import { RegistryView } from "./registry-view.ts";
 import type { SelfPreservationOptions } from "./self-preservation.ts";
 

@@ -12,7 +12,7 @@ import type { KeepaliveOptions } from "../transport/http2/keepalive.ts";
 import type { TransportLimits } from "../transport/limits.ts";
 import type { TlsContext } from "../transport/tls/tls-context.ts";
 import { createNamespace } from "./grpc/namespace.ts";
-import { createPages } from "./grpc/pages.ts";
+import { createPages } from "./grpc/http-endpoints.ts";
 import { listProxies, memberListPath, register, withMembers } from "./grpc/registration.ts";
 import { createPassedServices, type OwnCall } from "./grpc/services.ts";
 import { isSerializable, SharedReads, toLinearizable } from "./grpc/shared-reads.ts";

@@ -13,7 +13,7 @@ import {
   maxListed,
   withLease,
 } from "./explanation.ts";
-import { readKeysBelow, readWaitQueue } from "./line.ts";
+import { readKeysBelow, readWaitQueue } from "./wait-queue.ts";
 
 /** Returns `undefined` if no election has used the name recently. */
 export async function explainElection(context: ExplainContext): Promise<Explanation | undefined> {

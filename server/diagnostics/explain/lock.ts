@@ -23,7 +23,7 @@ import {
   maxListed,
   withLease,
 } from "./explanation.ts";
-import { type KeysBelow, readKeysBelow, readWaitQueue } from "./line.ts";
+import { type KeysBelow, readKeysBelow, readWaitQueue } from "./wait-queue.ts";
 
 /** The holders and waiters of a lock of any type. */
 interface Queue {

@@ -10,7 +10,7 @@ import { createRandom } from "../../lib/random.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { BlockingQueries } from "./blocking-queries.ts";
 import { ConsulApi } from "./consul/consul-api.ts";
-import { type MetricsPage, pageRoutes } from "./pages.ts";
+import { type MetricsPage, pageRoutes } from "./status-endpoints.ts";
 import { prometheusRoutes } from "./prometheus-targets.ts";
 import { parseTarget } from "./request.ts";
 import { type HttpResponse, HttpError, text } from "./response.ts";

@@ -7,7 +7,7 @@ import type { HttpResponse } from "./response.ts";
 import type { ResponseCache } from "./response-cache.ts";
 import type { Route } from "./route.ts";
 import { hasTags } from "./selection.ts";
-import { textsOfMetadata } from "./texts-of-metadata.ts";
+import { textsOfMetadata } from "./metadata-strings.ts";
 
 interface TargetGroup {
   readonly targets: readonly string[];

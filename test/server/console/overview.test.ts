@@ -16,7 +16,7 @@ import { startTestServer, type TestServer } from "../../../server/testing/index.
 import { patient } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
 import { waitFor } from "../../support/wait.ts";
-import { enableAccounts } from "../diagnostics/enable-accounts.ts";
+import { enableAccounts } from "../diagnostics/enable-auth.ts";
 import { ask } from "./ask.ts";
 import { startConsole } from "./console.ts";
 

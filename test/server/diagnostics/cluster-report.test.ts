@@ -1,4 +1,4 @@
-// The report on a cluster: what it says of members that answer, of those that do not, and of the time in between.
+// Tests the cluster report for reachable and unreachable members, and the rates between two reports.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
@@ -19,10 +19,10 @@ import { targets } from "../../support/server-under-test.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { waitFor } from "../../support/wait.ts";
 import { unhurried } from "./each-server.ts";
-import { enableAccounts } from "./enable-accounts.ts";
+import { enableAccounts } from "./enable-auth.ts";
 
 eachTarget((world) => {
-  test("a member tells who it is, how it is and what it has done", async () => {
+  test("reports a member's identity, status and metrics", async () => {
     const client = await world.connect();
     const before = await reportCluster(client, unhurried);
     for (let index = 0; index < 20; index++) await client.kv.put(`report/${index}`, "x");
@@ -43,7 +43,7 @@ eachTarget((world) => {
     assert.equal(status.revision, before.members[0]!.status!.revision + 20);
     assert(status.quotaBytes !== undefined && status.quotaBytes > 0);
     assert.equal(metrics.keys, 20);
-    // One machine, one clock: it lies within what the answer's whole seconds leave open.
+    // The member shares our clock, so the offset range contains 0.
     assert(clock.aheadMinMs <= 0 && clock.aheadMaxMs >= 0, JSON.stringify(clock));
     assert.deepEqual(JSON.parse(JSON.stringify(after)).members[0].status, status);
 
@@ -54,7 +54,7 @@ eachTarget((world) => {
     assert.deepEqual(ratesBetween(after, before), []);
   });
 
-  test("an endpoint that leads nowhere is named beside the member", async () => {
+  test("reports an unreachable endpoint separately from the members", async () => {
     const client = await world.connect({ endpoints: [world.server.endpoint, "http://127.0.0.1:1"] });
     const { members, deadEndpoints } = await reportCluster(client, unhurried);
     assert.equal(members.length, 1);
@@ -65,7 +65,7 @@ eachTarget((world) => {
   });
 });
 
-test("a dead member of three is an entry with its reason, and so is a cluster that is gone", async (context) => {
+test("reports a stopped member and a stopped cluster with the cause", async (context) => {
   const [target] = targets();
   const servers = await target!.startCluster(3);
   const client = await connect({ endpoints: servers.map(({ endpoint }) => endpoint), ...patient });
@@ -74,7 +74,7 @@ test("a dead member of three is an entry with its reason, and so is a cluster th
     let report: ClusterReport | undefined;
     await waitFor("the others have a leader", async () => {
       report = await reportCluster(client, unhurried);
-      // For a while they still name the dead one.
+      // The survivors briefly keep reporting the stopped leader.
       const leader = report.members.find(({ isLeader, status }) => isLeader && status !== undefined);
       return leader !== undefined && report.members.filter(({ status }) => status?.leaderId === leader.id).length === 2;
     });
@@ -86,7 +86,7 @@ test("a dead member of three is an entry with its reason, and so is a cluster th
         ["m3", undefined, false],
       ],
     );
-    // On a busy machine leaders do change: another look might fall into an election, and many of those are a finding.
+    // Reuse this report: under load, another one could coincide with an election.
     const findings = judge({ report: report!, ...(await readSurroundings(report!, unhurried)) });
     const restless = report!.members.filter(({ metrics }) => (metrics?.leaderChanges ?? 0) >= 4);
     assert.deepEqual(
@@ -120,7 +120,7 @@ test("a dead member of three is an entry with its reason, and so is a cluster th
 });
 
 for (const target of targets()) {
-  test(`${target.name}: a member that speaks gRPC alone to clients answers, without its metrics`, async () => {
+  test(`${target.name}: reports a gRPC-only member without its metrics`, async () => {
     const [httpPort] = await freePorts(1);
     await using server = await target.start({ args: ["--listen-client-http-urls", `http://127.0.0.1:${httpPort}`] });
     await using client = await connect({ endpoints: server.endpoint, ...patient });
@@ -130,7 +130,7 @@ for (const target of targets()) {
   });
 }
 
-test("a cluster that is slow to answer has its list of members all the same", async () => {
+test("lists the members of a slow cluster", async () => {
   await using server = await startTestServer();
   await using proxy = await TcpProxy.start(server.endpoint);
   await using client = await connect({ endpoints: proxy.endpoint, ...patient });
@@ -141,7 +141,7 @@ test("a cluster that is slow to answer has its list of members all the same", as
   assert.notEqual(members[0]!.name, "");
 });
 
-test("with accounts and without a quorum nobody can log in, and the doctor says why", async () => {
+test("with auth enabled and no quorum, doctor reports the missing leader instead of a login failure", async () => {
   const servers = await targets()[0]!.startCluster(2);
   await using survivor = servers[0]!;
   await using other = servers[1]!;
@@ -158,7 +158,7 @@ test("with accounts and without a quorum nobody can log in, and the doctor says 
   }
 });
 
-test("a member whose address leads to another is not said to have never started", async () => {
+test("a member whose URL reaches another member is not reported as unstarted", async () => {
   await using server = await startTestServer();
   await using other = await targets()[0]!.start();
   await using client = await connect({ endpoints: server.endpoint, ...patient });
@@ -167,7 +167,7 @@ test("a member whose address leads to another is not said to have never started"
   assert.equal(members[0]?.failure?.code, "OTHER_MEMBER");
 });
 
-test("a signal ends a report", async () => {
+test("an abort signal cancels a report", async () => {
   const client = await connect({ endpoints: "http://127.0.0.1:1", lazy: true });
   await assert.rejects(reportCluster(client, { signal: AbortSignal.abort(new Error("enough")) }), /enough/);
   await client.close();
@@ -179,14 +179,14 @@ const histogram = (...counts: readonly number[]): Histogram => ({
   buckets: counts.slice(0, -1).map((count, index) => ({ seconds: 2 ** index, count })),
 });
 
-test("quantiles lie where the buckets say", () => {
+test("quantile interpolates within histogram buckets", () => {
   assert.equal(quantile(histogram(0, 0, 0), 0.99), undefined);
   assert.equal(quantile(histogram(100, 100, 100), 0.5), 0.5);
   assert.equal(quantile(histogram(50, 100, 100), 0.75), 1.5);
   assert.equal(quantile(histogram(50, 60, 100), 0.99), 2, "beyond the last bucket");
 });
 
-test("rates: a member that was started anew has counted from zero", () => {
+test("rates handle a counter reset after a restart", () => {
   const page = (calls: number): string =>
     [
       `grpc_server_handled_total{grpc_code="OK",grpc_method="Put"} ${calls}`,
@@ -199,7 +199,7 @@ test("rates: a member that was started anew has counted from zero", () => {
   assert.equal(rateOf(300, 99), 50);
 });
 
-test("a page of metrics: series add up, labels choose, and what is not told is undefined", () => {
+test("metrics parsing sums series, filters by label and leaves missing metrics undefined", () => {
   const metrics = readMemberMetrics(
     [
       "# HELP grpc_server_handling_seconds Time",

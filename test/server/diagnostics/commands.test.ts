@@ -1,4 +1,4 @@
-// `quorate doctor` and `quorate explain`: what they print where, and how they end.
+// Tests the output and exit status of `quorate doctor` and `quorate explain`.
 import assert from "node:assert/strict";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import type { Finding } from "../../../server/diagnostics/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { patience, runInProcess } from "../../e2e/cli/run-program.ts";
 
-test("doctor: JSON in a pipe, sentences where they are asked for, and a status that says whether to worry", async () => {
+test("doctor prints JSON in a pipe or text on request, and sets the exit status", async () => {
   await using server = await startTestServer();
   const well = await runInProcess(["--endpoints", server.endpoint, "doctor"]);
   const findings = JSON.parse(well.stdout.toString()) as readonly Finding[];
@@ -28,7 +28,7 @@ test("doctor: JSON in a pipe, sentences where they are asked for, and a status t
   );
 });
 
-test("explain: advice has the flags that were typed, and a terminal gets colours unless told otherwise", async () => {
+test("explain repeats connection flags in its advice and uses color on a terminal", async () => {
   await using server = await startTestServer();
   await using client = await connect(server.endpoint);
   await using session = await openSession(client);
@@ -58,13 +58,13 @@ test("explain: advice has the flags that were typed, and a terminal gets colours
   assert.equal((await runInProcess(["explain", "lock"])).status, 128);
 });
 
-test("names cannot break a line or move the cursor", () => {
+test("control characters in names are escaped", () => {
   const text = "a\nb\u001b[2Jc\u202ed";
   const finding: Finding = { code: "near.lock", level: "note", values: { name: text }, text, advice: `x ${text}` };
   assert.equal(findingsText([finding]), "· a\\u000ab\\u001b[2Jc\\u202ed\n    x a\\u000ab\\u001b[2Jc\\u202ed\n");
 });
 
-test("who is sent to the doctor is sent to the same cluster, in the same way", async () => {
+test("a suggested doctor command keeps the connection flags", async () => {
   const flags = ["--endpoints=127.0.0.1:1", "--endpoints=127.0.0.1:2", "--insecure-skip-tls-verify"];
   const { stderr } = await runInProcess([...flags, "--dial-timeout=200ms", "explain", "key", "a"]);
   const advice = "run quorate --endpoints=127.0.0.1:1,127.0.0.1:2 --insecure-skip-tls-verify=true doctor";

@@ -1,4 +1,4 @@
-// The doctor: what it makes of patients that are made up, one fault each; and of real ones.
+// Tests the health checks on synthetic reports with one fault each, and on real clusters.
 import assert from "node:assert/strict";
 import { connect as connectTcp } from "node:net";
 import { test } from "node:test";
@@ -72,7 +72,7 @@ const certificate = {
   ...{ isForHost: true, distrust: undefined },
 };
 
-test("a healthy patient has nothing but good findings", () => {
+test("a healthy cluster has only good findings", () => {
   const findings = judge(patient({ certificates: [certificate] }));
   assert.deepEqual(
     findings.filter(({ level }) => level !== "good"),
@@ -84,7 +84,7 @@ test("a healthy patient has nothing but good findings", () => {
 const looseStore = { dbSizeBytes: gigabyte, dbSizeInUseBytes: gigabyte / 4 };
 const slowDisk = { diskSync: { count: 1000, sumSeconds: 9, buckets: [{ seconds: 0.256, count: 1000 }] } };
 
-/** One fault each: the codes that it brings, and advice where there is some. */
+/** Each case has one fault, with the expected codes and advice. */
 const cases: readonly (readonly [string, PatientChange, readonly string[], string?])[] = [
   [
     "a dead member",
@@ -244,7 +244,7 @@ const cases: readonly (readonly [string, PatientChange, readonly string[], strin
 ];
 
 for (const [what, change, codes, advice] of cases) {
-  test(`${what} is found, and nothing else`, () => {
+  test(`reports exactly: ${what}`, () => {
     const findings = judge(patient(change)).filter(({ level }) => level !== "good");
     assert.deepEqual(findings.map(({ code }) => code).sort(), [...codes].sort());
     if (advice !== undefined)
@@ -256,7 +256,7 @@ for (const [what, change, codes, advice] of cases) {
   });
 }
 
-test("members of one machine may call it by different names", () => {
+test("different loopback names count as one host", () => {
   const members = ["localhost", "127.0.0.1", "127.0.0.2"].map((host, index) => {
     const endpoint = `http://${host}:${index + 1}2379`;
     return member(index + 1, { endpoint, clientUrls: [endpoint], peerUrls: [`http://${host}:${index + 1}2380`] });
@@ -267,7 +267,7 @@ test("members of one machine may call it by different names", () => {
   );
 });
 
-test("other names are no problem in a certificate that a member has made for its peers by itself", () => {
+test("a hostname mismatch in an auto-TLS peer certificate is not a problem", () => {
   const levelOf = (isPeer: boolean, distrust: string) => {
     const findings = judge(patient({ certificates: [{ ...certificate, isForHost: false, isPeer, distrust }] }));
     return findings.find(({ code }) => code === "certificate.name")?.level;
@@ -278,7 +278,7 @@ test("other names are no problem in a certificate that a member has made for its
 });
 
 eachServer((world) => {
-  test("the alarm of one that is no member any more is found", async () => {
+  test("reports the alarm of a removed member", async () => {
     const client = await world.connect();
     const alarm = { memberId: 0xabcn, alarm: "NOSPACE" } as const;
     await client.maintenance.raiseAlarm(alarm);
@@ -288,7 +288,7 @@ eachServer((world) => {
     assert.deepEqual([worst?.code, worst?.values], ["space.alarm", { member: "abc" }]);
   });
 
-  test("an alarm is found with the way out of it, and the way leads out", async () => {
+  test("the advice for a NOSPACE alarm clears it", async () => {
     const client = await world.connect();
     const { header } = await client.kv.put("full", "x");
     await client.maintenance.raiseAlarm({ memberId: header.memberId, alarm: "NOSPACE" });
@@ -309,13 +309,13 @@ eachServer((world) => {
   });
 });
 
-test("a certificate that ends soon is found on a real connection", async () => {
+test("detects an expiring certificate on a real connection", async () => {
   await using member = await startTestServer();
   const port = Number(new URL(member.endpoint).port);
   const { keyPem, certificatePem } = await createSelfSigned({
     ...{ hosts: ["127.0.0.1"], validYears: 10.5 / 365, nowMs: Date.now() },
   });
-  // TLS ends here, as at a load balancer; what comes through is the member's.
+  // Terminate TLS in front of the member, like a load balancer.
   const front = createServer({ key: keyPem, cert: certificatePem, ALPNProtocols: ["h2", "http/1.1"] }, (outer) => {
     const inner = connectTcp(port, "127.0.0.1");
     outer.pipe(inner).pipe(outer);
@@ -339,7 +339,7 @@ test("a certificate that ends soon is found on a real connection", async () => {
       findings.find(({ level }) => level === "problem"),
       undefined,
     );
-    // The doctor looks at certificates without a fault in the member's log.
+    // Reading the certificate must not cause a handshake error on the server.
     for (let look = 0; look < 6; look++) await examine(client, { tls, ...unhurried });
     assert.deepEqual(faults, []);
     const untrusting = await examine(client, unhurried);

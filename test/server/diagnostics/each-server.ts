@@ -1,18 +1,18 @@
-// Our member in memory, which starts at once, and a real etcd where there is one.
+// Runs tests against an in-memory Quorate member, and against etcd if it is available.
 import { after, before, describe } from "node:test";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { startTestServer } from "../../../server/testing/index.ts";
 import { fastArgs, fastClient, patient } from "../../sdk/harness.ts";
 import { targets } from "../../support/server-under-test.ts";
 
-/** A member that is not scheduled for a while is no finding. */
+/** Generous, so that a loaded machine does not cause findings. */
 export const unhurried = { timeoutMs: 20_000 } as const;
 
 export interface World {
   readonly endpoint: string;
-  /** A client that is closed at the end of the file. */
+  /** Returns a client that is closed after the file's tests. */
   connect(): Promise<Client>;
-  /** A prefix that no other test uses. */
+  /** Returns a unique key prefix. */
   prefix(): string;
 }
 

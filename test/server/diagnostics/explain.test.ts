@@ -1,4 +1,4 @@
-// Explanations of every kind, with real holders, waiters and instances; of what is not there; and of what one may not see.
+// Tests every explainer with real holders, waiters and instances, including missing names and missing permissions.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Election, Mutex, openSession, Queue, ReadWriteLock, Registry, Semaphore } from "../../../recipes/index.ts";
@@ -16,11 +16,11 @@ const adviceFor = ({ findings }: Explanation, code: string): string | undefined 
   findings.find((finding) => finding.code === code)?.advice;
 
 eachServer((world) => {
-  /** Waits until so many stand in line for a lock. */
+  /** Waits until a lock has the given number of keys. */
   const untilInLine = (client: Client, prefix: string, count: number): Promise<void> =>
     waitFor(`${count} keys below ${prefix}`, async () => (await client.kv.count({ prefix })) === count);
 
-  test("a lock: who holds it, who waits, who held it before", async () => {
+  test("explains a lock's holder, waiters and previous holder", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}orders/42`;
     const sessions = await Promise.all([1, 2, 3].map(() => openSession(client, { ttl: "30s" })));
@@ -52,7 +52,7 @@ eachServer((world) => {
     await Promise.all(sessions.map((session) => session.close()));
   });
 
-  test("read-write locks and semaphores are locks, too", async () => {
+  test("explains read-write locks and semaphores", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await using session = await openSession(client, { ttl: "30s" });
@@ -73,7 +73,7 @@ eachServer((world) => {
     await permit.release();
   });
 
-  test("an election: who leads, who led; and a name is not taken for another kind", async () => {
+  test("explains an election's current and previous leader, and distinguishes it from a lock", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}scheduler`;
     const sessions = await Promise.all([1, 2].map(() => openSession(client, { ttl: "30s" })));
@@ -97,7 +97,7 @@ eachServer((world) => {
     await Promise.all(sessions.map((session) => session.close()));
   });
 
-  test("a queue: its items, who works, what failed", async () => {
+  test("explains a queue's items, consumers and dead letters", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}mails`;
     await using queue = new Queue(client, name, { maxAttempts: 1 });
@@ -114,7 +114,7 @@ eachServer((world) => {
     await slow.done();
   });
 
-  test("a service: who serves, who left and who went without a word", async () => {
+  test("explains a service's registered, deregistered and expired instances", async () => {
     const client = await world.connect();
     const service = `${world.prefix()}billing`;
     const registry = new Registry(client);
@@ -131,7 +131,7 @@ eachServer((world) => {
     assert.equal((await explain(client, "service", service)).findings[0]?.code, "service.none");
   });
 
-  test("a lease and a key lead to one another, and to what they stand for", async () => {
+  test("a lease and its key refer to each other and to their recipe", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}nightly run`;
     await using session = await openSession(client, { ttl: "30s" });
@@ -150,7 +150,7 @@ eachServer((world) => {
     assert.deepEqual(codes(await explain(client, "lease", "orders")).slice(0, 1), ["lease.badName"]);
   });
 
-  test("a name that leads to nothing: what is near, and what to type", async () => {
+  test("suggests similar names for an unknown name", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await using session = await openSession(client, { ttl: "30s" });
@@ -165,7 +165,7 @@ eachServer((world) => {
     assert.deepEqual(codes(await explain(client, "queue", "zebra")), ["queue.none", "near.nothing"]);
   });
 
-  test("data in a lock's way is pointed at", async () => {
+  test("reports an unrelated key under a lock's prefix", async () => {
     const client = await world.connect();
     const name = `${world.prefix()}orders`;
     await using session = await openSession(client, { ttl: "30s" });
@@ -181,7 +181,7 @@ eachServer((world) => {
   });
 });
 
-testEachStore("who may not look is told which grant is missing", async (server) => {
+testEachStore("suggests the missing permission", async (server) => {
   await using root = await connect({ endpoints: server.endpoint });
   await root.auth.users.add("root", "secret");
   await root.auth.users.grantRole("root", "root");
@@ -199,7 +199,7 @@ testEachStore("who may not look is told which grant is missing", async (server) 
   assert.deepEqual(codes(await explain(client, "lease", id.toString(16))), ["lease.left", "lease.hidden"]);
 });
 
-testEachStore("instances that are not told one by one are counted", async (server) => {
+testEachStore("counts the instances beyond the listing limit", async (server) => {
   await using client = await connect(server.endpoint);
   for (let port = 1; port <= 23; port++) {
     await client.kv.put(`billing/127.0.0.1:${port}`, goValue(`127.0.0.1:${port}`));

@@ -1,4 +1,4 @@
-// What a key was before: versions, deletions, compaction, limits.
+// Tests key history: versions, deletions, compaction and limits.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytes } from "../../../sdk/index.ts";
@@ -8,7 +8,7 @@ import { eachServer } from "./each-server.ts";
 const short = (version: KeyVersion): string => (version.kind === "delete" ? "deleted" : version.value.text);
 
 eachServer((world) => {
-  test("a key's history goes back over its deletions", async () => {
+  test("history continues across deletions", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}key`;
     const { id } = await client.lease.grant({ ttl: "60s" });
@@ -42,7 +42,7 @@ eachServer((world) => {
     assert.deepEqual((await readHistory(client, `${key}/never`)).versions, []);
   });
 
-  test("bytes that are no text come in base64", async () => {
+  test("binary values are base64-encoded", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}key`;
     await client.kv.put(key, Uint8Array.of(255, 0), { codec: bytes });
@@ -50,7 +50,7 @@ eachServer((world) => {
     assert.deepEqual(version?.kind === "put" && version.value, { text: "/wA=", encoding: "base64", bytes: 2 });
   });
 
-  test("of many keys that are gone, the latest are told, and since when that is all", async () => {
+  test("returns the most recent deletions and the first revision covered", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     for (const name of ["a", "b", "c"]) await client.kv.put(prefix + name, name);
@@ -73,7 +73,7 @@ eachServer((world) => {
     assert.deepEqual(earlier.departures.length, 1);
   });
 
-  test("what is compacted is said to be", async () => {
+  test("reports compacted history", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}key`;
     await client.kv.put(key, "one");

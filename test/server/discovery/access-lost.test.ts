@@ -34,7 +34,7 @@ test("embedded discovery fails its queries once auth is enabled, and names the r
 
   await enableAuth(server.endpoint);
   await waitFor("it is not ready", async () => (await get("/ready")).status === 503);
-  assert.match(await body(), /cannot read the registry/);
+  assert.match(await body(), /failed to read the registry/);
   assert.equal(await blocking, 503);
   assert.equal((await ask(dnsPort, "web.service.quorate", "A")).rcode, "SERVFAIL");
   await waitFor("the remedy is logged", () => server.log.includes("QUORATECTL_USER"));

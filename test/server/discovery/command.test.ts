@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInProcess } from "../../e2e/cli/run-program.ts";
 
-test("`discovery` says what is wrong with a flag before it begins", async () => {
+test("`discovery` rejects invalid flags before it starts", async () => {
   const nothing = ["--dns-addr=127.0.0.1:0", "--http-addr=127.0.0.1:0"];
   for (const [flags, words] of [
     [

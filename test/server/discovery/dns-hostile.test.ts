@@ -1,4 +1,4 @@
-// What people register is not made for DNS, and who asks is not always kind.
+// Tests DNS with registrations that exceed its limits, failing upstream servers and abusive clients.
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
@@ -27,7 +27,7 @@ const put = (client: Client, service: string, address: string, metadata?: unknow
 const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
   answers.map((answer) => ("data" in answer ? answer.data : undefined));
 
-testEachStore("what DNS cannot say is left out, and everything beside it is answered", async (member) => {
+testEachStore("omits records that exceed DNS limits and serves the others", async (member) => {
   await using client = await connect(member.endpoint);
   const long = "x".repeat(64);
   const many = Object.fromEntries(Array.from({ length: 1_000 }, (_, number) => [`field${number}`, "x".repeat(200)]));
@@ -61,7 +61,7 @@ testEachStore("what DNS cannot say is left out, and everything beside it is answ
   assert.equal((await find("example.org", "SRV")).length, 1);
 });
 
-testEachStore("an answer ends when its name comes to stand for another service", async (member) => {
+testEachStore("invalidates a cached response when its name maps to another service", async (member) => {
   await using client = await connect(member.endpoint);
   await put(client, "web", "10.0.0.1:80", { tags: ["v2"] });
   await put(client, "shop/web", "10.0.0.1:80");
@@ -76,7 +76,7 @@ testEachStore("an answer ends when its name comes to stand for another service",
   assert.deepEqual([await find("v2.web"), await find("web.shop")], [["10.0.0.2"], ["10.0.0.1", "10.0.0.2"]]);
 });
 
-testEachStore("a service with addresses is not called another name for the family that it lacks", async (member) => {
+testEachStore("does not return a CNAME for a service that has addresses of the other family", async (member) => {
   await using client = await connect(member.endpoint);
   await put(client, "web", "10.0.0.1:80");
   await put(client, "web", "host.lan:80");
@@ -86,7 +86,7 @@ testEachStore("a service with addresses is not called another name for the famil
   assert.deepEqual([answer.rcode, answer.answers], ["NOERROR", []]);
 });
 
-/** Answers every question with an error, or with an address. */
+/** An upstream server that responds to every query with an error or an address. */
 async function startUpstream(t: TestContext, code: "SERVFAIL" | "NOERROR"): Promise<number> {
   const socket = createSocket("udp4");
   t.after(() => socket.close());
@@ -102,7 +102,7 @@ async function startUpstream(t: TestContext, code: "SERVFAIL" | "NOERROR"): Prom
   return socket.address().port;
 }
 
-testEachStore("an upstream server that fails makes no empty list, and the next one is asked", async (member, t) => {
+testEachStore("tries the next upstream server after a failure, and never returns an empty result for it", async (member, t) => {
   await using client = await connect(member.endpoint);
   await put(client, "web", "host.lan:80");
   const [broken, sound] = [await startUpstream(t, "SERVFAIL"), await startUpstream(t, "NOERROR")];
@@ -122,9 +122,9 @@ testEachStore("an upstream server that fails makes no empty list, and the next o
   assert.deepEqual([new Set(found.flat()), warnings], [new Set(["10.9.9.9"]), []]);
 });
 
-test("an upstream server to which there is no way is passed over", async (t) => {
+test("skips an unreachable upstream server", async (t) => {
   const port = await startUpstream(t, "NOERROR");
-  // A name with an empty label is refused by the system before anything is sent.
+  // A hostname with an empty label fails locally, before any packet is sent.
   const upstream = new Upstream(
     ["no..where", "127.0.0.1"].map((host) => ({ host, port })),
     systemClock,
@@ -133,7 +133,7 @@ test("an upstream server to which there is no way is passed over", async (t) => 
   assert.deepEqual(await upstream.resolve("host.lan", "A"), ["10.9.9.9"]);
 });
 
-test("who asks much at once and does not listen is not answered on, and hears everything later", async () => {
+test("applies backpressure to a TCP client that does not read, and responds once it does", async () => {
   const records = Array.from({ length: 4_000 }, (_, number) => ({
     type: "A" as const,
     ttlSeconds: 5,
@@ -167,7 +167,7 @@ test("who asks much at once and does not listen is not answered on, and hears ev
   }
 });
 
-test("questions that nobody asks twice cost little memory, and each gets another part of the list", () => {
+test("unique queries use bounded memory and still rotate the records", () => {
   const records = Array.from({ length: 4_000 }, (_, number) => ({
     type: "A" as const,
     ttlSeconds: 5,
@@ -184,7 +184,7 @@ test("questions that nobody asks twice cost little memory, and each gets another
   const before = usedBytes();
   const firsts = new Set<string>();
   for (let number = 0; number < 200; number++) {
-    // Resolvers write a name in small and capital letters as they like, to know their answers again.
+    // Resolvers randomize the case of names (0x20 encoding).
     const name = [..."abcdefgh.service.quorate"].map((letter, bit) =>
       (number >> bit) & 1 ? letter.toUpperCase() : letter,
     );

@@ -1,4 +1,4 @@
-// A DNS server over a registry, and ways to ask it.
+// Starts a DNS server for a registry and sends queries to it.
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect as connectTcp } from "node:net";
@@ -48,11 +48,11 @@ export async function startDns(client: Client, options: TestDnsOptions = {}): Pr
 
 export interface AskOptions {
   readonly isTcp?: boolean;
-  /** What the asker takes by UDP; without it no EDNS is spoken. */
+  /** The EDNS UDP payload size. If absent, the query has no OPT record. */
   readonly udpBytesMax?: number;
 }
 
-/** One question, as a resolver asks it, and the answer as it came. */
+/** Sends one query and returns the decoded response. */
 export async function ask(
   port: number,
   name: string,

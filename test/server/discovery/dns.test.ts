@@ -11,7 +11,7 @@ import { ask, send, startDns } from "./dns-support.ts";
 import { fuzzDns } from "./fuzz/dns-fuzzer.ts";
 import { goValue } from "./http-support.ts";
 
-/** Instances as Go's naming/endpoints has them: quick to write in great numbers. */
+/** Writes instances directly in the format of Go's naming/endpoints, which is faster than registering them. */
 async function list(client: Client, service: string, count: number, metadata?: unknown): Promise<void> {
   for (let number = 1; number <= count; number++) {
     const Addr = `10.0.${number >> 8}.${number & 255}:8080`;
@@ -22,7 +22,7 @@ async function list(client: Client, service: string, count: number, metadata?: u
 const dataOf = ({ answers = [] }: DecodedPacket): unknown[] =>
   answers.map((answer) => ("data" in answer ? answer.data : undefined));
 
-testEachStore("a service is found by name, tag and port name, by addresses, ports and texts", async (member) => {
+testEachStore("resolves a service by name, tag and port name, with address, SRV and TXT records", async (member) => {
   await using client = await connect(member.endpoint);
   const registry = new Registry(client);
   const metadata = { tags: ["v2"], ports: { grpc: 9443 }, version: 2 };
@@ -57,7 +57,7 @@ testEachStore("a service is found by name, tag and port name, by addresses, port
 });
 
 testEachStore(
-  "an asker gets what fits, in turn, is told that there is more, and gets all of it by TCP",
+  "rotates and truncates UDP responses, and returns all records over TCP",
   async (member) => {
     await using client = await connect(member.endpoint);
     await list(client, "web", 60);
@@ -69,7 +69,7 @@ testEachStore(
     for (let turn = 0; turn < 60; turn++) {
       const answer = await ask(dns.port, name, "A");
       assert(answer.flag_tc && answer.length <= 512 && answer.answers!.length >= 25);
-      // Most programs call the first address and no other.
+      // Most clients use only the first address.
       seen.add(dataOf(answer)[0]);
     }
     assert.equal(seen.size, 60);
@@ -84,7 +84,7 @@ testEachStore(
   },
 );
 
-testEachStore("an answer follows the registry, and no says for how long", async (member) => {
+testEachStore("responses follow registry changes, and negative responses have a TTL", async (member) => {
   await using client = await connect(member.endpoint);
   await using dns = await startDns(client);
   await waitFor("the registry is known", () => dns.view.isReady);
@@ -103,7 +103,7 @@ testEachStore("an answer follows the registry, and no says for how long", async 
   assert.equal(await addresses(), "10.0.0.2");
 });
 
-testEachStore("a name with something below it exists, for resolvers that go down label by label", async (member) => {
+testEachStore("an empty non-terminal gets NOERROR", async (member) => {
   await using client = await connect(member.endpoint);
   await list(client, "eu/shop/web", 1, { ports: { grpc: 9443 } });
   await list(client, "eu/mail", 1);
@@ -133,7 +133,7 @@ testEachStore("a name with something below it exists, for resolvers that go down
 });
 
 testEachStore(
-  "instances that are registered by name take turns, also where two families are asked for each time",
+  "rotates hostname instances even when A and AAAA queries alternate",
   async (member) => {
     await using client = await connect(member.endpoint);
     for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, goValue(Addr));
@@ -148,7 +148,7 @@ testEachStore(
   },
 );
 
-testEachStore("it listens at a host that is given by its name", async (member) => {
+testEachStore("listens on a hostname", async (member) => {
   await using client = await connect(member.endpoint);
   await using dns = await startDns(client, { host: "localhost" });
   const { address, family } = await lookup("localhost");
@@ -158,7 +158,7 @@ testEachStore("it listens at a host that is given by its name", async (member) =
 });
 
 testEachStore(
-  "records that others have written for CoreDNS are served, the sound beside the broken",
+  "serves valid CoreDNS records and ignores invalid ones",
   async (member) => {
     await using client = await connect(member.endpoint);
     await using dns = await startDns(client);
@@ -188,7 +188,7 @@ testEachStore(
 );
 
 testEachStore(
-  "other names are asked of upstream servers, also those that instances are registered under",
+  "resolves other names and instance hostnames upstream",
   async (member) => {
     await using client = await connect(member.endpoint);
     await client.kv.put("/skydns/lan/host/1", JSON.stringify({ host: "10.9.9.9" }));
@@ -200,12 +200,12 @@ testEachStore(
       return answers.every((answer) => dataOf(answer).includes("10.9.9.9"));
     });
     assert.deepEqual(dataOf(await ask(dns.port, "Host.LAN", "A", { isTcp: true })), ["10.9.9.9"]);
-    // Without one there is only the name.
+    // Without an upstream server, the response is a CNAME.
     assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan"]);
   },
 );
 
-testEachStore("what is no question gets an error or nothing, and the next one its answer", async (member) => {
+testEachStore("rejects or ignores malformed packets and keeps serving", async (member) => {
   await using client = await connect(member.endpoint);
   await list(client, "web", 1);
   await using dns = await startDns(client);
@@ -223,7 +223,7 @@ testEachStore("what is no question gets an error or nothing, and the next one it
   assert.deepEqual(dataOf(await ask(dns.port, "web.service.quorate", "A")), ["10.0.0.1"]);
 });
 
-test("ten thousand spoilt packets do no harm", async () => {
+test("survives ten thousand malformed packets", async () => {
   const { answered, ignored } = await fuzzDns(seedFromEnvironment(), 10_000);
   assert(answered > 1_000 && ignored > 100);
 });

@@ -1,4 +1,4 @@
-// Askers that mean no good, or leave.
+// Tests the HTTP server with abusive and disconnecting clients.
 import assert from "node:assert/strict";
 import { connect as connectSocket, type Socket } from "node:net";
 import { test } from "node:test";
@@ -27,7 +27,7 @@ async function start(settings: DiscoverySettings = {}) {
 const heldCount = async ({ get }: Discovery): Promise<number> =>
   Number(/^quorate_discovery_http_blocking_queries (\d+)$/m.exec((await get("/metrics")).text)?.[1]);
 
-/** A connection that sends this, and what comes back until it ends. */
+/** Sends raw bytes and collects the response until the connection closes. */
 function send({ http }: Discovery, text: string): { readonly socket: Socket; readonly answer: Promise<string> } {
   const socket = connectSocket(http.port, "127.0.0.1");
   socket.write(text, "latin1");
@@ -36,7 +36,7 @@ function send({ http }: Discovery, text: string): { readonly socket: Socket; rea
     socket.setEncoding("latin1").on("data", (data: string) => {
       received += data;
     });
-    // An end that is not a good one is one of the answers.
+    // A reset is an acceptable outcome.
     socket.on("error", () => undefined).on("close", () => resolve(received));
   });
   return { socket, answer };
@@ -45,7 +45,7 @@ function send({ http }: Discovery, text: string): { readonly socket: Socket; rea
 const question = (index: number): string =>
   `GET /v1/health/service/web?index=${index}&wait=10m HTTP/1.1\r\nHost: a\r\n\r\n`;
 
-test("queries end with those who asked, also when several came on one connection", async () => {
+test("blocking queries end when the client disconnects, including pipelined ones", async () => {
   await using world = await start();
   const { discovery } = world;
   const { index } = await discovery.get("/v1/health/service/web");
@@ -61,7 +61,7 @@ test("queries end with those who asked, also when several came on one connection
   assert.equal((await discovery.get(`/v1/health/service/web?index=${index}`)).json.length, 2);
 });
 
-test("only so many queries may wait; who comes then is told to come again, and all else is answered", async () => {
+test("rejects blocking queries above the limit and still serves other requests", async () => {
   await using world = await start({ heldMax: 3 });
   const { get, http } = world.discovery;
   const { index } = await get("/v1/health/service/web");
@@ -78,7 +78,7 @@ test("only so many queries may wait; who comes then is told to come again, and a
   );
 });
 
-test("nothing that is sent stops the server", async () => {
+test("malformed requests do not stop the server", async () => {
   await using world = await start();
   const { discovery } = world;
   const get = (target: string, more = ""): string =>

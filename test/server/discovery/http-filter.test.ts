@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { parseIndex, parseWaitMs } from "../../../server/discovery/http/consul/blocking.ts";
 import { parseFilter } from "../../../server/discovery/http/consul/filter.ts";
-import { Refusal } from "../../../server/discovery/http/response.ts";
+import { HttpError } from "../../../server/discovery/http/response.ts";
 
 const sample = { Node: { Node: "", Meta: {} }, Service: { ID: "", Tags: [], Port: 0, Meta: {} } };
 const record = {
@@ -11,7 +11,7 @@ const record = {
   Service: { ID: "web-1", Tags: ["v1", "prod"], Port: 8080, Meta: { team: "money", "a-b": "", empty: "" } },
 };
 
-test("filters choose as Consul's do", () => {
+test("filters match as in Consul", () => {
   for (const [expression, expected] of [
     ['Service.ID == "web-1"', true],
     ["Service.ID==`web-1`", true],
@@ -30,14 +30,14 @@ test("filters choose as Consul's do", () => {
     ["Service.Meta.team == money", true],
     ['Service.Meta["a-b"] is empty', true],
     ['Service.Meta contains "team"', true],
-    // What a record has not is neither equal nor contained, and is empty.
+    // A missing field is not equal to anything, contains nothing, and is empty.
     ["Service.Meta.nobody == money", false],
     ["Service.Meta.nobody != money", true],
     ["Service.Meta.nobody is empty", true],
     ["Service.Meta.nobody is not empty", false],
     ["Service.Meta.constructor is empty", true],
     ["Node.Meta.zone == `eu-1` and Service.Port == 1", false],
-    // `and` binds before `or`, `not` before both.
+    // Precedence: `not`, then `and`, then `or`.
     ["Service.Port == 8080 or Service.Port == 1 and Service.Port == 2", true],
     ["(Service.Port == 8080 or Service.Port == 1) and Service.Port == 2", false],
     ["not Service.Port == 1 and Service.Port == 8080", true],
@@ -48,22 +48,22 @@ test("filters choose as Consul's do", () => {
   }
 });
 
-test("filters that cannot be followed are refused, with what is wrong", () => {
+test("rejects invalid filters with the cause", () => {
   for (const [expression, words] of [
-    ["Service.Tag contains v1", /`Service.Tag` leads nowhere: there are ID, Tags, Port, Meta/],
+    ["Service.Tag contains v1", /`Service.Tag` : valid fields are ID, Tags, Port, Meta/],
     ["Servise.Tags contains v1", /there are Node, Service/],
-    ["Service.ID.x == 1", /it has no fields/],
+    ["Service.ID.x == 1", /the value has no fields/],
     ["Service.Tags == v1", /with `contains` and `is empty` only/],
     ["Service.Port is empty", /with `==` and `!=` only/],
-    ['Service.ID matches "w.*"', /`matches` is not offered/],
+    ['Service.ID matches "w.*"', /`matches` is not supported/],
     ["Service.ID", /expected `==`.*found the end/],
     ["Service.ID ==", /expected a value, found the end/],
     ["Service.ID == a b", /expected `and`, `or` or the end, found b/],
     ["(Service.ID == a", /expected `\)`/],
-    ["Service.ID = a", /cannot be read from = a/],
-    ['Service.ID == "a', /cannot be read from "a/],
+    ["Service.ID = a", /syntax error at = a/],
+    ['Service.ID == "a', /syntax error at "a/],
     ['Service.Meta["a" == b', /expected `\]`/],
-    ["__proto__.x == b", /cannot be read from __proto__/],
+    ["__proto__.x == b", /syntax error at __proto__/],
     ["not ".repeat(2000), /more than 50 parts/],
     ["(".repeat(5000), /more than 50 parts/],
   ] as const) {
@@ -71,7 +71,7 @@ test("filters that cannot be followed are refused, with what is wrong", () => {
   }
 });
 
-test("times to wait are Go's, with limits and some jitter", () => {
+test("parses wait times as Go durations, with a limit and jitter", () => {
   for (const [text, expected] of [
     [null, 300_000],
     ["", 300_000],
@@ -94,7 +94,7 @@ test("times to wait are Go's, with limits and some jitter", () => {
   for (const text of ["-1", "1.5", "x", " 1", "1e3"]) assert.throws(() => parseIndex(text), { status: 400 }, text);
 });
 
-test("whatever is written is a filter or a refusal", () => {
+test("any input yields a filter or an HttpError", () => {
   const words = [
     "Service",
     "Node",
@@ -124,7 +124,7 @@ test("whatever is written is a filter or a refusal", () => {
       try {
         filter = parseFilter(parts.join(space), sample);
       } catch (error) {
-        return error instanceof Refusal;
+        return error instanceof HttpError;
       }
       return typeof filter(record) === "boolean";
     }),

@@ -1,4 +1,4 @@
-// Targets as Prometheus' HTTP service discovery takes them, and the pages for those who run the server.
+// Tests Prometheus HTTP service discovery, and the health and metrics endpoints.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
@@ -11,7 +11,7 @@ import { TestPki } from "../transport/support/certificates.ts";
 import { http1 } from "../transport/support/clients.ts";
 import { goValue, type Reply, startDiscovery } from "./http-support.ts";
 
-/** What Prometheus insists on, or it refuses the whole list. */
+/** Checks the format that Prometheus requires. */
 function assertTaken({ status, headers, json }: Reply): void {
   assert.equal(status, 200);
   assert.equal(headers.get("content-type"), "application/json; charset=utf-8");
@@ -27,7 +27,7 @@ function assertTaken({ status, headers, json }: Reply): void {
 const targetsOf = ({ json }: Reply): string =>
   json.map(({ targets }: { targets: readonly string[] }) => targets.join()).join(" ");
 
-testEachStore("targets are where an instance says that its metrics are", async (server) => {
+testEachStore("targets use the instance's metrics port", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   const instances = {
     "a/own": { prometheus: { port: 9100, path: "/stats", scheme: "https" }, ports: { metrics: 9200 }, "team-name": 5 },
@@ -68,7 +68,7 @@ testEachStore("targets are where an instance says that its metrics are", async (
   assert.deepEqual((await get("/prometheus/targets/nobody")).json, []);
 });
 
-testEachStore("before the cluster has answered nothing is taken for empty", async (server) => {
+testEachStore("returns 503 until the registry is loaded", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   await client.kv.put("web/a", goValue("10.0.0.1:80"));
   server.partition({ as: "silence" });
@@ -78,7 +78,7 @@ testEachStore("before the cluster has answered nothing is taken for empty", asyn
   for (const path of paths) {
     const reply = await get(path);
     assert.equal(reply.status, 503, path);
-    assert.match(reply.text, /the cluster has not answered yet/);
+    assert.match(reply.text, /the registry has not been loaded yet/);
     assert.equal(reply.headers.get("retry-after"), "1");
   }
   assert.equal((await get("/health")).status, 200);
@@ -88,7 +88,7 @@ testEachStore("before the cluster has answered nothing is taken for empty", asyn
   for (const path of paths) assert.equal((await get(path)).status, 200, path);
 });
 
-testEachStore("without the permission to read it says so, and finds out by itself when it has it", async (server) => {
+testEachStore("reports a missing permission and recovers when it is granted", async (server) => {
   await using root = await connect({
     endpoints: server.endpoint,
     ...patient,
@@ -111,14 +111,14 @@ testEachStore("without the permission to read it says so, and finds out by itsel
   await assert.rejects(discovery.view.ready, { code: "PERMISSION_DENIED" });
   const refused = await discovery.get("/prometheus/targets");
   assert.equal(refused.status, 503);
-  assert.match(refused.text, /cannot read the registry: .*permission denied/);
+  assert.match(refused.text, /failed to read the registry: .*permission denied/);
   await root.auth.users.grantRole("reader", "root");
   await clock.advance(10_000);
   await waitFor("it has a list", async () => (await discovery.get("/ready")).status === 200);
   assert.equal(targetsOf(await discovery.get("/prometheus/targets")), "10.0.0.1:80");
 });
 
-testEachStore("the first page has examples that work, and metrics count", async (server) => {
+testEachStore("the index page's examples work, and requests are counted", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   await client.kv.put("it's/shop/a", goValue("10.0.0.1:80"));
   await using discovery = await startDiscovery(client);
@@ -145,7 +145,7 @@ testEachStore("the first page has examples that work, and metrics count", async 
   assert.doesNotMatch(text, /etcd_/);
 });
 
-testEachStore("instances that vanished together stay, and their checks say so", async (server) => {
+testEachStore("preserves instances that expire together, and notes it in their checks", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   const { id: leaseId } = await client.lease.grant({ ttl: "60s" });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) {
@@ -159,13 +159,13 @@ testEachStore("instances that vanished together stay, and their checks say so", 
   assert.equal(after.json.length, 3);
   for (const { Checks } of after.json) {
     assert.equal(Checks[0].Status, "passing");
-    assert.match(Checks[0].Output, /kept since \d{4}-/);
+    assert.match(Checks[0].Output, /preserved since \d{4}-/);
   }
   assert.equal(targetsOf(await get("/prometheus/targets")), "10.0.0.1:80 10.0.0.2:80 10.0.0.3:80");
   assert.match((await get("/metrics")).text, /^quorate_discovery_preserved_instances 3$/m);
 });
 
-testEachStore("instances without a lease go when somebody removes them, however many", async (server) => {
+testEachStore("never preserves deleted instances without a lease", async (server) => {
   await using client = await connect({ endpoints: server.endpoint, ...patient });
   for (const host of ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) await client.kv.put(`web/${host}`, goValue(`${host}:80`));
   await using discovery = await startDiscovery(client, { losses: { share: 0.5, keepMs: 600_000 } });
@@ -175,7 +175,7 @@ testEachStore("instances without a lease go when somebody removes them, however 
   assert.deepEqual((await get(`/v1/health/service/web?index=${before.index}`)).json, []);
 });
 
-test("it speaks TLS with a certificate", async () => {
+test("serves TLS", async () => {
   using pki = new TestPki();
   const authority = pki.authority("authority");
   const { certPem, keyPem } = authority.issue({ commonName: "discovery", hosts: ["127.0.0.1"] });

@@ -1,4 +1,5 @@
-// Services registered by our recipes and as Go writes them, on our member and on etcd, found by Consul's client for Node.
+// Resolves services with the npm Consul client, on Quorate and etcd, for instances registered by the recipes and in
+// Go's format.
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { test } from "node:test";
@@ -7,7 +8,7 @@ import { eachTarget } from "../../sdk/harness.ts";
 import { waitFor } from "../../support/wait.ts";
 import { type Discovery, goValue, startDiscovery } from "./http-support.ts";
 
-/** What is used of it here; it has no types of its own. */
+/** The part of the client's API used here. The package has no type declarations. */
 interface Consul {
   readonly catalog: {
     readonly datacenters: () => Promise<readonly string[]>;
@@ -46,7 +47,7 @@ const clientOf = ({ http }: Discovery): Consul => new ConsulClient({ host: "127.
 const portsOf = (entries: readonly HealthEntry[]): string => entries.map(({ Service }) => Service.Port).join(" ");
 
 eachTarget((world) => {
-  test("Consul's client finds what our recipes and Go register", async () => {
+  test("the Consul client finds instances registered by the recipes and in Go's format", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const service = `${prefix}shop/billing`;
@@ -78,7 +79,7 @@ eachTarget((world) => {
     assert.equal(portsOf(await consul.health.service({ service, tag: "v1" })), "8080");
   });
 
-  test("a watch of Consul's client follows a service; who dies without a word goes with its lease", async () => {
+  test("a Consul watch sees registrations, lease expiry and deregistration", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const service = `${prefix}web`;
@@ -90,14 +91,14 @@ eachTarget((world) => {
     watch.on("change", (entries) => seen.push(portsOf(entries))).on("error", (error) => errors.push(error));
     try {
       await waitFor("the first list, which is empty", () => seen.at(-1) === "");
-      // Nobody renews it.
+      // This lease is never renewed.
       const { id: leaseId } = await client.lease.grant({ ttl: "1s" });
       await client.kv.put(`${service}/dying`, goValue("10.0.0.1:1"), { leaseId });
       await waitFor("it is there", () => seen.at(-1) === "1");
       const registration = await new Registry(client).register({ service, address: "10.0.0.1:2", id: "lasting" });
       await waitFor("only the one that lives is left", () => seen.at(-1) === "2");
       await registration.close();
-      await waitFor("and none after its farewell", () => seen.at(-1) === "");
+      await waitFor("the list is empty after deregistration", () => seen.at(-1) === "");
       assert.deepEqual(errors, []);
       assert(seen.length <= 6, `each change is told once: ${seen.join(", ")}`);
     } finally {

@@ -1,4 +1,4 @@
-// A discovery server in the test's process, and what others write into the registry.
+// An in-process discovery server, and helpers that write registrations.
 import type { Client } from "../../../sdk/index.ts";
 import { DiscoveryHttp, type DiscoveryHttpOptions } from "../../../server/discovery/http/discovery-http.ts";
 import { RegistryView, type RegistryViewOptions } from "../../../server/discovery/registry-view.ts";
@@ -26,7 +26,7 @@ export interface Discovery extends AsyncDisposable {
 
 export type DiscoverySettings = Partial<DiscoveryHttpOptions & RegistryViewOptions>;
 
-/** It has its first list already, unless `isWaitedFor` is false. */
+/** Resolves after the initial list is loaded, unless `isWaitedFor` is false. */
 export async function startDiscovery(
   client: Client,
   { isWaitedFor = true, ...settings }: DiscoverySettings & { readonly isWaitedFor?: boolean } = {},
@@ -67,6 +67,6 @@ export async function ask(url: string, options: RequestInit = {}): Promise<Reply
   };
 }
 
-/** What Go's naming/endpoints stores. */
+/** A registration in the format of Go's naming/endpoints. */
 export const goValue = (address: string, metadata: unknown = null): string =>
   JSON.stringify({ Op: 0, Addr: address, Metadata: metadata });

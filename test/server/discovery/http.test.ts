@@ -1,4 +1,4 @@
-// Answers over HTTP: what each endpoint says, and when.
+// Tests the Consul API's responses and blocking queries.
 import assert from "node:assert/strict";
 import { type Client, connect } from "../../../sdk/index.ts";
 import { patient } from "../../sdk/harness.ts";
@@ -12,7 +12,7 @@ interface World extends AsyncDisposable {
   readonly discovery: Discovery;
 }
 
-/** Puts these keys first, so that they are in the first list. */
+/** Writes the keys before starting, so that they are in the initial list. */
 async function start(
   server: Store,
   keys: { readonly [key: string]: string } = {},
@@ -91,7 +91,7 @@ testEachStore("Consul's endpoints show what is registered", async (store) => {
   assert.deepEqual((await get("/v1/health/state/critical")).json, []);
   const [moved] = (await get("/v1/health/checks/web")).json;
   await world.client.kv.put("web/10.0.0.1:80", goValue("10.0.0.1:81"));
-  await waitFor("who compares only checks sees that it has moved", async () => {
+  await waitFor("a port change is visible in the checks", async () => {
     const [check] = (await get("/v1/health/checks/web")).json;
     return check.ModifyIndex > moved.ModifyIndex;
   });
@@ -122,7 +122,7 @@ testEachStore("instances are chosen by tags, zone and filter", async (store) => 
   assert.deepEqual(await services(`filter=${encodeURIComponent("ServiceName == web")}`), { web: [] });
 });
 
-testEachStore("what cannot be answered is refused, with what to ask instead", async (store) => {
+testEachStore("rejects invalid requests with the expected form", async (store) => {
   await using world = await start(store, shop);
   const { get } = world.discovery;
   for (const [path, status, words] of [
@@ -149,7 +149,7 @@ testEachStore("what cannot be answered is refused, with what to ask instead", as
   }
 });
 
-/** Asks with the index of the last answer, and whether the answer has come. */
+/** Starts a blocking query with the last index, and tracks whether it has returned. */
 function askNext({ get }: Discovery, path: string, { index }: Reply) {
   const state = { isAnswered: false };
   const reply = get(`${path}?index=${index}&wait=5m`).then((answer) => {
@@ -159,7 +159,7 @@ function askNext({ get }: Discovery, path: string, { index }: Reply) {
   return { state, reply };
 }
 
-testEachStore("a query waits for a change of its own answer", async (store) => {
+testEachStore("a blocking query returns only when its own result changes", async (store) => {
   await using world = await start(store, shop);
   const { client, discovery } = world;
   const { get } = discovery;
@@ -188,7 +188,7 @@ testEachStore("a query waits for a change of its own answer", async (store) => {
     }
     await waitFor("all wait again", async () => (await held()) === paths.length);
   };
-  // Another port, no other name, tag or machine.
+  // Only the port changes.
   await client.kv.put("shop/billing/one", goValue("10.0.0.1:8081", { tags: ["v1", "Prod"], zone: "eu-1" }));
   await changed("another service has moved", "/v1/health/state/any");
   await client.kv.put("web/10.0.0.2:80", goValue("10.0.0.2:80"));
@@ -204,7 +204,7 @@ testEachStore("a query waits for a change of its own answer", async (store) => {
   for (const { reply } of waiting.values()) assert.equal((await reply).status, 503, "readers keep what they had");
 });
 
-testEachStore("a wait ends after its time, and after a moment when its index is of another store", async (store) => {
+testEachStore("a blocking query times out, and returns early for an index from another store", async (store) => {
   const clock = new VirtualClock();
   await using world = await start(store, shop, { clock });
   const { get, view } = world.discovery;
@@ -223,7 +223,7 @@ testEachStore("a wait ends after its time, and after a moment when its index is 
   await clock.advance(5000);
   assert.deepEqual([(await strange).index, (await strange).text], [first.index, first.text]);
 
-  // One that another server gave for this very store is no reason to answer again and again.
+  // An index from another server for the same store must block normally.
   const known = get(`${path}?index=${view.horizon}&wait=5m`);
   await untilHeld();
   await clock.advance(200_000);
@@ -232,7 +232,7 @@ testEachStore("a wait ends after its time, and after a moment when its index is 
   assert.equal((await known).json.length, 2);
 });
 
-testEachStore("while the store is away every answer stays, and afterwards changes come again", async (store) => {
+testEachStore("serves the last state during an outage and resumes updates afterwards", async (store) => {
   await using world = await start(store, shop);
   const { get } = world.discovery;
   const paths = ["/v1/catalog/services", "/v1/health/service/web", "/v1/catalog/nodes", "/prometheus/targets"];
@@ -254,7 +254,7 @@ testEachStore("while the store is away every answer stays, and afterwards change
   assert.equal((await next).json.length, 2);
 });
 
-testEachStore("an index of one server is good for another one of the same store", async (store) => {
+testEachStore("indexes are valid across servers of the same store", async (store) => {
   const clock = new VirtualClock();
   await using world = await start(store, shop, { clock });
   const { client, discovery: older } = world;
@@ -279,7 +279,7 @@ testEachStore("an index of one server is good for another one of the same store"
   assert.equal(answers[0]!.index, answers[1]!.index);
 });
 
-testEachStore("a port that is taken is no start", async (store) => {
+testEachStore("fails to start if the port is in use", async (store) => {
   await using world = await start(store, shop);
   const { http, view } = world.discovery;
   const address = { host: "127.0.0.1", port: http.port };

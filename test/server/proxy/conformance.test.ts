@@ -1,5 +1,4 @@
-// What a member answers through the proxy is what etcd answers: the table of test/compat/conformance, as far as it concerns what the
-// proxy does itself. With a namespace clients notice nothing of it.
+// Runs the conformance cases that the proxy affects through the proxy, with and without a namespace.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { problemsOf } from "../../compat/conformance/compare.ts";
@@ -16,7 +15,7 @@ const runs = [
   { names: ["watch-order"], namespace: "\u00ff" },
 ] as const;
 
-/** etcd overlooks something in ranges without an end, and below a prefix there are none. */
+/** These cases depend on etcd's handling of open-ended ranges, which a namespace makes bounded. */
 const ofOpenRanges: ReadonlySet<string> = new Set([
   "kv-txn: one key deleted and then put in one revision",
   "kv-txn: one key put, deleted and put again in one revision",
@@ -25,7 +24,7 @@ const ofOpenRanges: ReadonlySet<string> = new Set([
 const isWanted = (names: readonly string[]) => (name: string) =>
   names.includes(name.slice(0, name.indexOf(":"))) && !ofOpenRanges.has(name);
 
-test("a proxy answers as a member does", { concurrency: true }, async (t) => {
+test("responses through the proxy match a member's", { concurrency: true }, async (t) => {
   await Promise.all(
     runs.map(({ names, namespace }) =>
       t.test(`${names.join(", ")}${namespace === "" ? "" : `, below ${JSON.stringify(namespace)}`}`, async (t) => {

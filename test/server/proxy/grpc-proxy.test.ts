@@ -1,5 +1,4 @@
-// What the proxy is for: many clients cost a member as much as one, nobody sees what somebody else may see, and a lost
-// connection to a member is nothing that clients notice.
+// Tests the gRPC proxy's coalescing, its isolation of credentials, and its upstream failover.
 import assert from "node:assert/strict";
 import { hostname } from "node:os";
 import { type TestContext, test } from "node:test";
@@ -50,7 +49,7 @@ async function read(watch: Watch<unknown>, count: number): Promise<string[]> {
   return found;
 }
 
-test("many watches of a range are one at the member, and each gets everything from where it began", async (t) => {
+test("watches of a range share one upstream watch, and each starts at its own revision", async (t) => {
   const member = await startMemberHere(t);
   const proxy = await startProxy(t, member.clientUrls[0]!);
   const direct = await connectTo(t, member.clientUrls[0]!);
@@ -71,13 +70,13 @@ test("many watches of a range are one at the member, and each gets everything fr
   const expected = await read(direct.watch(keys, { ...options, startRevision: first }), 21);
   for (const watch of live) assert.deepEqual(await read(watch, 20), expected.slice(1));
   for (const watch of late) assert.deepEqual(await read(watch, 21), expected);
-  await waitFor("the watches are coalesced", async () => (await watchers()) <= 2); // One is the test's own.
+  await waitFor("the watches are coalesced", async () => (await watchers()) <= 2); // One watcher belongs to the test.
   await direct.kv.delete("a/1");
   for (const watch of [...live, ...late]) assert.deepEqual(await read(watch, 1), [`delete a/1 ${first + 21n}`]);
   assert((await metric(proxy.url, "/proxy/metrics", "etcd_grpc_proxy_events_coalescing_total")) >= 180);
 });
 
-test("watches with other rights are never joined", async (t) => {
+test("watches with different credentials are not coalesced", async (t) => {
   const member = await startMemberHere(t);
   const proxy = await startProxy(t, member.clientUrls[0]!);
   const watches = await Promise.all(
@@ -89,8 +88,8 @@ test("watches with other rights are never joined", async (t) => {
   assert.equal(await metric(member.clientUrls[0]!, "/metrics", "etcd_debugging_mvcc_watcher_total"), 2);
 });
 
-test("who joins a watch is judged by the rights of now, not by those of its beginning", async (t) => {
-  // Needs users and roles, whoever offers them.
+test("joining a watch checks the current permissions", async (t) => {
+  // Requires a server with auth.
   const target = targets().at(-1)!;
   const server = await target.start();
   t.after(() => server.dispose());
@@ -125,7 +124,7 @@ test("who joins a watch is judged by the rights of now, not by those of its begi
   await assert.rejects(other.ready, /user name is empty/);
 });
 
-test("a connection to the member that breaks, again and again, costs no event and no lease", async (t) => {
+test("repeated upstream disconnections lose no event and no lease", async (t) => {
   const member = await startMemberHere(t);
   const line = await TcpProxy.start(member.clientUrls[0]!);
   t.after(() => line.close());
@@ -145,7 +144,7 @@ test("a connection to the member that breaks, again and again, costs no event an
   assert.equal(lease.state, "held");
 });
 
-test("a client that does not read holds up nobody, and gets all of it later", async (t) => {
+test("a slow client does not block others and later receives all events", async (t) => {
   const member = await startMemberHere(t);
   const proxy = await startProxy(t, member.clientUrls[0]!);
   const direct = await connectTo(t, member.clientUrls[0]!);
@@ -186,7 +185,7 @@ test("a client that does not read holds up nobody, and gets all of it later", as
   call.cancel();
 });
 
-test("proxies tell clients of one another, and answer for the cluster's health", async (t) => {
+test("MemberList returns the registered proxies, and /health reports the cluster", async (t) => {
   const member = await startMemberHere(t);
   const direct = await connectTo(t, member.clientUrls[0]!);
   const start = (address: string): Promise<GrpcProxy> =>

@@ -1,4 +1,4 @@
-// `gateway start` and `grpc-proxy start` as processes: what they say when they serve, that they serve, and how they end.
+// Tests the startup, serving and shutdown of the `gateway start` and `grpc-proxy start` processes.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { connect } from "../../../sdk/index.ts";
@@ -44,7 +44,7 @@ async function serves(
 test("gateway start", (t) => serves(t, "gateway", "ready to proxy client requests"));
 test("grpc-proxy start", (t) => serves(t, "grpc-proxy", "started gRPC proxy", ["--namespace", "x/"]));
 
-test("wrong flags are refused with what to type", async () => {
+test("invalid flags are rejected with a remedy", async () => {
   const refused = async (...args: string[]): Promise<string> => {
     const { status, stderr } = await runInProcess(args);
     assert.notEqual(status, 0);

@@ -1,4 +1,4 @@
-// A proxy in this process, in front of an endpoint.
+// Starts an in-process proxy in front of an endpoint.
 import type { TestContext } from "node:test";
 import { connect } from "../../../sdk/index.ts";
 import { silentLogger } from "../../../server/lib/logger.ts";
@@ -10,7 +10,7 @@ export async function startProxy(
   endpoint: string,
   options: Partial<GrpcProxyOptions> = {},
 ): Promise<GrpcProxy> {
-  // A busy machine is not silent; tests that need silence cut connections.
+  // Avoid false liveness failures on a loaded machine. Tests that need a failure close connections.
   const client = await connect({ endpoints: endpoint, liveness: { probeAfter: "15s", deadAfter: "30s" } });
   const proxy = await GrpcProxy.start({
     client,

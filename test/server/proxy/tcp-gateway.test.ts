@@ -1,4 +1,4 @@
-// The gateway passes every byte on, ends and breaks included, and leaves out members that do not answer.
+// Tests the TCP gateway's forwarding, FIN and RST propagation, and failover.
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
 import { connect as connectTcp, createServer, type Server, type Socket } from "node:net";
@@ -50,8 +50,8 @@ async function listen(t: TestContext, onSocket: (socket: Socket) => void, port =
 
 const digest = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
 
-test("what half of a connection says to its end is answered on the other half, byte for byte", async (t) => {
-  // Answers only when the client has said everything, and takes it slowly.
+test("forwards all data across a half-close", async (t) => {
+  // Reads slowly, and responds only after the client's FIN.
   const port = await listen(t, (socket) => {
     const chunks: Buffer[] = [];
     socket.on("data", (chunk) => chunks.push(chunk)).on("end", () => socket.end(Buffer.concat(chunks)));
@@ -63,7 +63,7 @@ test("what half of a connection says to its end is answered on the other half, b
   assert.equal(digest(await buffer(client)), digest(sent));
 });
 
-test("a connection that a member breaks off is broken off, not ended", async (t) => {
+test("propagates a reset from the member", async (t) => {
   const port = await listen(t, (socket) => {
     socket.on("data", () => socket.resetAndDestroy());
   });
@@ -73,7 +73,7 @@ test("a connection that a member breaks off is broken off, not ended", async (t)
   await assert.rejects(buffer(client), /ECONNRESET/);
 });
 
-test("connections are spread, members that do not answer are left out, and come back", async (t) => {
+test("balances connections, skips unreachable members and uses them again after recovery", async (t) => {
   const seen = [0, 0];
   const hold = (index: number) => (socket: Socket) => {
     seen[index]! += 1;
@@ -121,7 +121,7 @@ test("a member that closes its connections at once does not attract all new ones
   assert.deepEqual(await open(3), ["started", "started", "started"]);
 });
 
-test("connections over the limit are turned away, and closing waits for what is under way", async (t) => {
+test("rejects connections above the limit, and drains on close", async (t) => {
   let answer = (): void => undefined;
   const port = await listen(t, (socket) => {
     answer = () => socket.write("late");
@@ -141,12 +141,12 @@ test("connections over the limit are turned away, and closing waits for what is 
   assert.equal(gateway.connectionCount, 0);
 });
 
-test("a client goes on when the member behind its connection ends", async (t) => {
+test("a client reconnects after its member stops", async (t) => {
   const members = [await startLocalMember(tempDir(t)), await startLocalMember(tempDir(t))];
   t.after(() => Promise.all(members.map((member) => member.close())));
   const ports = members.map((member) => Number(new URL(member.clientUrls[0]!).port));
   const gateway = await startGateway(t, ports);
-  // Two members that know nothing of each other: the SDK notices a change of cluster, so each client is a new one.
+  // The members are separate clusters, and the SDK rejects a cluster change, so use a new client each time.
   for (const killed of members) {
     await using client = await connect(`http://${host}:${gateway.port}`);
     await client.kv.put("a", "1");

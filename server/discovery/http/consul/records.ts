@@ -1,6 +1,6 @@
 // Converts instances to Consul's JSON records. Go clients reject the whole response if one field has the wrong type.
 import type { Instance } from "../../instance.ts";
-import { textsOfMetadata } from "../texts-of-metadata.ts";
+import { textsOfMetadata } from "../metadata-strings.ts";
 import type { Node } from "./catalog.ts";
 
 export interface Texts {

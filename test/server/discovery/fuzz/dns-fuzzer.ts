@@ -1,4 +1,4 @@
-// Packets that nobody should send, and what must be true of whatever comes back.
+// Generates malformed DNS packets and checks the responses.
 import assert from "node:assert/strict";
 import { decode, encode, type RecordType } from "dns-packet";
 import { connect } from "../../../../sdk/index.ts";
@@ -46,7 +46,7 @@ function question(random: Random): Buffer {
   });
 }
 
-/** A question with some of its bytes changed, cut, repeated or made up. */
+/** Returns a query with bytes flipped, truncated, duplicated or randomized. */
 function spoil(packet: Buffer, random: Random): Buffer {
   let bytes = packet;
   for (let faults = random.below(4); faults >= 0; faults--) {
@@ -66,7 +66,7 @@ function spoil(packet: Buffer, random: Random): Buffer {
         bytes = Buffer.concat([bytes, Buffer.from(Array.from({ length: random.below(40) }, () => random.below(256)))]);
         break;
       default:
-        // The counts and the flags decide what the rest is taken for.
+        // The counts and flags determine how the rest of the packet is parsed.
         bytes = Buffer.from(bytes);
         if (bytes.length > 12) bytes[2 + random.below(10)] = random.below(256);
     }
@@ -87,7 +87,7 @@ function evaluate(packet: Buffer, answer: Buffer | Promise<unknown> | undefined,
   return "answered";
 }
 
-/** Sends `count` packets. `onProgress` is called now and then. Returns how they were taken. */
+/** Sends `count` packets, calling `onProgress` periodically. Returns the number of each outcome. */
 export async function fuzzDns(
   seed: number,
   count: number,

@@ -1,4 +1,4 @@
-// Every language says the same: the same codes, made of the same values.
+// Checks that all languages have the same codes and placeholders.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { finding, translate } from "../../../server/diagnostics/finding.ts";
@@ -14,7 +14,7 @@ test("both tables have the same codes and placeholders", () => {
   assert.deepEqual(shape(messagesZh), shape(texts));
 });
 
-test("times and sizes are written for people", () => {
+test("formats durations and sizes with units", () => {
   const { text } = finding("note", "space.low", { member: "m1", usedBytes: 1_900_000_000, quotaBytes: 2 ** 31 });
   assert.equal(text.split(".").slice(0, 2).join("."), "The store of m1 has 1.8 GiB of the 2 GiB that it may have");
   const waited = (waitedSeconds: number) => finding("note", "lock.waitingSince", { who: "a", place: 1, waitedSeconds });

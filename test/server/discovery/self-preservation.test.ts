@@ -16,7 +16,7 @@ const instance = (service: string, number: number): Instance => ({
   revision: 1n,
 });
 
-/** A guard beside a registry of which the test says what is listed. */
+/** Self-preservation over a registry that the test controls. */
 class World {
   readonly guard = new SelfPreservation({ share: 0.5, keepMs: 60_000 });
   readonly listed = new Map<string, Instance[]>();
@@ -58,14 +58,14 @@ class World {
   }
 }
 
-test("one instance that dies is gone at once, even the only one", () => {
+test("a single expired instance is removed immediately", () => {
   const world = new World({ web: 3, solo: 1, other: 4 });
   assert.deepEqual(world.lose("web", 1, 0), []);
   assert.deepEqual(world.lose("solo", 1, 20_000), []);
   assert.deepEqual([world.kept("web"), world.kept("solo")], [[], []]);
 });
 
-test("more than the share of a service is kept, also when it went one by one, and given up after its time", () => {
+test("instances above the threshold are preserved until the period ends", () => {
   const world = new World({ web: 4, other: 20 });
   assert.deepEqual(world.lose("web", 1, 0), []);
   assert.deepEqual(world.lose("web", 1, 5_000), []);
@@ -78,20 +78,20 @@ test("more than the share of a service is kept, also when it went one by one, an
   assert.deepEqual([world.kept("web"), world.guard.nextAtMs], [[], undefined]);
 });
 
-test("what goes slowly is believed", () => {
+test("gradual expiries are not preserved", () => {
   const world = new World({ web: 4, other: 20 });
   for (const atMs of [0, 15_000, 30_000, 45_000]) assert.deepEqual(world.lose("web", 1, atMs), []);
   assert.deepEqual(world.kept("web"), []);
 });
 
-test("services with one instance each are kept when most of all services vanish", () => {
+test("single-instance services are preserved when most instances expire", () => {
   const world = new World({ a: 1, b: 1, c: 1, d: 1 });
   assert.deepEqual([world.lose("a", 1, 0), world.lose("b", 1, 0)], [[], []]);
   assert.deepEqual(world.lose("c", 1, 10), ["a", "b", "c"]);
   assert.deepEqual(world.kept("b"), ["b-1"]);
 });
 
-test("who comes back is not kept any more, nor whose address has a new process", () => {
+test("an instance is no longer preserved when its ID or address registers again", () => {
   const world = new World({ web: 3, other: 20 });
   world.lose("web", 3, 0);
   assert.deepEqual(world.list("web", [1], 1_000), []);
@@ -102,7 +102,7 @@ test("who comes back is not kept any more, nor whose address has a new process",
   assert.equal(world.guard.keptSinceMs("web"), undefined);
 });
 
-test("a second outage is kept for as long as the first, which ends in its own time", () => {
+test("overlapping outages each get the full period", () => {
   const world = new World({ web: 5, other: 20 });
   assert.deepEqual(world.lose("web", 3, 0), ["web"]);
   world.lose("web", 2, 59_000);
@@ -114,7 +114,7 @@ test("a second outage is kept for as long as the first, which ends in its own ti
   assert.deepEqual([world.kept("web"), world.guard.nextAtMs], [[], undefined]);
 });
 
-test("after an outage one that dies is gone at once again, also while something is still kept", () => {
+test("a single expiry after an outage is not preserved", () => {
   const world = new World({ web: 10, other: 40 });
   world.lose("web", 6, 0);
   world.lose("web", 1, 50_000);
@@ -124,7 +124,7 @@ test("after an outage one that dies is gone at once again, also while something 
   assert.deepEqual(world.kept("web"), ["web-7"]);
 });
 
-test("keeping can be turned off", () => {
+test("self-preservation can be disabled", () => {
   const guard = new SelfPreservation({ share: 0.5, keepMs: 0 });
   guard.onVanished("web", [instance("web", 1), instance("web", 2)], 0);
   assert.equal(guard.evaluate(() => 0, 0).size, 0);
