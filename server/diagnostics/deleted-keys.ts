@@ -56,7 +56,9 @@ export async function readDepartures(
   const over = new AbortController();
   const end = (): void => over.abort(signal?.reason);
   signal?.addEventListener("abort", end, { once: true });
-  const timer = systemClock.setTimer(timeoutMs, () => over.abort(new Error("timed out waiting for the watch to catch up")));
+  const timer = systemClock.setTimer(timeoutMs, () =>
+    over.abort(new Error("timed out waiting for the watch to catch up")),
+  );
   const own = client.clone({ connectTimeout: timeoutMs });
   try {
     return await lookBack(own, keys, options, over.signal);

@@ -6,7 +6,7 @@ import { checkCertificates, endOfCertificate, readCertificate } from "./doctor/c
 import type { CheckContext, Surroundings } from "./doctor/check-context.ts";
 import { checkFeatureVersion, checkLeader, checkLearners, checkProgress, checkVersions } from "./doctor/consensus.ts";
 import { checkClocks, checkDescriptors, checkDisks } from "./doctor/machines.ts";
-import { checkReachability, checkQuorum } from "./doctor/reachability.ts";
+import { checkQuorum, checkReachability } from "./doctor/reachability.ts";
 import { checkAlarms, checkSpace, checkStorageHealth } from "./doctor/storage.ts";
 import type { Finding, Level } from "./finding.ts";
 import { connectFailureOf, tryPort } from "./port.ts";

@@ -92,7 +92,12 @@ interface PastDeletions {
   readonly before: "nothing" | "compacted" | "unknown";
 }
 
-async function findDeletions(client: Client, key: Key, until: bigint, signal: AbortSignal | undefined): Promise<PastDeletions> {
+async function findDeletions(
+  client: Client,
+  key: Key,
+  until: bigint,
+  signal: AbortSignal | undefined,
+): Promise<PastDeletions> {
   const { departures, sinceRevision, isCompactedBefore } = await readDepartures(client, key, { until, signal });
   return { departures, before: isCompactedBefore ? "compacted" : sinceRevision > 1n ? "unknown" : "nothing" };
 }

@@ -121,8 +121,7 @@ export const messagesZh = {
 
   // --- doctor: storage ---
   "space.alarm": "{member} 已发出 NOSPACE 警报，无法写入。此命令会清除键的历史版本以腾出空间，并解除警报。",
-  "space.low":
-    "{member} 的存储已使用 {usedBytes}，配额为 {quotaBytes}。存满后将无法写入。此命令会清除键的历史版本。",
+  "space.low": "{member} 的存储已使用 {usedBytes}，配额为 {quotaBytes}。存满后将无法写入。此命令会清除键的历史版本。",
   "space.fragmented":
     "{member} 的磁盘文件共 {sizeBytes}，其中 {freeBytes} 是空闲的。此命令会归还这些空间；执行期间该成员不提供服务。",
   "space.good": "存储空间充足：使用最多的成员占其配额的 {percent}%。",

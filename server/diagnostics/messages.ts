@@ -85,8 +85,7 @@ export const texts = {
   "login.missing": "Auth is enabled, and no credentials were given.",
   "login.failed": "Authentication failed: invalid username or password.",
   "status.denied": "Some checks were skipped, because reading member status requires the root role.",
-  "member.unstarted":
-    "Member {id} at {urls} was added but has never started. It counts as unavailable.",
+  "member.unstarted": "Member {id} at {urls} was added but has never started. It counts as unavailable.",
   "member.reachable": "{count} of {count} members are reachable; the slowest responded in {slowestSeconds}.",
   "member.elsewhere": "{member} advertises {url}, which is unreachable from this host: {reason}.",
   "quorum.lost":
@@ -96,7 +95,8 @@ export const texts = {
   "quorum.bare": "{alive} of {voters} voting members are reachable. One more failure will lose the quorum.",
   "quorum.single": "The cluster has one voting member and cannot tolerate a failure.",
   "quorum.safe": "Member failures that the cluster can tolerate: {spare}.",
-  "quorum.even": "The cluster has {voters} voting members. Adding one would raise its fault tolerance from {spareNow} to {spare}.",
+  "quorum.even":
+    "The cluster has {voters} voting members. Adding one would raise its fault tolerance from {spareNow} to {spare}.",
 
   // --- doctor: consensus ---
   "leader.none": "No reachable member has a leader: the members are partitioned, or too few are running.",
@@ -134,7 +134,8 @@ export const texts = {
   "space.fragmented":
     "Defragmenting {member} would reclaim {freeBytes} of {sizeBytes}. On etcd, the member does not serve requests during defragmentation.",
   "space.good": "The largest store uses {percent}% of its quota.",
-  "store.corrupt": "{member} has raised the CORRUPT alarm: its data differs from the other members'. Compare the hashes.",
+  "store.corrupt":
+    "{member} has raised the CORRUPT alarm: its data differs from the other members'. Compare the hashes.",
 
   // --- doctor: addresses and certificates ---
   "peer.loopback":

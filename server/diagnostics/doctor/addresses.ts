@@ -1,6 +1,6 @@
 // Checks that the members' advertised URLs are reachable.
 import { type Finding, finding } from "../finding.ts";
-import { examplePeerUrl, hostOf, isLoopback, nameOf, type CheckContext } from "./check-context.ts";
+import { type CheckContext, examplePeerUrl, hostOf, isLoopback, nameOf } from "./check-context.ts";
 
 export function checkAddresses({ report, peerPorts }: CheckContext): readonly Finding[] {
   const { members } = report;

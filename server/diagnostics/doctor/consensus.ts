@@ -1,6 +1,6 @@
 // Checks leadership, replication lag, learners and versions.
 import { type Finding, finding } from "../finding.ts";
-import { nameOf, type CheckContext } from "./check-context.ts";
+import { type CheckContext, nameOf } from "./check-context.ts";
 
 /** A member that lags by more entries may need a snapshot to catch up. */
 const lagMax = 5000;

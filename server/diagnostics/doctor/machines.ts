@@ -2,7 +2,7 @@
 import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
 import { quantile } from "../member-metrics.ts";
-import { nameOf, type CheckContext } from "./check-context.ts";
+import { type CheckContext, nameOf } from "./check-context.ts";
 
 /** Consensus tolerates clock skew, but log timestamps and certificate validation do not. */
 const clockOffMsMax = 500;

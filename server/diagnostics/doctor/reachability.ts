@@ -1,7 +1,7 @@
 // Checks that members are reachable and form a quorum.
 import type { MemberReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
-import { examplePeerUrl, isLoginFailure, isLoopback, nameOf, nextStep, type CheckContext } from "./check-context.ts";
+import { type CheckContext, examplePeerUrl, isLoginFailure, isLoopback, nameOf, nextStep } from "./check-context.ts";
 
 /** A member has no name or client URLs until its first start. */
 const hasStarted = ({ name, clientUrls, endpoint }: MemberReport): boolean =>

@@ -1,7 +1,7 @@
 // Checks storage health, alarms, quota usage and fragmentation.
 import type { MemberReport, StatusReport } from "../cluster-report.ts";
 import { type Finding, finding } from "../finding.ts";
-import { nameOf, type CheckContext } from "./check-context.ts";
+import { type CheckContext, nameOf } from "./check-context.ts";
 
 const fullShare = 0.95;
 const littleShare = 0.8;

@@ -3,14 +3,14 @@ import { isContender, parseHolder } from "../../../recipes/internal/ownership/co
 import { formatLeaseId } from "../../../sdk/index.ts";
 import { finding } from "../finding.ts";
 import {
-  type Explanation,
   type ExplainContext,
+  type Explanation,
   leaseFinding,
+  maxListed,
   outlivedBy,
   type Participant,
   readPast,
   textOf,
-  maxListed,
   withLease,
 } from "./explanation.ts";
 import { readKeysBelow, readWaitQueue } from "./wait-queue.ts";
@@ -49,7 +49,9 @@ export async function explainElection(context: ExplainContext): Promise<Explanat
     ...candidates
       .slice(0, maxListed)
       .map(({ who }, index) => finding("note", "election.candidate", { value: who, place: index + 1 })),
-    ...(candidates.length > maxListed ? [finding("note", "waiters.more", { count: candidates.length - maxListed })] : []),
+    ...(candidates.length > maxListed
+      ? [finding("note", "waiters.more", { count: candidates.length - maxListed })]
+      : []),
     ...below.remarks,
     ...(earlier.length === 0 ? remarks : earlier.slice(0, maxListed)),
   ];

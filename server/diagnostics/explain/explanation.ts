@@ -121,7 +121,10 @@ export async function readPast({ client, signal }: ExplainContext, prefix: strin
 /**
  * Returns the earlier participants that were still present when this one left. If there are none, it was the holder.
  */
-export const outlivedBy = ({ token, untilRevision = 0 }: Participant, everybody: readonly Participant[]): readonly Participant[] =>
+export const outlivedBy = (
+  { token, untilRevision = 0 }: Participant,
+  everybody: readonly Participant[],
+): readonly Participant[] =>
   everybody.filter(
     (other) => other.token < token && (other.untilRevision === undefined || other.untilRevision > untilRevision),
   );

@@ -2,7 +2,7 @@
 import { bytes } from "../../../sdk/index.ts";
 import { type Finding, finding } from "../finding.ts";
 import { type KeyVersion, readHistory, type StoredValue } from "../history.ts";
-import type { Explanation, ExplainContext } from "./explanation.ts";
+import type { ExplainContext, Explanation } from "./explanation.ts";
 import { identify, near } from "./names.ts";
 
 const versionsMax = 8;

@@ -2,7 +2,7 @@
 import { bytes, formatLeaseId, type LeaseInfo } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { finding } from "../finding.ts";
-import { type Explanation, isDenied, type ExplainContext, maxListed } from "./explanation.ts";
+import { type ExplainContext, type Explanation, isDenied, maxListed } from "./explanation.ts";
 import { identify } from "./names.ts";
 
 const idMax = 2n ** 63n;

@@ -11,16 +11,16 @@ import { bytes } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import {
+  type ExplainContext,
   type Explanation,
   holderOf,
-  type ExplainContext,
   leaseFinding,
+  maxListed,
   outlivedBy,
   type Participant,
   participantOf,
   readPast,
   secondsSince,
-  maxListed,
   withLease,
 } from "./explanation.ts";
 import { type KeysBelow, readKeysBelow, readWaitQueue } from "./wait-queue.ts";
@@ -42,7 +42,9 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
   const below = await readKeysBelow(context, prefix);
   const { keys } = below;
   const queue =
-    (await readSemaphore(context, keys)) ?? (await readReadWriteLock(context, keys)) ?? (await readMutex(context, below));
+    (await readSemaphore(context, keys)) ??
+    (await readReadWriteLock(context, keys)) ??
+    (await readMutex(context, below));
   if (queue === undefined) return undefined;
   const { departures, remarks } = await readPast(context, prefix);
   const past = departures.flatMap(({ key, revision, last }) => {
@@ -50,7 +52,9 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
     const { leaseId, createRevision: token, value } = last;
     // Skip election candidates, which have the same key layout.
     if (isContender(name, last) && value.length > 0 && holderOf(value) === undefined) return [];
-    return [{ ...participantOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) }];
+    return [
+      { ...participantOf("past", { key, leaseId, token, info: holderOf(value) }), untilRevision: Number(revision) },
+    ];
   });
   const waiters = queue.waiters.map((waiter) => participantOf("waiting", waiter));
   const everybody = [...queue.holders.map((holder) => participantOf("present", holder)), ...waiters, ...past];
@@ -66,7 +70,9 @@ export async function explainLock(context: ExplainContext): Promise<Explanation 
   const isFree = holders.length === 0 && waiters.length === 0 && below.remarks.length === 0;
   const findings = [
     ...queue.kind,
-    ...holders.slice(0, maxListed).flatMap((participant) => [holderFinding(participant, context), ...leaseFinding(participant)]),
+    ...holders
+      .slice(0, maxListed)
+      .flatMap((participant) => [holderFinding(participant, context), ...leaseFinding(participant)]),
     ...waiterFindings(waiters, context),
     ...revokeAdvice(holders, waiters),
     ...(isFree ? [finding("good", "lock.none", { name })] : []),
@@ -150,7 +156,11 @@ function revokeAdvice([holder]: readonly Participant[], waiters: readonly Partic
   return [finding("note", "lock.revoke", { who: holder.who }, `quorate lease revoke ${holder.leaseId}`)];
 }
 
-function foreignKeyFindings({ name }: ExplainContext, keys: readonly KeyWithLease[], waiters: readonly Participant[]): readonly Finding[] {
+function foreignKeyFindings(
+  { name }: ExplainContext,
+  keys: readonly KeyWithLease[],
+  waiters: readonly Participant[],
+): readonly Finding[] {
   const newest = Math.max(
     0,
     ...waiters.filter(({ key }) => !key.slice(name.length + 1).includes("/")).map(({ token }) => token),

@@ -6,7 +6,7 @@ import { bytes, type Client, type KeyRange } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
 import { listKeyLeases } from "../key-leases.ts";
-import { isDenied, type Kind, type ExplainContext, textOf } from "./explanation.ts";
+import { type ExplainContext, isDenied, type Kind, textOf } from "./explanation.ts";
 
 export interface Known {
   readonly kind: Exclude<Kind, "lease">;

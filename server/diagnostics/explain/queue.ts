@@ -4,7 +4,15 @@ import { QueueLayout } from "../../../recipes/queue/layout.ts";
 import { bytes } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
-import { type Explanation, holderOf, type ExplainContext, type Participant, participantOf, secondsSince, maxListed } from "./explanation.ts";
+import {
+  type ExplainContext,
+  type Explanation,
+  holderOf,
+  maxListed,
+  type Participant,
+  participantOf,
+  secondsSince,
+} from "./explanation.ts";
 
 const waitMs = 10_000;
 

@@ -4,7 +4,14 @@ import { isInstanceOf, readEndpoint } from "../../../recipes/registry/endpoint-r
 import { formatLeaseId } from "../../../sdk/index.ts";
 import { shellQuotePositional } from "../../lib/shell-quote.ts";
 import { type Finding, finding } from "../finding.ts";
-import { type Explanation, type ExplainContext, type Participant, readPast, secondsSince, maxListed } from "./explanation.ts";
+import {
+  type ExplainContext,
+  type Explanation,
+  maxListed,
+  type Participant,
+  readPast,
+  secondsSince,
+} from "./explanation.ts";
 
 const waitMs = 10_000;
 const maxListedInstances = 20;

@@ -1,5 +1,10 @@
 // Reads the wait queue of a lock or election, with bounded work even if many unrelated keys share its prefix.
-import { type Contender, isContender, lenientText, toContender } from "../../../recipes/internal/ownership/contenders.ts";
+import {
+  type Contender,
+  isContender,
+  lenientText,
+  toContender,
+} from "../../../recipes/internal/ownership/contenders.ts";
 import type { KeyWithLease } from "../../../recipes/internal/ownership/waiter-spec.ts";
 import { type Key, prefixEnd } from "../../../sdk/index.ts";
 import { type Finding, finding } from "../finding.ts";
@@ -35,7 +40,10 @@ export async function readKeysBelow({ client, signal }: ExplainContext, prefix: 
 const valuesMax = 100;
 
 /** Returns the holder and waiters of a lock or election in FIFO order. */
-export async function readWaitQueue({ client, name, signal }: ExplainContext, { keys }: KeysBelow): Promise<readonly Contender[]> {
+export async function readWaitQueue(
+  { client, name, signal }: ExplainContext,
+  { keys }: KeysBelow,
+): Promise<readonly Contender[]> {
   const line = keys
     .filter((info) => isContender(name, info))
     .sort((a, b) => (a.createRevision < b.createRevision ? -1 : 1));

@@ -2,7 +2,7 @@
 import type { Clock } from "../../lib/clock.ts";
 import { createDeferred } from "../../lib/deferred.ts";
 import type { Gauge, Metrics } from "../../lib/metrics.ts";
-import { unavailable, HttpError } from "./response.ts";
+import { HttpError, unavailable } from "./response.ts";
 
 export interface BlockingQueriesOptions {
   readonly countMax: number;
@@ -31,7 +31,8 @@ export class BlockingQueries<Subject> {
    * @throws {HttpError} if too many queries are blocked, the client disconnects, or the server is shutting down.
    */
   async hold(subject: Subject, waitMs: number, client: AbortSignal): Promise<void> {
-    if (this.#count >= this.#countMax) throw unavailable(`too many blocking queries (limit ${this.#countMax}); retry later`);
+    if (this.#count >= this.#countMax)
+      throw unavailable(`too many blocking queries (limit ${this.#countMax}); retry later`);
     const { promise: released, resolve } = createDeferred<void>();
     const release = (): void => resolve();
     const others = this.#releases.get(subject) ?? new Set();

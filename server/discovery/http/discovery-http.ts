@@ -10,12 +10,12 @@ import { createRandom } from "../../lib/random.ts";
 import type { RegistryView } from "../registry-view.ts";
 import { BlockingQueries } from "./blocking-queries.ts";
 import { ConsulApi } from "./consul/consul-api.ts";
-import { type MetricsPage, pageRoutes } from "./status-endpoints.ts";
 import { prometheusRoutes } from "./prometheus-targets.ts";
 import { parseTarget } from "./request.ts";
-import { type HttpResponse, HttpError, text } from "./response.ts";
+import { HttpError, type HttpResponse, text } from "./response.ts";
 import { ResponseCache } from "./response-cache.ts";
 import { findRoute, type Route } from "./route.ts";
+import { type MetricsPage, pageRoutes } from "./status-endpoints.ts";
 
 export interface DiscoveryHttpOptions {
   readonly view: RegistryView;

@@ -2,12 +2,12 @@
 // is not a string.
 import { fieldsOf, type Instance, isPort } from "../instance.ts";
 import type { RegistryView } from "../registry-view.ts";
+import { textsOfMetadata } from "./metadata-strings.ts";
 import type { HttpRequest } from "./request.ts";
 import type { HttpResponse } from "./response.ts";
 import type { ResponseCache } from "./response-cache.ts";
 import type { Route } from "./route.ts";
 import { hasTags } from "./selection.ts";
-import { textsOfMetadata } from "./metadata-strings.ts";
 
 interface TargetGroup {
   readonly targets: readonly string[];

@@ -38,7 +38,9 @@ export class ResponseCache {
     if (this.#view.isReady) return;
     const { refusal } = this.#view;
     throw unavailable(
-      refusal === undefined ? "the registry has not been loaded yet" : `failed to read the registry: ${refusal.message}`,
+      refusal === undefined
+        ? "the registry has not been loaded yet"
+        : `failed to read the registry: ${refusal.message}`,
     );
   }
 

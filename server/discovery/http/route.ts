@@ -1,7 +1,7 @@
 // Routes requests by path.
 
 import type { HttpRequest } from "./request.ts";
-import { type HttpResponse, HttpError } from "./response.ts";
+import { HttpError, type HttpResponse } from "./response.ts";
 
 export interface Route {
   /** A path that ends with a slash is a prefix, followed by a name. */

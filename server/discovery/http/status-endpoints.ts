@@ -30,9 +30,7 @@ export function pageRoutes({ view, recent, metrics, url }: PagesOptions): readon
       answer: () => {
         recent.assertReady();
         const staleSeconds = Math.round(view.staleForMs() / 1000);
-        return text(
-          staleSeconds === 0 ? "ready\n" : `ready; the cluster has been unavailable for ${staleSeconds} s\n`,
-        );
+        return text(staleSeconds === 0 ? "ready\n" : `ready; the cluster has been unavailable for ${staleSeconds} s\n`);
       },
     },
     {

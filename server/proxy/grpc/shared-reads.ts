@@ -2,7 +2,7 @@
 // would be.
 import type { CallContext } from "nice-grpc-common";
 import { WireReader } from "../../lib/wire-reader.ts";
-import { metadataOf, credentialsKeyOf } from "./upstream.ts";
+import { credentialsKeyOf, metadataOf } from "./upstream.ts";
 
 export type Read = (request: Uint8Array, context: CallContext) => Promise<Uint8Array>;
 

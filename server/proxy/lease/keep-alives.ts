@@ -7,7 +7,7 @@ import { WireReader } from "../../lib/wire-reader.ts";
 import { RequestStream } from "../../services/grpc/request-stream.ts";
 import { ResponseStream } from "../../services/grpc/response-stream.ts";
 import { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
-import { metadataOf, credentialsKeyOf, type Upstream } from "../grpc/upstream.ts";
+import { credentialsKeyOf, metadataOf, type Upstream } from "../grpc/upstream.ts";
 
 const path = "/etcdserverpb.Lease/LeaseKeepAlive";
 const requestIdTag = 8;

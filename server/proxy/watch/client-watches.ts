@@ -212,7 +212,9 @@ export class ClientWatches {
    */
   #askProgress(): void {
     const asked = ++this.#progressAsked;
-    const broadcasts = new Set<WatchBroadcast | undefined>([...this.#watches.values()].map(({ broadcast }) => broadcast));
+    const broadcasts = new Set<WatchBroadcast | undefined>(
+      [...this.#watches.values()].map(({ broadcast }) => broadcast),
+    );
     // There are no watches, or a detached watch is behind.
     if (broadcasts.size === 0 || broadcasts.has(undefined)) return;
     const revisions = new Map<UpstreamStream, number | undefined>();

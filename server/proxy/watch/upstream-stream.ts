@@ -1,8 +1,9 @@
 // One upstream watch stream, for watches with the same credentials. After a failure, it reconnects to any member and
 // resumes each watch from its position.
-import { backoffMs } from "../../../sdk/internal/backoff.ts";
+
 import { type WatchCreateRequest, WatchRequest } from "../../../proto/gen/etcdserverpb/rpc.ts";
 import type { CallFailure, Metadata, StreamCall } from "../../../sdk/index.ts";
+import { backoffMs } from "../../../sdk/internal/backoff.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
 import type { Upstream } from "../grpc/upstream.ts";

@@ -6,7 +6,7 @@ import type { Logger } from "../../lib/logger.ts";
 import type { Metrics } from "../../lib/metrics.ts";
 import type { EncodedMessage } from "../../transport/grpc/encoded-message.ts";
 import type { Namespace } from "../grpc/namespace.ts";
-import { metadataOf, credentialsKeyOf, type Upstream } from "../grpc/upstream.ts";
+import { credentialsKeyOf, metadataOf, type Upstream } from "../grpc/upstream.ts";
 import { ClientWatches } from "./client-watches.ts";
 import { WatchCoalescer } from "./watch-coalescer.ts";
 

@@ -17,7 +17,7 @@ test("doctor prints JSON in a pipe or text on request, and sets the exit status"
   assert.equal(well.status, 0, well.stderr);
   assert(findings.some(({ code, level }) => code === "quorum.single" && level === "note"));
   const told = await runInProcess(["--endpoints", server.endpoint, "doctor", "-w", "simple"]);
-  assert.match(told.stdout.toString(), /^· The cluster has one voting member\..*\n✔ /);
+  assert.match(told.stdout.toString(), /^· The cluster has one voting member .*\n✔ /);
   assert.equal((await runInProcess(["--endpoints", server.endpoint, "doctor", "-w", "table"])).status, 4);
 
   const gone = await runInProcess(["--endpoints", "127.0.0.1:1", "doctor", "-w", "simple"]);

@@ -54,7 +54,11 @@ interface PatientChange extends Partial<Omit<CheckContext, "report">> {
   readonly report?: Partial<ClusterReport>;
 }
 
-function patient({ members = [member(1), member(2), member(3)], report = {}, ...rest }: PatientChange = {}): CheckContext {
+function patient({
+  members = [member(1), member(2), member(3)],
+  report = {},
+  ...rest
+}: PatientChange = {}): CheckContext {
   return {
     report: {
       ...{ atMs: nowMs, clusterId: "c", leaderId: "a1", members, alarms: [], deadEndpoints: [], failure: undefined },

@@ -16,10 +16,10 @@ test("both tables have the same codes and placeholders", () => {
 
 test("formats durations and sizes with units", () => {
   const { text } = finding("note", "space.low", { member: "m1", usedBytes: 1_900_000_000, quotaBytes: 2 ** 31 });
-  assert.equal(text.split(".").slice(0, 2).join("."), "The store of m1 has 1.8 GiB of the 2 GiB that it may have");
+  assert.equal(text.split(".").slice(0, 2).join("."), "The store of m1 uses 1.8 GiB of its 2 GiB quota");
   const waited = (waitedSeconds: number) => finding("note", "lock.waitingSince", { who: "a", place: 1, waitedSeconds });
   const shown = [0.0123, 2.34, 59.7, 200, 7200, 200_000].map(
-    (seconds) => / for (.*) now/.exec(waited(seconds).text)?.[1],
+    (seconds) => / for (.*)\.$/.exec(waited(seconds).text)?.[1],
   );
   assert.deepEqual(shown, ["12 ms", "2.3 s", "1 min", "3 min 20 s", "2 h", "2 d 7 h"]);
   assert.equal(translate(waited(200), "zh"), "a 排在第 1 位，已等待 3 分钟 20 秒。");

@@ -102,25 +102,28 @@ async function startUpstream(t: TestContext, code: "SERVFAIL" | "NOERROR"): Prom
   return socket.address().port;
 }
 
-testEachStore("tries the next upstream server after a failure, and never returns an empty result for it", async (member, t) => {
-  await using client = await connect(member.endpoint);
-  await put(client, "web", "host.lan:80");
-  const [broken, sound] = [await startUpstream(t, "SERVFAIL"), await startUpstream(t, "NOERROR")];
-  await using dns = await startDns(client, { upstreamPort: broken });
-  await waitFor("the registry is known", () => dns.view.isReady);
-  assert.equal((await ask(dns.port, "web.service.quorate", "A")).rcode, "SERVFAIL");
-  const upstream = new Upstream(
-    [broken, sound].map((port) => ({ host: "127.0.0.1", port })),
-    systemClock,
-  );
-  t.after(() => upstream.close());
-  const warnings: Error[] = [];
-  const warn = (warning: Error): unknown => warnings.push(warning);
-  process.on("warning", warn);
-  t.after(() => process.off("warning", warn));
-  const found = await Promise.all(Array.from({ length: 20 }, () => upstream.resolve("host.lan", "A")));
-  assert.deepEqual([new Set(found.flat()), warnings], [new Set(["10.9.9.9"]), []]);
-});
+testEachStore(
+  "tries the next upstream server after a failure, and never returns an empty result for it",
+  async (member, t) => {
+    await using client = await connect(member.endpoint);
+    await put(client, "web", "host.lan:80");
+    const [broken, sound] = [await startUpstream(t, "SERVFAIL"), await startUpstream(t, "NOERROR")];
+    await using dns = await startDns(client, { upstreamPort: broken });
+    await waitFor("the registry is known", () => dns.view.isReady);
+    assert.equal((await ask(dns.port, "web.service.quorate", "A")).rcode, "SERVFAIL");
+    const upstream = new Upstream(
+      [broken, sound].map((port) => ({ host: "127.0.0.1", port })),
+      systemClock,
+    );
+    t.after(() => upstream.close());
+    const warnings: Error[] = [];
+    const warn = (warning: Error): unknown => warnings.push(warning);
+    process.on("warning", warn);
+    t.after(() => process.off("warning", warn));
+    const found = await Promise.all(Array.from({ length: 20 }, () => upstream.resolve("host.lan", "A")));
+    assert.deepEqual([new Set(found.flat()), warnings], [new Set(["10.9.9.9"]), []]);
+  },
+);
 
 test("skips an unreachable upstream server", async (t) => {
   const port = await startUpstream(t, "NOERROR");

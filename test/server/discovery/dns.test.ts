@@ -56,33 +56,30 @@ testEachStore("resolves a service by name, tag and port name, with address, SRV 
   await assert.rejects(resolver.resolve4("example.com"), { code: "EREFUSED" });
 });
 
-testEachStore(
-  "rotates and truncates UDP responses, and returns all records over TCP",
-  async (member) => {
-    await using client = await connect(member.endpoint);
-    await list(client, "web", 60);
-    await using dns = await startDns(client);
-    await waitFor("the registry is known", () => dns.view.isReady);
-    const name = "web.service.quorate";
+testEachStore("rotates and truncates UDP responses, and returns all records over TCP", async (member) => {
+  await using client = await connect(member.endpoint);
+  await list(client, "web", 60);
+  await using dns = await startDns(client);
+  await waitFor("the registry is known", () => dns.view.isReady);
+  const name = "web.service.quorate";
 
-    const seen = new Set<unknown>();
-    for (let turn = 0; turn < 60; turn++) {
-      const answer = await ask(dns.port, name, "A");
-      assert(answer.flag_tc && answer.length <= 512 && answer.answers!.length >= 25);
-      // Most clients use only the first address.
-      seen.add(dataOf(answer)[0]);
-    }
-    assert.equal(seen.size, 60);
-    const larger = await ask(dns.port, name, "A", { udpBytesMax: 4_096 });
-    assert.deepEqual([larger.flag_tc, larger.answers!.length], [false, 60]);
-    const services = await ask(dns.port, name, "SRV", { udpBytesMax: 1_232 });
-    assert(services.flag_tc && services.length <= 1_232 && services.answers!.length >= 20);
-    const all = await ask(dns.port, name, "SRV", { isTcp: true });
-    assert.deepEqual([all.flag_tc, all.answers!.length, all.additionals!.length], [false, 60, 60]);
-    const [first] = all.additionals!;
-    assert.deepEqual(dataOf(await ask(dns.port, first!.name, "A")), [first!.type === "A" && first!.data]);
-  },
-);
+  const seen = new Set<unknown>();
+  for (let turn = 0; turn < 60; turn++) {
+    const answer = await ask(dns.port, name, "A");
+    assert(answer.flag_tc && answer.length <= 512 && answer.answers!.length >= 25);
+    // Most clients use only the first address.
+    seen.add(dataOf(answer)[0]);
+  }
+  assert.equal(seen.size, 60);
+  const larger = await ask(dns.port, name, "A", { udpBytesMax: 4_096 });
+  assert.deepEqual([larger.flag_tc, larger.answers!.length], [false, 60]);
+  const services = await ask(dns.port, name, "SRV", { udpBytesMax: 1_232 });
+  assert(services.flag_tc && services.length <= 1_232 && services.answers!.length >= 20);
+  const all = await ask(dns.port, name, "SRV", { isTcp: true });
+  assert.deepEqual([all.flag_tc, all.answers!.length, all.additionals!.length], [false, 60, 60]);
+  const [first] = all.additionals!;
+  assert.deepEqual(dataOf(await ask(dns.port, first!.name, "A")), [first!.type === "A" && first!.data]);
+});
 
 testEachStore("responses follow registry changes, and negative responses have a TTL", async (member) => {
   await using client = await connect(member.endpoint);
@@ -132,21 +129,18 @@ testEachStore("an empty non-terminal gets NOERROR", async (member) => {
   assert.equal(await codeOf("eu.service.quorate"), "NOERROR");
 });
 
-testEachStore(
-  "rotates hostname instances even when A and AAAA queries alternate",
-  async (member) => {
-    await using client = await connect(member.endpoint);
-    for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, goValue(Addr));
-    await using dns = await startDns(client);
-    await dns.view.ready;
-    const seen = new Set<unknown>();
-    for (let turn = 0; turn < 10; turn++) {
-      seen.add(dataOf(await ask(dns.port, "web.service.quorate", "A"))[0]);
-      await ask(dns.port, "web.service.quorate", "AAAA");
-    }
-    assert.deepEqual(seen, new Set(["a.lan", "b.lan"]));
-  },
-);
+testEachStore("rotates hostname instances even when A and AAAA queries alternate", async (member) => {
+  await using client = await connect(member.endpoint);
+  for (const Addr of ["a.lan:80", "b.lan:80"]) await client.kv.put(`web/${Addr}`, goValue(Addr));
+  await using dns = await startDns(client);
+  await dns.view.ready;
+  const seen = new Set<unknown>();
+  for (let turn = 0; turn < 10; turn++) {
+    seen.add(dataOf(await ask(dns.port, "web.service.quorate", "A"))[0]);
+    await ask(dns.port, "web.service.quorate", "AAAA");
+  }
+  assert.deepEqual(seen, new Set(["a.lan", "b.lan"]));
+});
 
 testEachStore("listens on a hostname", async (member) => {
   await using client = await connect(member.endpoint);
@@ -157,53 +151,46 @@ testEachStore("listens on a hostname", async (member) => {
   assert.equal((await resolver.resolveSoa("quorate")).nsname, "ns.quorate");
 });
 
-testEachStore(
-  "serves valid CoreDNS records and ignores invalid ones",
-  async (member) => {
-    await using client = await connect(member.endpoint);
-    await using dns = await startDns(client);
-    const put = (path: string, value: unknown): Promise<unknown> =>
-      client.kv.put(`/skydns/org/example/${path}`, typeof value === "string" ? value : JSON.stringify(value));
-    await put("b/a", { host: "10.0.0.1", port: 80, ttl: 60 });
-    await put("b/c", { host: "10.0.0.2", text: "hello" });
-    await put("b/d", "broken");
-    await put("mail/1", { host: "mx.example.com", mail: true, priority: 5 });
-    const of = async (name: string, type: "A" | "SRV" | "TXT" | "MX") =>
-      (await ask(dns.port, name, type)).answers ?? [];
-    await waitFor("all are known", async () => (await of("mail.example.org", "MX")).length === 1);
-    assert.deepEqual(
-      (await of("b.example.org", "A")).map((answer) => "ttl" in answer && [answer.ttl, answer.data]).sort(),
-      [
-        [300, "10.0.0.2"],
-        [60, "10.0.0.1"],
-      ],
-    );
-    const [service] = await of("a.b.example.org", "SRV");
-    assert(service?.type === "SRV");
-    assert.deepEqual(service.data, { priority: 10, weight: 100, port: 80, target: "a.b.example.org" });
-    assert.equal((await of("c.b.example.org", "TXT")).length, 1);
-    const missing = await ask(dns.port, "nobody.example.org", "A");
-    assert.deepEqual([missing.rcode, missing.authorities![0]!.name], ["NXDOMAIN", "example.org"]);
-  },
-);
+testEachStore("serves valid CoreDNS records and ignores invalid ones", async (member) => {
+  await using client = await connect(member.endpoint);
+  await using dns = await startDns(client);
+  const put = (path: string, value: unknown): Promise<unknown> =>
+    client.kv.put(`/skydns/org/example/${path}`, typeof value === "string" ? value : JSON.stringify(value));
+  await put("b/a", { host: "10.0.0.1", port: 80, ttl: 60 });
+  await put("b/c", { host: "10.0.0.2", text: "hello" });
+  await put("b/d", "broken");
+  await put("mail/1", { host: "mx.example.com", mail: true, priority: 5 });
+  const of = async (name: string, type: "A" | "SRV" | "TXT" | "MX") => (await ask(dns.port, name, type)).answers ?? [];
+  await waitFor("all are known", async () => (await of("mail.example.org", "MX")).length === 1);
+  assert.deepEqual(
+    (await of("b.example.org", "A")).map((answer) => "ttl" in answer && [answer.ttl, answer.data]).sort(),
+    [
+      [300, "10.0.0.2"],
+      [60, "10.0.0.1"],
+    ],
+  );
+  const [service] = await of("a.b.example.org", "SRV");
+  assert(service?.type === "SRV");
+  assert.deepEqual(service.data, { priority: 10, weight: 100, port: 80, target: "a.b.example.org" });
+  assert.equal((await of("c.b.example.org", "TXT")).length, 1);
+  const missing = await ask(dns.port, "nobody.example.org", "A");
+  assert.deepEqual([missing.rcode, missing.authorities![0]!.name], ["NXDOMAIN", "example.org"]);
+});
 
-testEachStore(
-  "resolves other names and instance hostnames upstream",
-  async (member) => {
-    await using client = await connect(member.endpoint);
-    await client.kv.put("/skydns/lan/host/1", JSON.stringify({ host: "10.9.9.9" }));
-    await client.kv.put("web/host.lan:80", JSON.stringify({ Op: 0, Addr: "host.lan:80" }));
-    await using above = await startDns(client, { skyDomains: ["lan"] });
-    await using dns = await startDns(client, { upstreamPort: above.port, skyDomains: ["nowhere"] });
-    await waitFor("both know the registry", async () => {
-      const answers = [await ask(above.port, "host.lan", "A"), await ask(dns.port, "web.service.quorate", "A")];
-      return answers.every((answer) => dataOf(answer).includes("10.9.9.9"));
-    });
-    assert.deepEqual(dataOf(await ask(dns.port, "Host.LAN", "A", { isTcp: true })), ["10.9.9.9"]);
-    // Without an upstream server, the response is a CNAME.
-    assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan"]);
-  },
-);
+testEachStore("resolves other names and instance hostnames upstream", async (member) => {
+  await using client = await connect(member.endpoint);
+  await client.kv.put("/skydns/lan/host/1", JSON.stringify({ host: "10.9.9.9" }));
+  await client.kv.put("web/host.lan:80", JSON.stringify({ Op: 0, Addr: "host.lan:80" }));
+  await using above = await startDns(client, { skyDomains: ["lan"] });
+  await using dns = await startDns(client, { upstreamPort: above.port, skyDomains: ["nowhere"] });
+  await waitFor("both know the registry", async () => {
+    const answers = [await ask(above.port, "host.lan", "A"), await ask(dns.port, "web.service.quorate", "A")];
+    return answers.every((answer) => dataOf(answer).includes("10.9.9.9"));
+  });
+  assert.deepEqual(dataOf(await ask(dns.port, "Host.LAN", "A", { isTcp: true })), ["10.9.9.9"]);
+  // Without an upstream server, the response is a CNAME.
+  assert.deepEqual(dataOf(await ask(above.port, "web.service.quorate", "A")), ["host.lan"]);
+});
 
 testEachStore("rejects or ignores malformed packets and keeps serving", async (member) => {
   await using client = await connect(member.endpoint);

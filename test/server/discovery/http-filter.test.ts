@@ -50,22 +50,22 @@ test("filters match as in Consul", () => {
 
 test("rejects invalid filters with the cause", () => {
   for (const [expression, words] of [
-    ["Service.Tag contains v1", /`Service.Tag` : valid fields are ID, Tags, Port, Meta/],
-    ["Servise.Tags contains v1", /there are Node, Service/],
+    ["Service.Tag contains v1", /`Service.Tag`: valid fields are ID, Tags, Port, Meta/],
+    ["Servise.Tags contains v1", /valid fields are Node, Service/],
     ["Service.ID.x == 1", /the value has no fields/],
-    ["Service.Tags == v1", /with `contains` and `is empty` only/],
-    ["Service.Port is empty", /with `==` and `!=` only/],
+    ["Service.Tags == v1", /supports only `contains` and `is empty`/],
+    ["Service.Port is empty", /supports only `==` and `!=`/],
     ['Service.ID matches "w.*"', /`matches` is not supported/],
-    ["Service.ID", /expected `==`.*found the end/],
-    ["Service.ID ==", /expected a value, found the end/],
-    ["Service.ID == a b", /expected `and`, `or` or the end, found b/],
+    ["Service.ID", /expected `==`.*found end of input/],
+    ["Service.ID ==", /expected a value, found end of input/],
+    ["Service.ID == a b", /expected `and`, `or` or end of input, found b/],
     ["(Service.ID == a", /expected `\)`/],
     ["Service.ID = a", /syntax error at = a/],
     ['Service.ID == "a', /syntax error at "a/],
     ['Service.Meta["a" == b', /expected `\]`/],
     ["__proto__.x == b", /syntax error at __proto__/],
-    ["not ".repeat(2000), /more than 50 parts/],
-    ["(".repeat(5000), /more than 50 parts/],
+    ["not ".repeat(2000), /more than 50 terms/],
+    ["(".repeat(5000), /more than 50 terms/],
   ] as const) {
     assert.throws(() => parseFilter(expression, sample), { status: 400, message: words }, expression);
   }

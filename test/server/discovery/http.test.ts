@@ -135,7 +135,7 @@ testEachStore("rejects invalid requests with the expected form", async (store) =
     ["/v1/health/service/web?filter=Service.Tag+contains+x", 400, /Service.Tag.*Tags/],
     ["/v1/health/state/ill", 400, /critical/],
     ["/v1/health/service/100%", 400, /%25/],
-    ["/v1/kv/x", 404, /ask for \//],
+    ["/v1/kv/x", 404, /GET \/ lists the endpoints/],
     [`/v1/health/service/${"x".repeat(9000)}`, 414, /8192/],
   ] as const) {
     const reply = await get(path);
@@ -248,7 +248,7 @@ testEachStore("serves the last state during an outage and resumes updates afterw
   assert.deepEqual(await ask(), before);
   assert.equal((await get(paths[0]!)).headers.get("x-consul-knownleader"), "false");
   assert.equal((await get(`${paths[1]}?consistent`)).status, 500, "who wants to be sure is told");
-  assert.match((await get("/ready")).text, /It is ready/);
+  assert.match((await get("/ready")).text, /^ready/);
   store.heal();
   await world.client.kv.put("web/more", goValue("10.0.0.2:80"));
   assert.equal((await next).json.length, 2);

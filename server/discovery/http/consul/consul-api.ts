@@ -4,7 +4,7 @@ import type { Random } from "../../../lib/random.ts";
 import type { RegistryView } from "../../registry-view.ts";
 import type { BlockingQueries } from "../blocking-queries.ts";
 import type { HttpRequest } from "../request.ts";
-import { type HttpResponse, HttpError } from "../response.ts";
+import { HttpError, type HttpResponse } from "../response.ts";
 import type { ResponseCache } from "../response-cache.ts";
 import type { Route } from "../route.ts";
 import { parseIndex, parseWaitMs } from "./blocking.ts";

@@ -40,7 +40,7 @@ test("a million keys are looked through as quickly as a few", async (context) =>
     await waitFor(`/ui/${path} is shown`, () => wanted.isVisible());
     context.diagnostic(`/ui/${path}: ${Math.round(performance.now() - startMs)} ms`);
   };
-  await open("", page.getByText("Members that answer", { exact: true }));
+  await open("", page.getByText("members are reachable", { exact: true }));
   await open("keys", row("zebra"));
 
   await row("flat/").click();

@@ -74,7 +74,11 @@ function spoil(packet: Buffer, random: Random): Buffer {
   return bytes;
 }
 
-function evaluate(packet: Buffer, answer: Buffer | Promise<unknown> | undefined, isTcp: boolean): "answered" | "ignored" {
+function evaluate(
+  packet: Buffer,
+  answer: Buffer | Promise<unknown> | undefined,
+  isTcp: boolean,
+): "answered" | "ignored" {
   if (answer === undefined) {
     assert(packet.length < 12 || (packet[2]! & 0x80) !== 0, "only what is no question gets no answer");
     return "ignored";
