@@ -1,6 +1,6 @@
-// Makes dist/commonjs of the compiled SDK and recipes: for Jest, for older bundlers and for TypeScript without `exports`.
-// One file has all the code, so a class exists once whichever entry it was asked from. The same files are `quorate-client`.
-// The server for tests is a second file, in server/, on top of the first.
+// Builds dist/commonjs from the compiled SDK and recipes, for Jest, older bundlers and TypeScript without `exports`
+// support. All entry points share one bundle, so each class exists once. `quorate-client` ships the same files. The
+// test server is a second bundle that imports the first.
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -9,21 +9,24 @@ const root = join(dirname(fileURLToPath(import.meta.url)), "..");
 const dist = join(root, "dist");
 const target = join(dist, "commonjs");
 
-/** What can be asked for, and the module whose exports it has. */
+/** The package's entry points and their source modules. */
 export const entries = {
   index: "recipes/everything",
   sdk: "sdk/index",
   recipes: "recipes/index",
 };
 
-/** The protobuf runtime is bundled: of its 3 MB the wire format, all that is used, takes 30 kB. */
+/**
+ * The dependencies of `quorate-client`. The protobuf runtime is bundled instead, because only 30 kB of its 3 MB are
+ * used.
+ */
 export const external = ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"];
 
 /**
- * What generated declarations take from other packages and nobody meets through the SDK. Those packages would be installed
- * for nothing else, and their own declarations want a newer TypeScript than ours.
+ * Stubs for imports in the generated declarations that the public API does not expose. The protobuf runtime is not
+ * installed with the client, and its declarations need a newer TypeScript.
  */
-const standIns = {
+const typeStubs = {
   'import type { CallContext, CallOptions } from "nice-grpc-common";':
     "type CallContext = unknown;\ntype CallOptions = unknown;",
   'import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";':
@@ -32,7 +35,7 @@ const standIns = {
 
 const testing = "server/testing/index";
 
-/** @param options esbuild's, on top of what both bundles have in common. */
+/** @param options Additional esbuild options. */
 async function bundle(module, file, options) {
   const { build } = await import("esbuild");
   await build({
@@ -42,7 +45,7 @@ async function bundle(module, file, options) {
     platform: "node",
     target: "node20",
     format: "cjs",
-    // Names of classes are seen in stack traces and by console.log, also where two modules have one name.
+    // Keep class names for stack traces and console.log, even if two modules use the same name.
     keepNames: true,
     legalComments: "inline",
     logLevel: "warning",
@@ -50,17 +53,20 @@ async function bundle(module, file, options) {
   });
 }
 
-/** What the server takes from its surroundings: the SDK of the other bundle, and its threads' programs, which stay modules. */
-const surroundings = {
-  name: "surroundings",
+/**
+ * An esbuild plugin for the test server: imports the SDK from the other bundle, and resolves worker scripts to the ES
+ * modules.
+ */
+const testServerPlugin = {
+  name: "testServerPlugin",
   setup(build) {
-    const folder = dirname(join(target, testing));
+    const dir = dirname(join(target, testing));
     build.onResolve({ filter: /\/sdk\/index\.js$/ }, () => ({
-      path: relative(folder, join(target, "sdk.js")),
+      path: relative(dir, join(target, "sdk.js")),
       external: true,
     }));
     build.onLoad({ filter: /\.js$/ }, ({ path }) => {
-      const home = `require("node:path").join(__dirname, ${JSON.stringify(relative(folder, path))})`;
+      const home = `require("node:path").join(__dirname, ${JSON.stringify(relative(dir, path))})`;
       const url = `require("node:url").pathToFileURL(${home}).href`;
       return { contents: readFileSync(path, "utf8").replaceAll("import.meta.url", url) };
     });
@@ -78,16 +84,16 @@ async function writeEntries() {
   }
 }
 
-function freeTypesOfStrangers() {
-  const folder = join(dist, "proto", "gen");
-  for (const name of readdirSync(folder, { recursive: true }).filter((file) => file.endsWith(".d.ts"))) {
-    let text = readFileSync(join(folder, name), "utf8");
-    for (const [line, standIn] of Object.entries(standIns)) text = text.replace(line, standIn);
-    writeFileSync(join(folder, name), text);
+function stubForeignTypes() {
+  const dir = join(dist, "proto", "gen");
+  for (const name of readdirSync(dir, { recursive: true }).filter((file) => file.endsWith(".d.ts"))) {
+    let text = readFileSync(join(dir, name), "utf8");
+    for (const [line, stub] of Object.entries(typeStubs)) text = text.replace(line, stub);
+    writeFileSync(join(dir, name), text);
   }
 }
 
-/** Copies a declaration file and all that it refers to. Older compilers do not know a declaration by the name of its source. */
+/** Copies a declaration file and its imports. Rewrites `.ts` specifiers to `.js`, which older compilers require. */
 function copyTypes(file, done) {
   if (done.has(file)) return;
   done.add(file);
@@ -102,11 +108,11 @@ function copyTypes(file, done) {
   writeFileSync(join(target, file), copy);
 }
 
-/** Bundled code keeps its terms: Apache-2.0, as ours, and for one file those that stand at its head. */
+/** Writes the license notice for the bundled protobuf code: Apache-2.0, and the terms in the header of varint.js. */
 function writeNotice() {
-  const folder = join(root, "node_modules", "@bufbuild", "protobuf");
-  const { version } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
-  const source = readFileSync(join(folder, "dist", "esm", "wire", "varint.js"), "utf8");
+  const dir = join(root, "node_modules", "@bufbuild", "protobuf");
+  const { version } = JSON.parse(readFileSync(join(dir, "package.json"), "utf8"));
+  const source = readFileSync(join(dir, "dist", "esm", "wire", "varint.js"), "utf8");
   const terms = (/^(?:\/\/.*\n)+/.exec(source)?.[0] ?? "").replace(/^\/\/ ?/gm, "");
   if (!terms.includes("Redistribution"))
     throw new Error("the terms of @bufbuild/protobuf's varint.js are not where they were");
@@ -119,10 +125,10 @@ export async function buildCommonjs() {
   mkdirSync(target, { recursive: true });
   writeFileSync(join(target, "package.json"), '{ "type": "commonjs" }\n');
   await bundle(entries.index, "index.js", { external });
-  await bundle(testing, `${testing}.js`, { packages: "external", plugins: [surroundings] });
+  await bundle(testing, `${testing}.js`, { packages: "external", plugins: [testServerPlugin] });
   await writeEntries();
   writeNotice();
-  freeTypesOfStrangers();
+  stubForeignTypes();
   const done = new Set();
   copyTypes(`${testing}.d.ts`, done);
   for (const [name, module] of Object.entries(entries)) {

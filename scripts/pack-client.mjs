@@ -1,6 +1,5 @@
-// Makes the package `quorate-client`, the SDK and the recipes without the server: a folder in dist/ and its tarball beside
-// it. The code is dist/commonjs as it is; modules get a face that hands on the same objects, so one process has each class
-// once, however it was asked for.
+// Builds `quorate-client`, the SDK and recipes without the server, as a directory and a tarball in dist/. The code is
+// dist/commonjs. ES module wrappers re-export it, so each class exists once per process.
 import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -59,24 +58,21 @@ function writeModules() {
 }
 
 const link = /\[([^\]]*)\]\((?!https?:)([^)#]+)(#[^)]*)?\)/g;
-/** Programs import one another, so one of them brings along all. */
+/** Examples import each other, so a link to one copies all of them. */
 const examples = "recipes/examples";
 
-/** Code that readers copy asks for this package. */
+/** Rewrites imports of `quorate` to `quorate-client`. */
 const renamed = (text) => text.replace(/"quorate(\/sdk|\/recipes)?"/g, '"quorate-client$1"');
 
-const isHere = (path) => /^(?:sdk|recipes)\//.test(path) || ["CHANGELOG.md", "LICENSE"].includes(path);
+const isPackaged = (path) => /^(?:sdk|recipes)\//.test(path) || ["CHANGELOG.md", "LICENSE"].includes(path);
 
 function filesAt(path) {
-  const isFolder = statSync(join(root, path)).isDirectory();
-  return isFolder ? readdirSync(join(root, path)).flatMap((name) => filesAt(posix.join(path, name))) : [path];
+  const isDir = statSync(join(root, path)).isDirectory();
+  return isDir ? readdirSync(join(root, path)).flatMap((name) => filesAt(posix.join(path, name))) : [path];
 }
 
-/**
- * Copies a page or an example, with this package's name in its code, and all that it links to. A link that would leave the
- * package, to the server's pages, becomes plain text.
- */
-function copyReading(file, copied, as = file) {
+/** Copies a page or example and everything it links to. Links to files outside the package become plain text. */
+function copyDocument(file, copied, as = file) {
   if (copied.has(file)) return;
   copied.add(file);
   let text = renamed(readFileSync(join(root, file), "utf8"));
@@ -84,8 +80,8 @@ function copyReading(file, copied, as = file) {
     text = text.replace(link, (_, shown, path, anchor = "") => {
       const linked = posix.normalize(posix.join(posix.dirname(file), path));
       if (!existsSync(join(root, linked))) throw new Error(`${file} links to ${linked}, which does not exist`);
-      if (!isHere(linked)) return shown;
-      for (const found of filesAt(linked.startsWith(examples) ? examples : linked)) copyReading(found, copied);
+      if (!isPackaged(linked)) return shown;
+      for (const found of filesAt(linked.startsWith(examples) ? examples : linked)) copyDocument(found, copied);
       return `[${shown}](${posix.relative(posix.dirname(as), linked)}${anchor})`;
     });
   }
@@ -102,8 +98,8 @@ for (const name of readdirSync(target, { recursive: true }).filter((file) => fil
 writeManifest();
 writeModules();
 const copied = new Set();
-copyReading(readme, copied, "README.md");
-copyReading("CHANGELOG.md", copied);
+copyDocument(readme, copied, "README.md");
+copyDocument("CHANGELOG.md", copied);
 cpSync(join(root, "LICENSE"), join(target, "LICENSE"));
 const result = spawnSync("npm", ["pack", "--silent", "--pack-destination", ".."], {
   cwd: target,

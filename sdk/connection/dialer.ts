@@ -3,8 +3,8 @@
 // A plain channel reconnects on its own, which would bypass the store identity check on new connections. It also hides
 // its socket, which the SDK needs in order to unref it, to detect half-open connections and to explain TLS errors. A
 // custom resolver and custom credentials provide that control. Both APIs are experimental, so grpc-js is pinned.
-import { EventEmitter, once } from "node:events";
-import type { ClientHttp2Session } from "node:http2";
+
+import { once } from "node:events";
 import type { Socket } from "node:net";
 import {
   CallCredentials,
@@ -19,8 +19,9 @@ import { onAbort } from "../internal/abort.ts";
 import { maxTimerMs } from "../internal/sleep.ts";
 import type { TlsOptions } from "../options.ts";
 import type { Address } from "./address.ts";
-import { explainConnectFailure, explainGoaway, parseConnectError } from "./connect-failure.ts";
+import { explainConnectFailure, parseConnectError } from "./connect-failure.ts";
 import { type ConnectionOptions, userAgent } from "./connection-options.ts";
+import { onGoaway, onSession, pipelineWrites } from "./http2-session.ts";
 import { openTunnel, startTls } from "./socket.ts";
 
 const scheme = "quorate-endpoint";
@@ -122,8 +123,11 @@ export function dial(
       isAtProxy = false;
       const ready = address.isTls ? adopt(startTls(connected, address, tls)) : connected;
       if (address.isTls) await once(ready, "secureConnect", { signal: connecting.signal });
-      onGoaway(ready, (reason) => {
-        goaway = reason;
+      onSession(ready, (session) => {
+        pipelineWrites(session);
+        onGoaway(session, (reason) => {
+          goaway = reason;
+        });
       });
       return ready;
     } catch (error) {
@@ -188,24 +192,5 @@ function readLastError(channel: Channel, onDetails: (details: string) => void): 
     onReceiveMetadata: () => undefined,
     onReceiveMessage: () => undefined,
     onReceiveStatus: ({ details }) => onDetails(details),
-  });
-}
-
-/**
- * Reports the reason of a GOAWAY frame. grpc-js discards it, but Quorate uses it to explain why it rejected a client
- * certificate. Node stores the session on the socket under an internal key; if that changes, only the reason is lost.
- */
-function onGoaway(socket: Socket, listener: (reason: string) => void): void {
-  const onFrame = (code: number, _lastStreamId: number, debugData?: Buffer): void =>
-    listener(explainGoaway(code, debugData));
-  // The session does not exist yet. Its constructor adds listeners to the socket.
-  socket.on("newListener", function findSession() {
-    const session = Reflect.ownKeys(socket)
-      .map((key): unknown => Reflect.get(socket, key))
-      .find((value): value is ClientHttp2Session => value instanceof EventEmitter && "goaway" in value);
-    if (session === undefined) return;
-    socket.off("newListener", findSession);
-    // grpc-js removes all listeners when SETTINGS arrives, so this one has to be added after that.
-    queueMicrotask(() => session.once("remoteSettings", () => session.prependListener("goaway", onFrame)));
   });
 }

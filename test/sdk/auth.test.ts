@@ -1,4 +1,4 @@
-// Users and tokens. Needs a server that authenticates; where it does not yet, the test says so and stops.
+// Authentication, RBAC and token renewal.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AuthenticateResponse, PutResponse } from "../../proto/gen/etcdserverpb/rpc.ts";
@@ -9,11 +9,11 @@ import { ScriptedServer } from "./scripted-server.ts";
 
 eachTarget(
   (world) => {
-    test("users, roles, permissions; tokens that expire are replaced, for calls, watches and leases", async (t) => {
+    test("manages users, roles and permissions, and renews expired tokens for calls, watches and leases", async (t) => {
       const root = { username: "root", password: "secret" };
       const admin = await world.connect({ credentials: root });
       try {
-        // Credentials do no harm before authentication is on.
+        // Credentials are accepted before auth is enabled.
         assert.equal((await admin.auth.status()).isEnabled, false);
         await admin.kv.put("app/a", "1");
         await admin.auth.users.add("root", "secret");
@@ -60,7 +60,7 @@ eachTarget(
       const lease = await app.lease.open({ ttl: "20s" });
       await app.kv.put("app/leased", "x", { leaseId: lease.id });
       assert.equal((await watch.next()).value?.events[0]?.key, "app/leased");
-      // A token that is not used for so long is forgotten: it must have been replaced for this write.
+      // The token expires while unused, so this write needs a new one.
       await sleep(6000);
       await app.kv.put("app/b", "3");
       assert.equal((await watch.next()).value?.events[0]?.key, "app/b");
@@ -75,7 +75,7 @@ eachTarget(
   { args: ["--auth-token-ttl", "4"] },
 );
 
-test("one exchange for all who wait; a refused token is replaced once, not again and again", async () => {
+test("concurrent calls share one login, and a rejected token is replaced only once", async () => {
   await using server = await ScriptedServer.start();
   let tokens = 0;
   let isRefusing = false;
@@ -90,7 +90,7 @@ test("one exchange for all who wait; a refused token is replaced once, not again
   await using client = await connect({ endpoints: server.endpoint, credentials: { username: "a", password: "b" } });
   await Promise.all(Array.from({ length: 20 }, (_, index) => client.kv.put(`k${index}`, "1")));
   assert.equal(tokens, 1);
-  tokens = 5; // The server has forgotten the first token.
+  tokens = 5; // The server no longer accepts the first token.
   await Promise.all(Array.from({ length: 20 }, (_, index) => client.kv.put(`k${index}`, "1")));
   assert.equal(tokens, 6);
   isRefusing = true;

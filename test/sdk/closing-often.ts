@@ -1,4 +1,4 @@
-// Opens and closes clients that follow something, in the moment in which an answer has come.
+// Repeatedly opens a client with a watch and closes it as soon as a response arrives.
 import { Registry } from "../../recipes/index.ts";
 import { connect } from "../../sdk/index.ts";
 

@@ -1,5 +1,5 @@
-// A client that is closed in the moment in which an answer has come does not harm its process: Node's HTTP/2 once freed what it
-// was still reading, and the process was killed soon afterwards.
+// Closing a client from a response callback must not crash the process. Node 20 could free HTTP/2 streams that it was
+// still reading.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -8,11 +8,11 @@ import { launchNode } from "../support/process.ts";
 import { eachTarget } from "./harness.ts";
 
 const program = join(repositoryRoot, "dist", "test", "sdk", "closing-often.js");
-/** The old fault killed the process before the last of them, six times out of six. */
+/** The original bug crashed the process within this many rounds in six of six runs. */
 const rounds = 80;
 
 eachTarget((world) => {
-  test("a process outlives many clients that are closed as soon as they have their answer", async () => {
+  test("closing clients immediately after a response does not crash the process", async () => {
     const child = launchNode([program, world.server.endpoint, String(rounds)]);
     assert.deepEqual(await child.closed, [0, null], child.output);
   });

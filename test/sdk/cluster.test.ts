@@ -1,4 +1,4 @@
-// Several members: the leader dies, members freeze and come back, and the client goes on without a wrong answer.
+// The client against a three-member cluster with leader failures and paused members.
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { type Client, ClientError, compare, connect, op } from "../../sdk/index.ts";
@@ -30,7 +30,7 @@ for (const target of targets()) {
       await Promise.all(servers.map((server) => server.dispose()));
     });
 
-    /** Repeats what an election in between, which may come at any time, makes fail. */
+    /** Retries a call that fails because of an election, which can happen at any time. */
     async function persistently<T>(call: () => Promise<T>): Promise<T> {
       const endMs = performance.now() + 60_000;
       for (;;) {
@@ -43,7 +43,7 @@ for (const target of targets()) {
       }
     }
 
-    /** The member that leads now. */
+    /** Returns the current leader. */
     async function leader(): Promise<ServerUnderTest> {
       for (;;) {
         for (const server of servers) {
@@ -59,7 +59,7 @@ for (const target of targets()) {
       }
     }
 
-    test("the leader dies under writes, a watch and a lease; nothing acknowledged is lost or doubled", async () => {
+    test("a leader crash during writes, a watch and a lease loses and duplicates no acknowledged write", async () => {
       const writer = await client();
       const watcher = await client();
       const lease = await persistently(() => writer.lease.open({ ttl: "20s" }));
@@ -116,7 +116,7 @@ for (const target of targets()) {
       }
       console.log(`# outcomes ${JSON.stringify(counts)}`);
       const newest = items.reduce((max, item) => (item.modRevision > max ? item.modRevision : max), 0n);
-      await waitFor("the watch has come to the end", () => watch.revision >= newest);
+      await waitFor("the watch has received the last event", () => watch.revision >= newest);
       await watch.close();
       await following;
       assert.deepEqual(
@@ -129,7 +129,7 @@ for (const target of targets()) {
       assert.equal((await persistently(() => watcher.kv.get("held")))?.leaseId, lease.id);
     });
 
-    test("reads that go from member to member never go back", async () => {
+    test("reads are monotonic across members", async () => {
       const rotating = await client({ loadBalancingPolicy: "roundRobin" });
       const writer = await client();
       const { revision: first } = await persistently(() => writer.kv.put("monotone", "0"));
@@ -154,7 +154,7 @@ for (const target of targets()) {
       assert(last >= first);
     });
 
-    test("calls of every kind that go from member to member do not make each other fail", async () => {
+    test("concurrent calls of all kinds succeed with roundRobin", async () => {
       const rotating = await client({ loadBalancingPolicy: "roundRobin" });
       const exists = compare("shared").exists();
       const kinds: readonly (() => Promise<unknown>)[] = [
@@ -173,14 +173,14 @@ for (const target of targets()) {
         return failures;
       };
       const failures = (await Promise.all(Array.from({ length: 8 }, (_, worker) => work(worker)))).flat();
-      // An election may come at any time and is told as what it is.
+      // An election can happen at any time and must be reported as such.
       assert.deepEqual(
         failures.filter((message) => message.includes("revision")),
         [],
       );
     });
 
-    test("a member that is cut off does not judge the conditions of a txn by what it has", async () => {
+    test("a partitioned member does not evaluate txn conditions against its local state", async () => {
       const [lone, ...others] = servers as [ServerUnderTest, ...ServerUnderTest[]];
       const single = await client({ endpoints: lone.endpoint });
       await persistently(() => single.kv.put("judged", "1"));

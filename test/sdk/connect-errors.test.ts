@@ -1,4 +1,4 @@
-// What somebody reads who cannot connect: what is wrong, and what to write instead.
+// Connection errors must state the cause and the remedy.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,7 +17,7 @@ import { waitFor } from "../support/wait.ts";
 import { eachTarget, rejection } from "./harness.ts";
 import { testCertificate, testKey } from "./tls-fixture.ts";
 
-/** Of one that can never connect: it is told at the end of the time. */
+/** Returns the error message of a `connect` that times out. */
 const failing = async (
   endpoints: string | readonly string[],
   options: Partial<ClientOptions> = {},
@@ -27,7 +27,7 @@ const failing = async (
   return error.message;
 };
 
-test("what is no endpoint, or no certificate, is refused at once, in words", async () => {
+test("invalid endpoints and certificates are rejected immediately", async () => {
   const wrong: readonly [unknown, RegExp][] = [
     [undefined, /invalid endpoints: expected a URL such as "http:.*got undefined/],
     [2379, /invalid endpoints.*got 2379/],
@@ -49,7 +49,7 @@ test("what is no endpoint, or no certificate, is refused at once, in words", asy
   }
 });
 
-test("nobody there: the reason is in the error's own text", async () => {
+test("the error message states why the endpoint is unreachable", async () => {
   const [port] = await freePorts(1);
   const [refused, unknown, socket] = await Promise.all([
     failing(`127.0.0.1:${port}`),
@@ -116,7 +116,7 @@ for (const target of targets()) {
       writeFileSync(renewed.keyFile, testKey);
       current = { ca: testCertificate, cert: testCertificate, key: testKey };
       for (const client of [fromFiles, fromFunction]) {
-        await waitFor("it is let in", () =>
+        await waitFor("the client is accepted", () =>
           client.kv.get("a").then(
             () => true,
             () => false,

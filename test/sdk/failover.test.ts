@@ -1,4 +1,4 @@
-// Finding a member, losing it, finding another: connections of every kind, silent and refused ones among them.
+// Connecting, load balancing and failover, including half-open and refused connections.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
@@ -23,10 +23,10 @@ import { eachTarget, rejection, type World } from "./harness.ts";
 import { ScriptedServer } from "./scripted-server.ts";
 import { testCertificate, testKey } from "./tls-fixture.ts";
 
-/** Silence is noticed soon, but not while a server is merely not scheduled. */
+/** Short enough for the tests, and long enough for a server on a busy machine. */
 const attentive = { liveness: { probeAfter: "2500ms", deadAfter: "5s" } } as const;
 
-/** A client on the first proxy. The second one is away until then: the first may be slow to answer. */
+/** Connects through the first proxy. The second refuses connections meanwhile, so that it cannot win the race. */
 async function connectToFirst(
   world: World,
   first: TcpProxy,
@@ -40,7 +40,7 @@ async function connectToFirst(
   return client;
 }
 
-/** In this order: a probe that a slow call has set off may still be answered after that call, and would end the silence. */
+/** Drops traffic before waiting, because a late response to an earlier health check would reset the idle time. */
 async function dropAndLetFallSilent(proxy: TcpProxy): Promise<void> {
   proxy.blackhole();
   await sleep(150);
@@ -48,7 +48,7 @@ async function dropAndLetFallSilent(proxy: TcpProxy): Promise<void> {
 
 eachTarget(
   (world) => {
-    test("a half-open connection is noticed by its silence; calls and watches go on through another endpoint", async (t) => {
+    test("a half-open connection is detected, and calls and watches fail over", async (t) => {
       await using first = await TcpProxy.start(world.server.endpoint);
       await using second = await TcpProxy.start(world.server.endpoint);
       const direct = await world.connect();
@@ -59,17 +59,17 @@ eachTarget(
       assert.equal(client.inspect().watchEndpoint, first.endpoint);
       const startMs = performance.now();
       first.blackhole();
-      // An idle watch has nothing else that would tell.
+      // An idle watch can detect the failure only through the liveness check.
       await direct.kv.put(key, "1");
       const { value: batch } = await watch.next();
       const event = batch?.events[0];
       assert(event?.type === "put" && event.kv.value === "1");
-      t.diagnostic(`an idle watch went on after ${Math.round(performance.now() - startMs)} ms`);
+      t.diagnostic(`an idle watch resumed after ${Math.round(performance.now() - startMs)} ms`);
       assert.equal(client.inspect().watchEndpoint, second.endpoint);
       assert.equal((await client.kv.get(key))?.value, "1");
     });
 
-    test("a read caught by a half-open connection is asked elsewhere, a write is not", async (t) => {
+    test("a read on a half-open connection is retried, and a write is not", async (t) => {
       await using first = await TcpProxy.start(world.server.endpoint);
       await using second = await TcpProxy.start(world.server.endpoint);
       const client = await connectToFirst(world, first, second, attentive);
@@ -88,7 +88,7 @@ eachTarget(
       assert.equal((await client.kv.get(key))?.version, 1n);
     });
 
-    test("the first write after a silence is not lost with a connection that was dropped meanwhile", async () => {
+    test("the first write on an idle connection is not lost if that connection is half-open", async () => {
       await using first = await TcpProxy.start(world.server.endpoint);
       await using second = await TcpProxy.start(world.server.endpoint);
       const client = await connectToFirst(world, first, second, { liveness: { probeAfter: "100ms", deadAfter: "3s" } });
@@ -104,7 +104,7 @@ eachTarget(
       assert.equal(client.inspect().endpoints[1]?.isCurrent, true);
     });
 
-    test("a write that waits for a sign of life can be given up, and then changed nothing", async () => {
+    test("a write that is aborted while it waits for a health check is notApplied", async () => {
       await using proxy = await TcpProxy.start(world.server.endpoint);
       const client = await world.connect({
         endpoints: proxy.endpoint,
@@ -120,7 +120,7 @@ eachTarget(
       assert(late instanceof DeadlineError && late.outcome === "notApplied", String(late));
     });
 
-    test("who has failed is remembered: later calls do not try it first", async () => {
+    test("an endpoint that has failed is not preferred by later calls", async () => {
       await using first = await TcpProxy.start(world.server.endpoint);
       await using second = await TcpProxy.start(world.server.endpoint);
       const client = await connectToFirst(world, first, second);
@@ -138,7 +138,7 @@ eachTarget(
       assert(first.accepted > accepted, "and it is tried again when there is no other");
     });
 
-    test("status tells how the client stands", async () => {
+    test("status events report the connection state", async () => {
       await using proxy = await TcpProxy.start(world.server.endpoint);
       const client = await world.connect({ endpoints: proxy.endpoint, lazy: true });
       assert.equal(client.status, "connecting");
@@ -156,7 +156,7 @@ eachTarget(
       assert.deepEqual(seen, ["connected", "suspended", "connected", "closed"]);
     });
 
-    test("rotation uses every endpoint, and leaves out the ones that fail", async () => {
+    test("roundRobin uses every endpoint and skips those that fail", async () => {
       await using first = await TcpProxy.start(world.server.endpoint);
       await using second = await TcpProxy.start(world.server.endpoint);
       const client = await world.connect({
@@ -187,7 +187,7 @@ eachTarget(
       proxy.delay(200);
       const underWay = client.kv.put(key, "1");
       client.setEndpoints([world.server.endpoint]);
-      // What was under way ends well where it is; watches move.
+      // The call in flight completes on the old connection, and the watch moves.
       await underWay;
       assert.equal((await watch.next()).value?.events.length, 1);
       assert.deepEqual(await client.refreshEndpoints(), [world.server.endpoint]);
@@ -199,7 +199,7 @@ eachTarget(
       );
     });
 
-    test("closing ends what is under way and leaves nothing behind", async () => {
+    test("close fails pending calls and releases all connections", async () => {
       await using proxy = await TcpProxy.start(world.server.endpoint);
       const client = await world.connect({ endpoints: proxy.endpoint });
       await client.kv.get("a");
@@ -224,7 +224,7 @@ eachTarget(
   { isConcurrent: true },
 );
 
-test("no member at all: a clear error, in time, and nothing was changed", async () => {
+test("connect fails with UNAVAILABLE if no member is reachable", async () => {
   const [port] = await freePorts(1);
   const error = await rejection(connect({ endpoints: `http://127.0.0.1:${port}`, connectTimeout: "200ms" }));
   assert(error instanceof UnavailableError);
@@ -235,7 +235,7 @@ test("no member at all: a clear error, in time, and nothing was changed", async 
   assert.equal(aborted.outcome, "notApplied");
 });
 
-test("what does not speak HTTP/2 is refused: silence, noise, HTTP/1", async () => {
+test("a server that does not speak HTTP/2 is rejected", async () => {
   const silent = createTcpServer((socket) => socket.resume().on("error", () => undefined));
   const noisy = createTcpServer((socket) => {
     socket.resume().on("error", () => undefined);
@@ -251,7 +251,7 @@ test("what does not speak HTTP/2 is refused: silence, noise, HTTP/1", async () =
   }
 });
 
-test("a silent member delays nobody when there is another", async () => {
+test("an unresponsive member does not delay connecting to another", async () => {
   const silent = createTcpServer((socket) => socket.resume().on("error", () => undefined));
   await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", () => resolve()));
   await using server = await ScriptedServer.start();
@@ -267,7 +267,7 @@ test("a silent member delays nobody when there is another", async () => {
   await new Promise((resolve) => silent.close(resolve));
 });
 
-test("an attempt to connect that is forgotten on the way does not hold up the next one", async () => {
+test("a connection attempt that gets no response does not block the next one", async () => {
   await using server = await ScriptedServer.start();
   const { port } = new URL(server.endpoint);
   let accepted = 0;
@@ -275,7 +275,7 @@ test("an attempt to connect that is forgotten on the way does not hold up the ne
   const forgetful = createTcpServer((socket) => {
     accepted += 1;
     sockets.push(socket.on("error", () => undefined));
-    // The first one is taken by the machine, as for a member that stands still, and never reaches it.
+    // The first connection is accepted but never forwarded, as if the member were paused.
     if (accepted > 1) {
       const member = connectTcp(Number(port), "127.0.0.1").on("error", () => undefined);
       sockets.push(member);
@@ -291,7 +291,7 @@ test("an attempt to connect that is forgotten on the way does not hold up the ne
   await new Promise((resolve) => forgetful.close(resolve));
 });
 
-test("TLS: a trusted certificate is accepted, an unknown one is not unless told so", async () => {
+test("TLS: an untrusted certificate is rejected unless rejectUnauthorized is false", async () => {
   await using server = await ScriptedServer.start({ tls: { key: testKey, cert: testCertificate } });
   server.on("/etcdserverpb.KV/Range", (call) =>
     call.answer(RangeResponse.encode(RangeResponse.fromPartial({ header: server.header })).finish()),
@@ -323,7 +323,7 @@ test("Unix sockets", async () => {
   }
 });
 
-test("a member that takes a watch and never confirms it is left", async () => {
+test("the client fails over from a member that never confirms a watch", async () => {
   await using deaf = await ScriptedServer.start();
   await using good = await ScriptedServer.start();
   const watchPath = "/etcdserverpb.Watch/Watch";
@@ -346,7 +346,7 @@ test("a member that takes a watch and never confirms it is left", async () => {
   assert.equal(client.inspect().watchEndpoint, good.endpoint);
 });
 
-test("a list that the cluster gives is tried before it is used, and what the user gave stays behind it", async () => {
+test("advertised endpoints are used only if reachable, and the configured ones remain as a fallback", async () => {
   const [nobody] = await freePorts(1);
   await using given = await ScriptedServer.start();
   let clientURLs = [`http://127.0.0.1:${nobody}`];
@@ -364,7 +364,7 @@ test("a list that the cluster gives is tried before it is used, and what the use
     );
   answering(given);
   await using client = await connect({ endpoints: given.endpoint, connectTimeout: "20s" });
-  // A container's own address, say: right for the members, and nobody is there from here.
+  // An address that is reachable only inside the cluster, such as a container's.
   assert.deepEqual(await client.refreshEndpoints({ timeout: "5s" }), [given.endpoint]);
   assert.equal(await client.kv.get("a"), undefined);
   const advertised = await ScriptedServer.start();
@@ -378,7 +378,7 @@ test("a list that the cluster gives is tried before it is used, and what the use
   assert.equal(given.calls.filter((path) => path === range).length, 2, "none of the list is left");
 });
 
-test("learners serve next to nothing and are used last", async () => {
+test("the client fails over from a learner", async () => {
   await using learner = await ScriptedServer.start();
   await using voter = await ScriptedServer.start();
   const range = "/etcdserverpb.KV/Range";

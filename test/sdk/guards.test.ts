@@ -1,4 +1,4 @@
-// Members that must not be believed: of another cluster, or with data older than what this client has seen.
+// Store identity checks: members of another cluster, or with data older than the client has seen.
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { rmSync } from "node:fs";
@@ -22,7 +22,7 @@ async function wipe({ server }: World): Promise<void> {
 }
 
 eachTarget((world) => {
-  test("a client whose store is gone stays lost, and everything that hangs on it says so", async () => {
+  test("a client stays lost after its store is replaced, and its calls, watches and leases fail", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     for (let index = 0; index < 10; index++) await client.kv.put(`${prefix}k`, String(index));
@@ -37,8 +37,8 @@ eachTarget((world) => {
     };
     subscribe("quorate:connection", onConnection);
     await wipe(world);
-    // The member is tried again and again, in case the old store comes back.
-    await waitFor("it was refused three times", () => refusals >= 3);
+    // The client keeps checking the member, in case the original store returns.
+    await waitFor("the member was rejected three times", () => refusals >= 3);
     unsubscribe("quorate:connection", onConnection);
     assert.deepEqual(seen, ["suspended", "lost"]);
     assert(client.lostReason instanceof StoreMismatchError);
@@ -48,7 +48,7 @@ eachTarget((world) => {
     assert((await rejection(client.lease.open({ ttl: "60s" }))) instanceof StoreMismatchError);
   });
 
-  test("a client that follows goes on with the new store: leases are lost, views get the whole, calls work", async () => {
+  test("with onStoreReplaced follow, leases are lost, collections resync and calls succeed", async () => {
     const client = await world.connect({ onStoreReplaced: "follow" });
     const prefix = world.prefix();
     for (const name of ["a", "b", "c", "d", "e"]) await client.kv.put(prefix + name, "old");
@@ -65,7 +65,7 @@ eachTarget((world) => {
       assert(lease.signal.aborted, "the lease is lost before anything can go on");
     });
     await wipe(world);
-    await waitFor("it follows", () => reasons.length === 1);
+    await waitFor("the client has switched to the new store", () => reasons.length === 1);
     assert.equal(lease.lost?.reason, "storeMismatch");
     assert((await rejection(strict.next())) instanceof StoreMismatchError);
     const { value: batch } = await watch.next();
@@ -75,16 +75,16 @@ eachTarget((world) => {
       gone?.events.map((event) => event.key).sort(),
       ["a", "b", "c", "d", "e"].map((name) => prefix + name),
     );
-    await waitFor("the view shows the new store", () => collection.size === 0 && collection.staleForMs() === 0);
+    await waitFor("the collection shows the new store", () => collection.size === 0 && collection.staleForMs() === 0);
     const again = await client.lease.open({ ttl: "60s" });
     await client.kv.put(`${prefix}new`, "1", { leaseId: again.id });
-    await waitFor("the view follows it", () => collection.get(`${prefix}new`)?.value === "1");
+    await waitFor("the collection is updated", () => collection.get(`${prefix}new`)?.value === "1");
     const event = (await watch.next()).value?.events[0];
     assert.equal(event?.key, `${prefix}new`);
     assert.deepEqual([client.status, again.state, reasons.length], ["connected", "held", 1]);
   });
 
-  test("a member whose data was wiped is refused, by reads and by watches", async () => {
+  test("reads and watches reject a member whose data was wiped", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}k`;
     for (let index = 0; index < 10; index++) await client.kv.put(key, String(index));
@@ -97,7 +97,7 @@ eachTarget((world) => {
       assert(error instanceof StoreMismatchError, String(error));
       assert(["REVISION_REGRESSED", "CLUSTER_MISMATCH"].includes(error.code), error.code);
     }
-    // A new client takes the new data for what it is.
+    // A new client accepts the new store.
     const fresh = await world.connect();
     assert.equal(await fresh.kv.get(key), undefined);
   });
@@ -146,7 +146,7 @@ async function withServers(
   }
 }
 
-test("a member of another cluster is not used, while there is one of ours and when there is none", () =>
+test("a member of another cluster is never used, even if no other member is left", () =>
   withServers(async (ours, foreign, connectTo) => {
     foreign.clusterId = 8n;
     const client = await connectTo(ours, foreign);
@@ -155,16 +155,16 @@ test("a member of another cluster is not used, while there is one of ours and wh
     assert.equal(foreign.calls.filter((path) => path.includes("KV")).length, 0);
     answering(ours);
     assert.equal(await client.kv.get("a"), undefined);
-    // The address of ours now leads to the other cluster: a read is refused, nothing else is left.
+    // The remaining endpoint now also belongs to the other cluster, so the read fails.
     ours.clusterId = 8n;
     const error = await rejection(client.kv.get("a"));
     assert(error instanceof StoreMismatchError);
     assert.deepEqual([error.code, error.outcome, error.retryable], ["CLUSTER_MISMATCH", "notApplied", false]);
-    await waitFor("the client gives up", () => client.status === "lost");
+    await waitFor("the client is lost", () => client.status === "lost");
     assert((await rejection(client.kv.put("a", "1"))) instanceof StoreMismatchError);
   }));
 
-test("an answer that is older than what was seen is asked elsewhere; a write is told to have gone wrong", () =>
+test("after a revision regression a read is retried on another member and a write fails", () =>
   withServers(async (stale, current, connectTo) => {
     current.revision = 500n;
     stale.revision = 500n;
@@ -180,7 +180,7 @@ test("an answer that is older than what was seen is asked elsewhere; a write is 
     assert.deepEqual([error.code, error.outcome], ["REVISION_REGRESSED", "applied"]);
   }));
 
-test("a member that lags is not taken for a wiped one: nothing fails, and its connection is kept", () =>
+test("a lagging member is not mistaken for a wiped one", () =>
   withServers(async (lagging, current, connectTo) => {
     lagging.revision = 500n;
     current.revision = 500n;
@@ -195,7 +195,7 @@ test("a member that lags is not taken for a wiped one: nothing fails, and its co
       call.answer(RangeResponse.encode(RangeResponse.fromPartial({ header: behind })).finish()),
     );
     const write = client.kv.put("a", "1");
-    await waitFor("the write is under way", () => lagging.calls.some((path) => path.endsWith("Put")));
+    await waitFor("the write is in flight", () => lagging.calls.some((path) => path.endsWith("Put")));
     const { items } = await client.kv.list({ prefix: "a" });
     assert.deepEqual(items, []);
     assert.equal(current.calls.filter((path) => path.endsWith("Range")).length, 1, "the read was asked elsewhere");
@@ -205,7 +205,7 @@ test("a member that lags is not taken for a wiped one: nothing fails, and its co
     assert(client.inspect().endpoints.every((endpoint) => endpoint.lastFailure?.includes("data is older") !== true));
   }));
 
-test("a serializable read never goes back behind what was seen: it is asked again properly", () =>
+test("a stale serializable read is repeated as linearizable", () =>
   withServers(async (server, _, connectTo) => {
     const client = await connectTo(server);
     await client.kv.put("a", "1");
@@ -220,7 +220,7 @@ test("a serializable read never goes back behind what was seen: it is asked agai
     assert.deepEqual(requests, [true, false]);
   }));
 
-test("a lease is lost for good when a keepalive is answered by another cluster", () =>
+test("a lease is lost permanently if another cluster responds to its keepalive", () =>
   withServers(async (server, _, connectTo) => {
     const client = await connectTo(server);
     server.on("/etcdserverpb.Lease/LeaseKeepAlive", (call) => {

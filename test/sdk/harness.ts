@@ -1,4 +1,4 @@
-// What the SDK's tests share: one server per target and file, and small helpers to wait for something.
+// Shared setup of the SDK tests: one server per target and file.
 import { after, before, describe } from "node:test";
 import { type Client, type ClientOptions, connect } from "../../sdk/index.ts";
 import {
@@ -12,7 +12,7 @@ import {
 /** Short elections, so that servers start fast and leases of 1 s are granted. */
 export const fastArgs = ["--heartbeat-interval", "10", "--election-timeout", "100"] as const;
 export const fastClient = { electionTimeout: 100 } as const;
-/** A server that is not scheduled for a while is not gone. Tests of silence set their own. */
+/** Long timeouts, for busy machines. Liveness tests set their own. */
 export const patient = { connectTimeout: "20s", liveness: { probeAfter: "15s", deadAfter: "30s" } } as const;
 
 export interface World {
@@ -25,8 +25,8 @@ export interface World {
 }
 
 /**
- * Runs `define` once per server there is, each time with a fresh one that ends after the tests of the file.
- * `isConcurrent`: the tests mostly wait and do not disturb each other, so they run at the same time.
+ * Runs `define` once per target, with a fresh server that stops after the tests. With `isConcurrent` the tests run in
+ * parallel.
  */
 export function eachTarget(
   define: (world: World) => void,
@@ -66,7 +66,7 @@ export function eachTarget(
   }
 }
 
-/** What `promise` rejects with; an error if it does not. */
+/** Returns the error that `promise` rejects with, and throws if it resolves. */
 export async function rejection(promise: Promise<unknown>): Promise<Error> {
   try {
     await promise;

@@ -19,7 +19,7 @@ import {
 import { eachTarget, rejection } from "./harness.ts";
 
 eachTarget((world) => {
-  test("a clone has the options of its client, and a life of its own", async () => {
+  test("a clone inherits the options of its client and is closed independently", async () => {
     const prefix = world.prefix();
     const client = await world.connect({ namespace: prefix });
     const clone = client.clone();
@@ -60,7 +60,7 @@ eachTarget((world) => {
     assert.equal((await kv.delete(key)).deleted, 0);
   });
 
-  test("binary keys and values survive as they are, and text that is not UTF-8 is an error, not a guess", async () => {
+  test("binary keys and values round-trip, and the string codec rejects invalid UTF-8", async () => {
     const { kv } = await world.connect();
     const key = Uint8Array.of(...Buffer.from(world.prefix()), 0, 0xff, 0xc3);
     const value = Uint8Array.of(0, 1, 0xff, 0xfe);
@@ -72,7 +72,7 @@ eachTarget((world) => {
     assert.equal(error.code, "CODEC");
     await assert.rejects(kv.put("half\ud800", "x"), InvalidArgumentError);
     await assert.rejects(kv.put("ok", "half\udc00"), CodecError);
-    // As untyped code might.
+    // JavaScript callers can pass any type.
     await assert.rejects(kv.put("ok", Buffer.from("x") as never), /expected a string/);
     await assert.rejects(kv.put("", "x"), InvalidArgumentError);
   });
@@ -100,7 +100,7 @@ eachTarget((world) => {
     assert.equal((await kv.get(`${prefix}own`))?.value, "before");
   });
 
-  test("schemas decide what a value is, with the types that follow", async () => {
+  test("the json codec validates values with a schema and infers their type", async () => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}user`;
     const user = json(z.object({ name: z.string(), age: z.number().default(0) }));
@@ -121,14 +121,14 @@ eachTarget((world) => {
     await assert.rejects(kv.list({ prefix: key }, { codec: slow }), CodecError);
   });
 
-  test("a schema in the place of a codec is refused, with what to write instead", async () => {
+  test("a schema passed as a codec is rejected with advice", async () => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}user`;
     const schema = z.object({ name: z.string() }) as unknown as Codec<unknown>;
-    await assert.rejects(kv.put(key, { name: "Ada" }, { codec: schema }), /write `codec: json\(schema\)`/);
+    await assert.rejects(kv.put(key, { name: "Ada" }, { codec: schema }), /use `codec: json\(schema\)`/);
     assert.equal(await kv.get(key), undefined);
     await kv.put(key, "{}");
-    await assert.rejects(kv.get(key, { codec: schema }), /write `codec: json\(schema\)`/);
+    await assert.rejects(kv.get(key, { codec: schema }), /use `codec: json\(schema\)`/);
     const careless = { ...json(), encode: () => undefined as unknown as Uint8Array };
     await assert.rejects(
       kv.put(key, 1, { codec: careless }),
@@ -158,7 +158,7 @@ eachTarget((world) => {
     await assert.rejects(kv.list({ prefix }, { limit: -1 }), InvalidArgumentError);
   });
 
-  test("a scan shows one revision, however many pages and writes come in between", async () => {
+  test("a scan reads one revision despite concurrent writes", async () => {
     const client = await world.connect();
     const { kv } = client;
     const prefix = world.prefix();
@@ -186,7 +186,7 @@ eachTarget((world) => {
     assert.deepEqual(seen, [...seen].sort());
   });
 
-  test("a scan whose revision is compacted says so instead of mixing revisions", async () => {
+  test("a scan fails if its revision is compacted", async () => {
     const { kv } = await world.connect();
     const prefix = world.prefix();
     for (let index = 0; index < 300; index++) await kv.put(prefix + index, "x");
@@ -199,7 +199,7 @@ eachTarget((world) => {
     }, CompactedError);
   });
 
-  test("create writes once and answers with what is there otherwise", async () => {
+  test("create writes a missing key and otherwise returns the existing one", async () => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}owner`;
     const made = await kv.create(key, "me");
@@ -210,7 +210,7 @@ eachTarget((world) => {
     assert.equal(refused.existing.createRevision, made.revision);
   });
 
-  test("update loses no increment under contention and reports when it is beaten too often", async () => {
+  test("update loses no increment under contention and fails after maxAttempts", async () => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}counter`;
     const increment = (): Promise<unknown> =>
@@ -263,7 +263,7 @@ eachTarget((world) => {
     assert.deepEqual(await values(), ["3", "2"]);
   });
 
-  test("txn: the branch that ran decides the answers and their types", async () => {
+  test("txn: the executed branch determines the responses and their types", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const port = json(z.number());
@@ -319,7 +319,7 @@ eachTarget((world) => {
     assert.equal(await client.kv.get(key), undefined);
   });
 
-  test("a txn that is awaited by mistake says what to do", async () => {
+  test("awaiting a txn builder fails with advice", async () => {
     const client = await world.connect();
     const waiting = client.txn() as unknown as Promise<void>;
     await assert.rejects(async () => waiting, /call commit\(\)/);
@@ -354,7 +354,7 @@ eachTarget((world) => {
     }
   });
 
-  test("a namespace sees nothing else and shows its keys without the prefix", async () => {
+  test("a namespace isolates its keys and strips the prefix", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const inside = client.namespace(prefix).namespace("deep/");
@@ -381,7 +381,7 @@ eachTarget((world) => {
     assert.equal((await named.kv.get("deepx"))?.value, "outside");
   });
 
-  test("deadlines and signals end a call, and a call that was not made changed nothing", async () => {
+  test("timeouts and signals end a call, and an unsent write is notApplied", async () => {
     const { kv } = await world.connect();
     const key = `${world.prefix()}x`;
     const reason = new Error("enough");

@@ -1,4 +1,4 @@
-// Leases: what real servers do with them, and that the client's clock never promises more than the server keeps.
+// Leases. The client must consider a lease lost before the server can expire it.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import {
@@ -27,7 +27,7 @@ function stall(ms: number): void {
   while (performance.now() < endMs);
 }
 
-/** Waits for a renewal from now on, and until nothing is overdue. */
+/** Waits for the next renewal, and until no keepalive is overdue. */
 async function untilRenewed(lease: LeaseHandle): Promise<void> {
   const before = lease.deadlineMs;
   await waitFor(
@@ -91,7 +91,7 @@ function againstServers(world: World): void {
     assert(leases.every((lease) => !left.has(lease.id)));
   });
 
-  test("a lease that the server has forgotten is lost, once and for good, and everything on it is told", async () => {
+  test("a lease that no longer exists on the server is lost permanently, and its listeners are notified once", async () => {
     const client = await world.connect();
     const lease = await client.lease.open({ ttl: "9s" });
     const states: string[] = [];
@@ -116,19 +116,19 @@ function againstServers(world: World): void {
     assert.deepEqual([states.filter((state) => state === "lost"), client.lease.handles], [["lost"], []]);
   });
 
-  test("adopt keeps somebody else's lease alive; detach lets it run out", async () => {
+  test("adopt keeps another client's lease alive, and detach lets it expire", async () => {
     const client = await world.connect();
     const { id } = await client.lease.grant({ ttl: "9s" });
     const lease = await client.lease.adopt(id);
     await untilRenewed(lease);
     lease.detach();
     assert.deepEqual([lease.state], ["lost"]);
-    await waitFor("it has run out", async () => (await client.lease.timeToLive(id)) === undefined);
+    await waitFor("the lease has expired", async () => (await client.lease.timeToLive(id)) === undefined);
     const error = await rejection(client.lease.adopt(id));
     assert(error instanceof ClientError && error.code === "LEASE_NOT_FOUND");
   });
 
-  test("TTLs that an election could outlast are refused", async () => {
+  test("a TTL that could expire during an election is rejected", async () => {
     const client = await world.connect({ electionTimeout: "1s" });
     const error = await rejection(client.lease.open({ ttl: "3s" }));
     assert(error instanceof InvalidArgumentError);
@@ -139,7 +139,7 @@ function againstServers(world: World): void {
     await lease.revoke();
   });
 
-  test("cut off from the server, the holder stops before the server can let go", async () => {
+  test("a partitioned holder loses its lease before the server expires it", async () => {
     await using proxy = await TcpProxy.start(world.server.endpoint);
     const client = await world.connect({ endpoints: proxy.endpoint });
     const observer = await world.connect();
@@ -151,14 +151,14 @@ function againstServers(world: World): void {
     lease.onStateChange((state) => states.push(state));
     proxy.blackhole();
     await new Promise((resolve) => lease.signal.addEventListener("abort", resolve));
-    // Asked after the loss was told: the key must still be there.
+    // The key must still exist after the loss was reported.
     assert.notEqual(await observer.kv.get(key), undefined, "the server let go before the holder stopped");
     assert.match(states.join(" "), /^(suspended held )*suspended lost$/);
     assert.equal(lease.lost?.reason, "deadline");
     proxy.heal();
     await sleep(100);
     assert.equal(lease.state, "lost", "and it stays lost");
-    await waitFor("the server lets go", async () => (await observer.kv.get(key)) === undefined);
+    await waitFor("the lease expires on the server", async () => (await observer.kv.get(key)) === undefined);
   });
 
   test("a keepalive that fails is sent again at once through another endpoint", async () => {
@@ -176,7 +176,7 @@ function againstServers(world: World): void {
       const before = lease.deadlineMs;
       from.blackhole();
       await waitFor(
-        "it goes on elsewhere",
+        "keepalives resume on the other endpoint",
         () => (lease.state === "held" && lease.deadlineMs > before && isUsed(to)) || lease.lost !== undefined,
         60_000,
       );
@@ -235,7 +235,7 @@ const renewal = (world: Scripted, id: bigint, ttlSeconds: number): Uint8Array =>
   LeaseKeepAliveResponse.encode({ header: world.server.header, ID: id, TTL: BigInt(ttlSeconds) }).finish();
 
 function clocks(): void {
-  test("the deadline counts from when the keepalive was sent, however late its answer comes", () => {
+  test("the deadline counts from the send time of the keepalive, however late the response is", () => {
     const ttlMs = 12_000;
     const delayMs = 400;
     const receivedMs: number[] = [];
@@ -249,8 +249,8 @@ function clocks(): void {
         const lease = await client.lease.open({ ttl: `${ttlMs}ms` });
         const first = lease.deadlineMs;
         await untilRenewed(lease);
-        // The server got it after it was sent and before it was answered. Counted from the answer, the deadline would be
-        // later than this by the delay.
+        // The server received the keepalive between sending and responding. Counting from the response would add the
+        // delay.
         assert(lease.deadlineMs <= receivedMs.at(-1)! + ttlMs * 0.75, `${lease.deadlineMs - receivedMs.at(-1)!}`);
         assert(lease.deadlineMs > first);
         assert.equal(lease.marginMs, ttlMs / 4);
@@ -258,9 +258,9 @@ function clocks(): void {
     );
   });
 
-  test("a lease outlives a cluster that answers every keepalive late, though each is sent again elsewhere meanwhile", () => {
+  test("a lease survives if every keepalive response is late", () => {
     const ttlMs = 16_000;
-    // Longer than it takes until a keepalive is sent again, and shorter than what is left of the lease then.
+    // Longer than the keepalive timeout, and shorter than the remaining TTL.
     const delayMs = 3000;
     return scripted(
       ttlMs / 1000,
@@ -281,10 +281,10 @@ function clocks(): void {
     );
   });
 
-  test("a member that answers a batch one by one is not taken for a silent one", () => {
+  test("a member that responds to a batch sequentially is not considered unresponsive", () => {
     const count = 7;
     const answered = new Set<bigint>();
-    // All together take longer than the patience for one, which is 2 s.
+    // The whole batch takes longer than the 2 s timeout of one keepalive.
     let queue = Promise.resolve();
     return scripted(
       12,
@@ -322,7 +322,7 @@ function clocks(): void {
       const answer = LeaseGrantResponse.encode({ header: server.header, ID, TTL: 4n, error: "" }).finish();
       setTimeout(() => call.answer(answer), 500);
     });
-    // After a grant that took so long the lease is renewed at once; that counts from its sending as well.
+    // After a slow grant the lease is renewed at once, which also counts from its send time.
     server.on("/etcdserverpb.Lease/LeaseKeepAlive", (call, message) => {
       receivedMs = performance.now();
       const { ID } = LeaseKeepAliveRequest.decode(message);
@@ -344,18 +344,18 @@ function clocks(): void {
           const lease = await client.lease.open({ ttl: "12s" });
           const states: string[] = [];
           lease.onStateChange((state) => states.push(state));
-          // Each answer moves the deadline as far as the keepalives were sent apart.
+          // Each response advances the deadline by the interval between the keepalives.
           const deadlines = [lease.deadlineMs];
-          await waitFor("some have come", () => {
+          await waitFor("several keepalives have arrived", () => {
             if (lease.deadlineMs !== deadlines.at(-1)) deadlines.push(lease.deadlineMs);
             return states.length > 0 || deadlines.length === 4;
           });
-          // A keepalive whose answer is late is sent again at once: such a run says nothing about the pace.
+          // A late keepalive is resent at once, so such a run does not show the regular interval.
           isLate = states.length > 0;
           lease.detach();
           if (isLate) continue;
           const gaps = deadlines.slice(1).map((deadline, index) => deadline - deadlines[index]!);
-          // Not early enough to be a flood; lateness is not judged here.
+          // Checks only that keepalives are not too frequent.
           assert(
             gaps.every((gap) => gap >= (12_000 / 3) * 0.8 - 1),
             `${gaps}`,
@@ -367,7 +367,7 @@ function clocks(): void {
       },
     ));
 
-  test("an answer with TTL 0 is final, and only for its own lease", () =>
+  test("a response with TTL 0 loses only its own lease", () =>
     scripted(
       12,
       (world, id, call) => call.send(renewal(world, id, id === 1n ? 0 : 12)),
@@ -381,11 +381,11 @@ function clocks(): void {
       },
     ));
 
-  test("an answer without a keepalive under way changes nothing", () =>
+  test("an unsolicited keepalive response is ignored", () =>
     scripted(
       12,
       (world, id, call) => {
-        // A stream from before a reconnect, or a confused server, could repeat answers: they prove nothing new.
+        // An old stream or a faulty server could repeat a response, which must not extend the lease.
         call.send(renewal(world, id, 12));
         call.send(renewal(world, id, 1000));
         call.send(renewal(world, 77n, 1000));
@@ -404,7 +404,7 @@ describe("leases", { concurrency: true }, () => {
   describe("clocks", { concurrency: true }, clocks);
 });
 
-// One at a time: these stop or bend time for the whole process.
+// These tests run sequentially, because they stall the event loop or change the clock.
 test("after a stall of the event loop the loss is seen before anything else runs", () =>
   scripted(
     8,
@@ -417,7 +417,7 @@ test("after a stall of the event loop the loss is seen before anything else runs
       const stalled = new Promise<void>((resolve) => {
         setTimeout(() => {
           stall(lease.deadlineMs - performance.now() + 200);
-          // Code that runs right after the stall, before any timer or socket had its turn.
+          // Runs right after the stall, before any timer or I/O callback.
           seen.push(lease.signal.aborted, lease.state === "lost", lease.remainingMs() === 0);
           assert.throws(() => lease.throwIfLost(), LeaseLostError);
           resolve();
@@ -426,13 +426,13 @@ test("after a stall of the event loop the loss is seen before anything else runs
       await stalled;
       assert.deepEqual(seen, [true, true, true, true], "the abort came first, from reading `aborted`");
       assert.equal(lease.lost?.reason, "deadline");
-      // An answer that lay in the socket meanwhile does not bring it back.
+      // A response that was buffered during the stall does not revive the lease.
       await sleep(300);
       assert.equal(lease.state, "lost");
     },
   ));
 
-test("a stall that ends before the deadline does not cost the lease", () =>
+test("a stall that ends before the deadline does not lose the lease", () =>
   scripted(
     12,
     (world, id, call) => call.send(renewal(world, id, 12)),
@@ -445,7 +445,7 @@ test("a stall that ends before the deadline does not cost the lease", () =>
     },
   ));
 
-test("a jump of the wall clock alone costs nothing", () =>
+test("a wall clock jump alone does not lose the lease", () =>
   scripted(
     9,
     (world, id, call) => call.send(renewal(world, id, 9)),
@@ -455,7 +455,7 @@ test("a jump of the wall clock alone costs nothing", () =>
       try {
         Date.now = () => realNow() + 3_600_000;
         assert.equal(lease.state, "suspended", "as after a sleep of the machine: ask before believing");
-        await waitFor("the server has been asked", () => lease.state === "held");
+        await waitFor("a keepalive was sent", () => lease.state === "held");
         Date.now = () => realNow() - 3_600_000;
         assert.equal(lease.state, "held");
         await untilRenewed(lease);

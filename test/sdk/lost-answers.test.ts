@@ -1,5 +1,4 @@
-// What happens to a call whose answer never comes. The rule: a write is sent once; what became of it is told honestly;
-// reads and what provably was not processed are repeated.
+// Lost responses. A write is sent at most once and its outcome is accurate. Reads and unprocessed requests are retried.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -38,7 +37,7 @@ function randomOf(seed: number): () => number {
 }
 
 eachTarget((world) => {
-  test("a write whose answer is cut off is unknown, is there once, and is not sent again", async () => {
+  test("a write whose response is lost is unknown, applied once and not retried", async () => {
     const direct = await world.connect();
     await using proxy = await TcpProxy.start(world.server.endpoint);
     const client = await world.connect({ endpoints: proxy.endpoint });
@@ -57,7 +56,7 @@ eachTarget((world) => {
       ["create", () => client.kv.create(`${prefix}create`, "1")],
       [
         "update",
-        // Its read must pass; the answer to its write must not.
+        // Let the read through, and drop the response to the write.
         () =>
           client.kv.update(`${prefix}update`, (current) => {
             withhold();
@@ -82,7 +81,7 @@ eachTarget((world) => {
     }
   });
 
-  test("a read whose answer is cut off is asked again", async () => {
+  test("a read whose response is lost is retried", async () => {
     await using proxy = await TcpProxy.start(world.server.endpoint);
     const client = await world.connect({ endpoints: proxy.endpoint });
     const key = `${world.prefix()}a`;
@@ -96,7 +95,7 @@ eachTarget((world) => {
     assert(result.succeeded, "a txn that only reads is a read");
   });
 
-  test("deadline and abort after the request has left: unknown", async () => {
+  test("a timeout or abort after sending makes the outcome unknown", async () => {
     await using proxy = await TcpProxy.start(world.server.endpoint);
     const client = await world.connect({ endpoints: proxy.endpoint });
     const direct = await world.connect();
@@ -116,7 +115,7 @@ eachTarget((world) => {
     assert.equal((await client.kv.get(`${prefix}aborted`))?.version, 1n);
   });
 
-  test("a lease whose grant was not answered is neither lost nor granted twice", async () => {
+  test("a lease whose grant response is lost is neither leaked nor granted twice", async () => {
     await using proxy = await TcpProxy.start(world.server.endpoint);
     const client = await world.connect({ endpoints: proxy.endpoint });
     const direct = await world.connect();
@@ -131,7 +130,7 @@ eachTarget((world) => {
     await direct.lease.revoke(lease.id);
   });
 
-  test("under random breaks every write is applied at most once, and its outcome is true", async () => {
+  test("under random disconnects every write is applied at most once and its outcome is accurate", async () => {
     const seed = searchSeed();
     console.log(`# QUORATE_SEED=${seed}`);
     const random = randomOf(seed);
@@ -207,7 +206,7 @@ const putAnswer = (server: ScriptedServer): Uint8Array =>
 const rangeAnswer = (server: ScriptedServer): Uint8Array =>
   RangeResponse.encode(RangeResponse.fromPartial({ header: server.header })).finish();
 
-test("a write that the server refused unseen is sent again", () =>
+test("a write rejected with REFUSED_STREAM is resent", () =>
   scripted(async (server, client) => {
     let refusals = 2;
     server.on(putPath, (call) => (refusals-- > 0 ? call.reset(refusedStream) : call.answer(putAnswer(server))));
@@ -221,7 +220,7 @@ test("a write above the last stream of a GOAWAY is sent again, one below is not"
     server.on(putPath, (call) => {
       seen.push(call);
       if (seen.length === 2) {
-        // The first is promised to be processed, the second not to have been looked at.
+        // GOAWAY states that the first stream may be processed and the second was not.
         server.goaway(0, seen[0]!.stream.id!);
         setImmediate(() => server.cut());
       } else if (seen.length > 2) call.answer(putAnswer(server));
@@ -234,7 +233,7 @@ test("a write above the last stream of a GOAWAY is sent again, one below is not"
     assert.equal(seen.length, 3);
   }));
 
-test("a write that the server cannot place is not repeated; a read is", () =>
+test("after a server-side timeout a read is retried and a write is not", () =>
   scripted(async (server, client) => {
     server.on(putPath, (call) => call.end(14, "etcdserver: request timed out"));
     const error = await rejection(client.kv.put("a", "1"));
@@ -249,7 +248,7 @@ test("a write that the server cannot place is not repeated; a read is", () =>
     assert.equal(server.calls.filter((path) => path === rangePath).length, 3);
   }));
 
-test("in a long outage repetitions stay a small share of the calls", () =>
+test("the retry budget limits retries in a long outage", () =>
   scripted(async (server, client) => {
     server.on(rangePath, (call) => call.end(14, "etcdserver: no leader"));
     const total = 150;
@@ -258,12 +257,12 @@ test("in a long outage repetitions stay a small share of the calls", () =>
       assert(error instanceof UnavailableError && error.retryable, String(error));
     }
     const made = server.calls.filter((path) => path === rangePath).length;
-    // A reserve of twenty to ride out short outages, then none: nothing succeeds that could earn more.
+    // The initial budget allows twenty retries, and no success replenishes it.
     assert(made <= total + 20, `${made} requests for ${total} calls`);
     assert(made > total, "short outages are ridden out");
   }));
 
-test("a grant whose answer was lost is proven by asking for the same id again", () =>
+test("a grant whose response is lost is confirmed by retrying with the same ID", () =>
   scripted(async (server, client) => {
     const ids: bigint[] = [];
     server.on("/etcdserverpb.Lease/LeaseGrant", (call, message) => {

@@ -1,4 +1,4 @@
-// The members and their care. What a server does not offer yet is told, not tested.
+// The Cluster and Maintenance services.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { type TestContext, test } from "node:test";
@@ -6,7 +6,7 @@ import { ClientError } from "../../sdk/index.ts";
 import { sleep } from "../support/wait.ts";
 import { eachTarget } from "./harness.ts";
 
-/** Runs `body`; where the server says UNIMPLEMENTED, that is reported and enough. */
+/** Runs `body`. If the server returns UNIMPLEMENTED, that is logged instead of failing the test. */
 async function offered(t: TestContext, what: string, body: () => Promise<void>): Promise<void> {
   try {
     await body();
@@ -56,7 +56,7 @@ eachTarget((world) => {
     await offered(t, "Defragment", () => client.maintenance.defragment());
   });
 
-  test("a snapshot arrives whole, at the reader's pace", async (t) => {
+  test("a snapshot arrives complete, with backpressure", async (t) => {
     const client = await world.connect();
     const value = "x".repeat(100_000);
     for (let index = 0; index < 60; index++) await client.kv.put(`big/${index}`, value);

@@ -1,4 +1,5 @@
-// A process that stood still reads late what came meanwhile: that says neither that the member is there now, nor that it is gone.
+// Liveness detection across event loop stalls. Data that is read late proves neither that the member is alive nor that
+// it is dead.
 import assert from "node:assert/strict";
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
@@ -13,7 +14,7 @@ const deadAfterMs = 1_600;
 const timeoutMs = 60_000;
 const none = new Uint8Array(0);
 
-/** A connection whose incoming bytes pass through the test's hands. */
+/** Opens a connection through a relay that the test controls. */
 async function relayed(t: TestContext) {
   const server = await ScriptedServer.start();
   server.on("/echo", (call, message) => call.answer(message));
@@ -45,7 +46,7 @@ async function relayed(t: TestContext) {
   await connection.unary("/echo", none, { timeoutMs });
   return {
     connection,
-    /** Resolves when the next bytes lie in the client's socket, before it has read them. */
+    /** Resolves when the next bytes are in the client's socket buffer, before it has read them. */
     unread: () =>
       new Promise<void>((resolve) => {
         onPassed = resolve;
@@ -56,7 +57,7 @@ async function relayed(t: TestContext) {
   };
 }
 
-/** Something came on a stream; then the process stood still, and the connection was dropped without a word. */
+/** Returns a connection that received stream data and then became half-open during a stall. */
 async function droppedDuringStall(t: TestContext): Promise<Connection> {
   const { connection, unread, drop } = await relayed(t);
   connection.stream("/stream", {}, { onMessage: () => undefined, onEnd: () => undefined }).write(none);
@@ -66,7 +67,7 @@ async function droppedDuringStall(t: TestContext): Promise<Connection> {
   return connection;
 }
 
-test("what lay unread during a stall does not end the silence", async (t) => {
+test("data buffered during a stall does not reset the idle time", async (t) => {
   const connection = await droppedDuringStall(t);
   for (let look = 0; look < 20; look++) {
     assert.equal(connection.needsProbe, true);
@@ -74,12 +75,12 @@ test("what lay unread during a stall does not end the silence", async (t) => {
   }
 });
 
-test("what lay unread during a stall is no sign of life for a write", async (t) => {
+test("data buffered during a stall does not satisfy the health check before a write", async (t) => {
   const connection = await droppedDuringStall(t);
   await assert.rejects(connection.verifyAlive(timeoutMs, undefined), { progress: "unsent" });
 });
 
-test("a sign of life that lies unread during a stall keeps the connection", async (t) => {
+test("a health check response buffered during a stall keeps the connection open", async (t) => {
   const { connection, unread } = await relayed(t);
   const proof = connection.verifyAlive(timeoutMs, undefined);
   await unread();

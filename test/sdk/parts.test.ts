@@ -1,4 +1,4 @@
-// The small parts of the SDK, each by itself.
+// Unit tests of the SDK's helpers.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -19,7 +19,7 @@ import { repositoryRoot } from "../support/paths.ts";
 
 const none = new Uint8Array(0);
 
-test("durations are milliseconds or carry their unit, and nothing else is taken", () => {
+test("durations are milliseconds or strings with a unit", () => {
   assert.deepEqual([toMs(250, "x"), toMs("250ms", "x"), toMs("1.5s", "x"), toMs("2m", "x")], [250, 250, 1500, 120_000]);
   assert.deepEqual([toMs("1h", "x"), toMs("1d", "x"), toMs(0, "x")], [3_600_000, 86_400_000, 0]);
   for (const wrong of [-1, Number.NaN, "15", "s", "-3s", "1 s", ""]) {
@@ -31,7 +31,7 @@ test("durations are milliseconds or carry their unit, and nothing else is taken"
   assert.deepEqual([ttlSeconds("1ms"), ttlSeconds("1s"), ttlSeconds("1001ms")], [1, 1, 2]);
 });
 
-test("addresses: what is accepted, what it becomes, what is refused", () => {
+test("endpoints are parsed and normalized, and invalid ones are rejected", () => {
   const read = (text: string) => {
     const { url, isTls, authority, target } = parseAddress(text);
     return [url, isTls, authority, target];
@@ -113,7 +113,7 @@ test("ranges on the wire", () => {
   assert.deepEqual([...keyAfter(Uint8Array.of(1, 2))], [1, 2, 0]);
 });
 
-test("backoff grows, is bounded and is never the same for two", () => {
+test("backoff grows exponentially up to its bound, with jitter", () => {
   const backoff = { initialMs: 10, maxMs: 100 };
   assert.deepEqual(
     [1, 2, 3, 4, 5, 50].map((attempt) => backoffMs(backoff, attempt, () => 1)),
@@ -125,7 +125,7 @@ test("backoff grows, is bounded and is never the same for two", () => {
   );
 });
 
-test("the retry budget keeps repetitions a tenth of the calls once its reserve is used up", () => {
+test("the retry budget limits retries to a tenth of the calls once its reserve is spent", () => {
   const budget = new RetryBudget(0.1);
   let repetitions = 0;
   for (let call = 0; call < 1000; call++) {
@@ -136,7 +136,7 @@ test("the retry budget keeps repetitions a tenth of the calls once its reserve i
   assert(repetitions >= 50, `${repetitions}`);
 });
 
-test("what became of a write follows from how far it came and what the server said", () => {
+test("the outcome of a write follows from its progress and the server's error", () => {
   const cases: readonly [Progress, number, string, string, string][] = [
     ["unsent", grpcStatus.unavailable, "refused", "notApplied", "UNAVAILABLE"],
     ["sent", grpcStatus.unavailable, "connection lost", "unknown", "INDETERMINATE"],
@@ -184,7 +184,7 @@ test("what became of a write follows from how far it came and what the server sa
   }
 });
 
-test("only what provably was not processed is repeated for writes, and only what may pass for reads", () => {
+test("writes are retried only if unprocessed, and reads only after transient errors", () => {
   const repeated = (kind: CallKind, progress: Progress, status: number, message = ""): boolean => {
     const failure = new CallFailure(status, message, progress);
     return isUnprocessed(failure) || (kind === "read" && isTransient(failure));
@@ -206,7 +206,7 @@ test("the user agent names the package's version", () => {
   assert.equal(userAgent, `quorate-sdk/${version}`);
 });
 
-test("a keepalive is due within the last fifth of its interval, whatever is drawn and wherever the grid lies", () => {
+test("a keepalive is due within the last fifth of its interval for any jitter and grid position", () => {
   const dueTimesMs = new Set<number>();
   for (let sentMs = 0; sentMs < 1_000; sentMs++) {
     for (const chance of [0, 0.5, 1]) {

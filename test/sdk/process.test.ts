@@ -1,4 +1,4 @@
-// What the SDK does to the process it lives in: what it loads, what keeps it alive, what it reports.
+// The SDK's effects on its process: loaded modules, event loop references and diagnostics.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
@@ -18,17 +18,17 @@ import { eachTarget, rejection } from "./harness.ts";
 
 const sdkUrl = pathToFileURL(join(repositoryRoot, "dist", "sdk", "index.js")).href;
 
-/** Runs a program with `connect` and `endpoint` at hand; its end must come by itself. */
+/** Runs a program with `connect` and `endpoint` in scope. It must exit on its own. */
 function run(program: string, endpoint: string): { readonly status: number | null; readonly stdout: string } {
   const source = `import { connect } from ${JSON.stringify(sdkUrl)};\nconst endpoint = ${JSON.stringify(endpoint)};\n${program}`;
-  // A program that never ends is ended here; its status is then null, which fails the test.
+  // A program that hangs is killed, and its null status fails the test.
   const options = { encoding: "utf8", timeout: 60_000, killSignal: "SIGKILL" } as const;
   const { status, stdout, stderr } = spawnSync(process.execPath, ["--input-type=module", "-e", source], options);
   return { status, stdout: stdout + stderr };
 }
 
-test("importing the SDK loads neither the server's packages nor a general gRPC client", () => {
-  // The module loader itself is asked which files it loads.
+test("importing the SDK loads neither the server nor the gRPC packages", () => {
+  // A loader hook logs each file that is loaded.
   const loader = `
     export async function load(url, context, next) {
       if (url.startsWith("file:")) process._rawDebug(url);
@@ -58,7 +58,7 @@ test("importing the SDK loads neither the server's packages nor a general gRPC c
 });
 
 eachTarget((world) => {
-  test("nothing keeps the process alive by itself", () => {
+  test("idle connections, leases, collections and unreferenced watches do not keep the process alive", () => {
     const { endpoint } = world.server;
     const idle = run(
       `const client = await connect({ endpoints: endpoint, electionTimeout: 100 });
@@ -75,7 +75,7 @@ eachTarget((world) => {
     assert.deepEqual([idle.status, idle.stdout], [0, "done\n"]);
   });
 
-  test("who waits for an answer, or for a watch, or says ref(), keeps it alive", () => {
+  test("a pending call, a watch reader and ref() keep the process alive", () => {
     const { endpoint } = world.server;
     const waiting = run(
       `const client = await connect(endpoint);
@@ -125,7 +125,7 @@ eachTarget((world) => {
     assert(!(await client.lease.list()).includes(BigInt(program.stdout.trim())));
   });
 
-  test("diagnostics channels, logger and inspect tell what happens", async () => {
+  test("diagnostics channels, the logger and inspect report the client's activity", async () => {
     const seen: { [channel: string]: unknown[] } = {};
     const listeners = ["call", "connection", "watch", "lease"].map((name) => {
       const listener = (message: unknown): void => void (seen[name] ??= []).push(message);

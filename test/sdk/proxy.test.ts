@@ -1,4 +1,4 @@
-// The proxy that other tests rely on does what it says.
+// Tests of TcpProxy, the fault-injecting proxy that other tests use.
 import assert from "node:assert/strict";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { sleep, waitFor } from "../support/wait.ts";
 interface End {
   readonly socket: Socket;
   text: string;
-  /** How the other side ended it, as far as this side was told. */
+  /** How the peer closed the connection, as observed on this side. */
   end: "open" | "end" | "reset";
 }
 
@@ -27,7 +27,7 @@ function track(socket: Socket): End {
   return end;
 }
 
-/** A proxy in front of a server that only listens, and one connection through it. */
+/** Runs `body` with a proxy, a passive server behind it and one connection through it. */
 async function withLink(body: (proxy: TcpProxy, client: End, server: End) => Promise<void>): Promise<void> {
   const accepted: End[] = [];
   const server = createServer((socket) => void accepted.push(track(socket)));
@@ -44,7 +44,7 @@ async function withLink(body: (proxy: TcpProxy, client: End, server: End) => Pro
   }
 }
 
-test("passes bytes and ends, in both directions", () =>
+test("forwards data and FIN in both directions", () =>
   withLink(async (proxy, client, server) => {
     client.socket.write("ping");
     await waitFor("it has arrived", () => server.text === "ping");
@@ -67,7 +67,7 @@ test("delay keeps the order; each direction has its own", () =>
     assert(performance.now() - startMs >= 149);
   }));
 
-test("a blackhole keeps bytes, ends and resets of its direction until it is healed", () =>
+test("blackhole holds data, FIN and RST in one direction until heal", () =>
   withLink(async (proxy, client, server) => {
     proxy.blackhole("toClient");
     server.socket.write("kept");
@@ -81,7 +81,7 @@ test("a blackhole keeps bytes, ends and resets of its direction until it is heal
     assert.equal(client.text, "kept");
   }));
 
-test("both directions held is a half-open connection, for new ones too", () =>
+test("blackhole in both directions makes existing and new connections half-open", () =>
   withLink(async (proxy, client, server) => {
     proxy.blackhole();
     client.socket.write("a");
@@ -95,7 +95,7 @@ test("both directions held is a half-open connection, for new ones too", () =>
     late.socket.destroy();
   }));
 
-test("cutNext takes the next bytes of one direction and their connection", () =>
+test("cutNext drops the next data in one direction and resets the connection", () =>
   withLink(async (proxy, client, server) => {
     proxy.cutNext("toClient");
     client.socket.write("request");
@@ -120,7 +120,7 @@ test("refuse and accept, on the same port", () =>
     welcome.socket.destroy();
   }));
 
-test("throttle lets through what it says", () =>
+test("throttle limits the data rate", () =>
   withLink(async (proxy, client, server) => {
     proxy.throttle(10_000, "toServer");
     const startMs = performance.now();

@@ -1,5 +1,5 @@
-// A gRPC server on a real socket that answers exactly what a test tells it to, to meet the client with what real servers
-// seldom do on demand: refused streams, foreign clusters, leases that are gone, answers in pieces.
+// A scriptable gRPC server, for responses that real servers rarely produce on demand: refused streams, other cluster
+// IDs, expired leases and fragments.
 import {
   createSecureServer,
   createServer,
@@ -82,7 +82,7 @@ export class ScriptedServer implements AsyncDisposable {
   readonly #server: Http2Server;
   readonly #sessions = new Set<ServerHttp2Session>();
   readonly #scripts = new Map<string, Script>();
-  /** Paths of the calls that arrived, in order; probes left out. */
+  /** Paths of the received calls in order, excluding health checks. */
   readonly calls: string[] = [];
   clusterId = 7n;
   memberId = 1n;
@@ -135,7 +135,7 @@ export class ScriptedServer implements AsyncDisposable {
     return StatusResponse.encode(StatusResponse.fromPartial({ header: this.header, version: "3.5.0" })).finish();
   }
 
-  /** What to do with calls to `path`, for each message that the client sends. */
+  /** Sets the handler that runs for each request message on `path`. */
   on(path: string, script: Script): void {
     this.#scripts.set(path, script);
   }
@@ -145,7 +145,7 @@ export class ScriptedServer implements AsyncDisposable {
     for (const session of this.#sessions) session.goaway(code, lastStreamId);
   }
 
-  /** Breaks every connection off. */
+  /** Destroys all connections. */
   cut(): void {
     for (const session of this.#sessions) session.destroy();
   }

@@ -162,6 +162,20 @@ test("a status that grpc-js generates leaves the outcome of a write unknown, wha
   }
 });
 
+test("a batch of stream messages is not sent one per event loop iteration", async (t) => {
+  const { server, client } = await scripted(t);
+  const count = 1000;
+  let frames = 0;
+  let messages = 0;
+  server.on("/stream", (call) => {
+    if (messages++ === 0) call.stream.on("data", () => frames++);
+  });
+  const call = await client.raw.forwardStream("/stream", {}, { onMessage: () => undefined, onEnd: () => undefined });
+  call.write(...Array.from({ length: count }, () => new Uint8Array(1)));
+  await waitFor("all messages have arrived", () => messages === count);
+  assert(frames < count / 10, `${frames} DATA frames`);
+});
+
 /** Starts an HTTP CONNECT proxy that requires the credentials `user:p@ss`. */
 async function startConnectProxy(t: TestContext) {
   const tunnels: string[] = [];

@@ -1,5 +1,4 @@
-// What the compiler must infer, and what it must refuse. The checks are made when this file is compiled; the run only
-// confirms that it was.
+// Type-level tests. They are checked when this file is compiled.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";

@@ -1,5 +1,4 @@
-// Watches under everything that can go wrong between client and server, held against the true history: a writer whose
-// every change is known, watchers behind proxies that break, hold back and refuse, readers that dawdle, compactions.
+// Checks watches against the writer's known history, under connection faults, slow readers and compactions.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, compare, op, type Watch, type WatchBatch, type WatchOptions } from "../../sdk/index.ts";
@@ -23,7 +22,7 @@ interface Change {
   readonly value: string | undefined;
 }
 
-/** What really happened: the changes of each revision, in order. */
+/** The changes of each revision, in order. */
 class History {
   readonly revisions = new Map<bigint, readonly Change[]>();
   readonly base: bigint;
@@ -61,7 +60,7 @@ class History {
   }
 }
 
-/** Follows a watch and holds each batch against the history. */
+/** Reads a watch and checks each batch against the history. */
 class Checker {
   readonly name: string;
   readonly kinds: { [kind: string]: number } = {};
@@ -101,7 +100,7 @@ class Checker {
       const found = events.map(
         (event) => `${event.modRevision} ${event.key}=${event.type === "put" ? event.kv.value : undefined}`,
       );
-      // A revision that is not whole, doubled or left out shows here.
+      // Detects incomplete, duplicated and skipped revisions.
       assert.deepEqual(found.sort(), this.#history.between(this.#last, revision).sort(), this.name);
     }
     if (isFullState) this.#state.clear();
@@ -120,8 +119,8 @@ class Checker {
 
 async function follow(watch: Watch, checker: Checker, dawdleMs: () => number): Promise<void> {
   for await (const batch of watch) {
-    // An event may be here before the answer to the write that made it.
-    await waitFor("the history knows of it", () => checker.knows(batch.revision));
+    // An event may arrive before the response to its write.
+    await waitFor("the write is recorded in the history", () => checker.knows(batch.revision));
     checker.check(batch);
     const ms = dawdleMs();
     if (ms > 0) await sleep(ms);
@@ -129,7 +128,7 @@ async function follow(watch: Watch, checker: Checker, dawdleMs: () => number): P
 }
 
 eachTarget((world) => {
-  test("under random faults every watch tells the true history, or resyncs to the true state", async () => {
+  test("under random faults every watch reports the exact history or resyncs to the correct state", async () => {
     const seed = searchSeed();
     console.log(`# QUORATE_SEED=${seed}`);
     const random = randomOf(seed);
@@ -193,7 +192,7 @@ eachTarget((world) => {
       }
     })();
     let compacted = 0n;
-    // A longer campaign sets more rounds.
+    // Stress runs use more rounds.
     const rounds = Number(process.env["QUORATE_ROUNDS"] ?? 500);
     for (let round = 20; round < rounds; round++) {
       await write(round);
@@ -208,7 +207,7 @@ eachTarget((world) => {
     await breaking;
     for (const proxy of proxies) proxy.heal();
     for (const [watch, checker] of watches) {
-      await waitFor(`${checker.name} has come to the end`, () => checker.last === history.last);
+      await waitFor(`${checker.name} has received the last event`, () => checker.last === history.last);
       await watch.close();
       console.log(`# ${checker.name}: ${JSON.stringify(checker.kinds)}`);
     }
@@ -217,7 +216,7 @@ eachTarget((world) => {
     assert.deepEqual(stored, [...history.stateAt(history.last)].sort());
   });
 
-  test("a watch survives the death and return of its server", async () => {
+  test("a watch survives a crash and restart of its server", async () => {
     const client = await world.connect({ connectTimeout: "20s" });
     const prefix = world.prefix();
     await using watch = client.watch({ prefix }, { snapshot: true });
@@ -229,7 +228,7 @@ eachTarget((world) => {
         last = batch.revision;
         for (const event of batch.events) {
           assert(event.type === "put");
-          // Counted up by one each time: a doubled or a lost event would show.
+          // The value is a counter, so a duplicated or lost event is detected.
           if (batch.kind === "delta") assert.equal(Number(event.kv.value), Number(view.get(event.key) ?? 0) + 1);
           view.set(event.key, event.kv.value);
         }
@@ -242,7 +241,7 @@ eachTarget((world) => {
           await client.kv.update(`${prefix}k`, (current) => String(Number(current?.value ?? 0) + 1));
           return;
         } catch (error) {
-          // Whether it counted is not known: counting on is right either way.
+          // The outcome is unknown, but continuing to count is correct either way.
           if ((error as { outcome?: string }).outcome !== "unknown" && !(error as { retryable?: boolean }).retryable)
             throw error;
         }
@@ -256,13 +255,13 @@ eachTarget((world) => {
       await counting;
     }
     const { value, modRevision } = (await client.kv.get(`${prefix}k`))!;
-    await waitFor("the watch has come to the end", () => last === modRevision);
+    await waitFor("the watch has received the last event", () => last === modRevision);
     assert.equal(view.get(`${prefix}k`), value);
     await watch.close();
     await following;
   });
 
-  test("a watch that was away while its key changed and was compacted ends at the true state", async () => {
+  test("a watch that was disconnected during a compaction resyncs to the correct state", async () => {
     const writer = await world.connect();
     await using proxy = await TcpProxy.start(world.server.endpoint);
     const client = await world.connect({ endpoints: proxy.endpoint });

@@ -1,4 +1,4 @@
-// Watches against real servers: what they report, from where, and how they treat a slow reader and a compaction.
+// Watches against real servers: events, start revisions, slow readers and compaction.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -23,7 +23,7 @@ async function take<T>(watch: Watch<T>): Promise<WatchBatch<T>> {
   return result.value;
 }
 
-/** A batch in short: kind, then `+key=value`, `-key` or `?key` for each event. */
+/** Summarizes a batch: its kind, then `+key=value`, `-key` or `?key` for each event. */
 function brief(batch: WatchBatch<unknown>): string {
   const events = batch.events.map((event) => {
     const name = event.key.split("/").at(-1);
@@ -83,7 +83,7 @@ eachTarget((world) => {
     for (const { key, value } of (await client.kv.list({ prefix })).items) assert.equal(view.get(key), value, key);
   });
 
-  test("a watch from an old revision replays it, in order, with the versions before", async () => {
+  test("a watch from an old revision replays the history in order, with previous versions", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const { revision } = await client.kv.put(`${prefix}a`, "1");
@@ -132,7 +132,7 @@ eachTarget((world) => {
     assert.equal(brief(await take(cheap)), "delta -a");
   });
 
-  test("a value that the codec refuses is one event, not the end", async () => {
+  test("a value that the codec rejects yields an invalid event, and the watch continues", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await using watch = client.watch({ prefix }, { codec: json(z.object({ port: z.number() })) });
@@ -174,12 +174,12 @@ eachTarget((world) => {
     watch.requestProgress();
     const progress = await take(watch);
     assert.deepEqual([progress.kind, progress.revision, progress.events.length], ["progress", revision, 0]);
-    // Whoever took a progress for more than it says would leave the next event out.
+    // A client that advanced past the progress revision would skip the next event.
     await client.kv.put(`${prefix}a`, "2");
     assert.equal(brief(await take(watch)), "delta +a=2");
   });
 
-  test("a watch that met a compaction does not keep the others from hearing how far they are", async () => {
+  test("a compacted watch does not block progress notifications for other watches", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await client.kv.put(`${prefix}a`, "1");
@@ -189,11 +189,11 @@ eachTarget((world) => {
     await watch.ready;
     const late = client.watch({ prefix }, { startRevision: 1n, resync: "error" });
     await assert.rejects(late.next(), CompactedError);
-    // etcd says nothing to a watch whose first revision has not been made yet.
+    // etcd sends no progress to a watch whose start revision is in the future.
     const { header } = await client.kv.put("elsewhere", "x");
     let progress: WatchBatch<string> | undefined;
     void take(watch).then((batch) => (progress = batch));
-    await waitFor("the member says how far it is", async () => {
+    await waitFor("a progress notification has arrived", async () => {
       watch.requestProgress();
       await sleep(20);
       return progress !== undefined;
@@ -201,7 +201,7 @@ eachTarget((world) => {
     assert.deepEqual([progress?.kind, progress?.revision], ["progress", header.revision]);
   });
 
-  test("close, return, break, signal: each ends it, and quietly except for the signal", async () => {
+  test("close, return and break end a watch normally, and a signal aborts it", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const closed = client.watch({ prefix });
@@ -236,7 +236,7 @@ eachTarget((world) => {
     assert.deepEqual((await Promise.all(reads)).map(brief), ["delta +a=1", "delta +a=2", "delta +a=3"]);
   });
 
-  test("block: a reader that stands still stops the flow, not the events", async () => {
+  test("overflow block: a stalled reader pauses the watch without losing events", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await using slow = client.watch({ prefix }, { maxBufferedEvents: 10 });
@@ -256,7 +256,7 @@ eachTarget((world) => {
     }
   });
 
-  test("latest: a reader that stands still finds the newest state", async () => {
+  test("overflow latest: a stalled reader receives the newest state", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     await using watch = client.watch({ prefix }, { maxBufferedEvents: 10, overflow: "latest" });
@@ -283,7 +283,7 @@ eachTarget((world) => {
     assert(batches < 50, `${batches} batches for 101 events`);
   });
 
-  test("error: a reader that stands still is told, after what had been received", async () => {
+  test("overflow error: a stalled reader receives the buffered events and then the error", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const watch = client.watch({ prefix }, { maxBufferedEvents: 5, overflow: "error" });
@@ -300,7 +300,7 @@ eachTarget((world) => {
     assert.equal(seen[0], "delta +k=0");
   });
 
-  test("a slow reader overtaken by compaction gets a resync that leads to the true state", async () => {
+  test("a slow reader overtaken by compaction resyncs to the correct state", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     for (const name of ["kept", "changed", "gone"]) await client.kv.put(prefix + name, "0");
@@ -323,7 +323,7 @@ eachTarget((world) => {
     assert.equal(brief(await take(watch)), "delta +after=1");
   });
 
-  test("of a range that is mostly somebody else's only what is meant is remembered, also behind a compaction", async () => {
+  test("select tracks only matching keys, also across a compaction", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     for (const [name, value] of Object.entries({ a: "mine", b: "theirs", c: "mine", d: "mine" })) {
@@ -348,7 +348,7 @@ eachTarget((world) => {
     assert.equal(brief(await take(watch)), "resync -d");
   });
 
-  test("a single key that was deleted behind a compaction is reported deleted, once", async () => {
+  test("a delete that was compacted away is reported once", async () => {
     const client = await world.connect();
     const key = `${world.prefix()}lock`;
     const { revision } = await client.kv.put(key, "held");
@@ -357,7 +357,7 @@ eachTarget((world) => {
     await client.kv.put(key, "again");
     await waitFor("it is paused", () => watch.inspect().state === "paused");
     await client.kv.delete(key);
-    // One further: the tombstone of the compacted revision itself is kept for watchers.
+    // Compact one revision later, because the tombstone at the compaction revision is kept for watchers.
     const later = await client.kv.put(`${key}-other`, "x");
     await client.kv.compact(later.revision);
     assert.equal(brief(await take(watch)), "delta +lock=again");
@@ -365,7 +365,7 @@ eachTarget((world) => {
     assert.equal(brief(resync), "resync -lock");
   });
 
-  test("a start that is compacted already has no base: the resync is whole", async () => {
+  test("a watch from a compacted revision resyncs with the full state", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const { revision } = await client.kv.put(`${prefix}a`, "1");
@@ -381,7 +381,7 @@ eachTarget((world) => {
     assert.equal(error.compactRevision, last.revision);
   });
 
-  test("a revision larger than a message arrives whole", async () => {
+  test("a revision larger than the message limit arrives in one batch", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const { revision } = await client.kv.put(`${prefix}0`, "");
@@ -412,7 +412,7 @@ eachTarget((world) => {
     assert.equal((await take(watch)).events[0]?.key, "a");
   });
 
-  test("a collection follows the store and tells what changed", async () => {
+  test("a collection tracks the store and emits its changes", async () => {
     const client = await world.connect();
     const prefix = world.prefix();
     const port = json(z.number());

@@ -125,7 +125,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     "auth-token",
     inFile("server/services/auth/secrets")("a JWT authenticates its user until the auth revision changes"),
   ],
-  ["auth-token-ttl", inFile("sdk/auth")("users, roles, permissions; tokens that expire")],
+  ["auth-token-ttl", inFile("sdk/auth")("manages users, roles and permissions")],
   ["bcrypt-cost", inFile("server/services/auth/secrets")("no password and no token is in any file")],
   ["logger log-format", serve("the log is JSON on standard error"), serve("the log goes where it is told to")],
   ["log-outputs", serve("the log goes where it is told to")],

@@ -157,7 +157,7 @@ export const observedRows: readonly Row[] = [
     inFile("server/services/auth/cluster")(
       "auth state reaches every member, survives a restart and is included in snapshots",
     ),
-    inFile("sdk/auth")("users, roles, permissions; tokens that expire"),
+    inFile("sdk/auth")("manages users, roles and permissions"),
   ),
   row(
     "O25",

@@ -22,7 +22,7 @@ export const commandLineRows: readonly Row[] = [
     "E5",
     "clients that ask again go by the code",
     inFile("compat/conformance/compare")("any change to a response is detected"),
-    inFile("sdk/parts")("only what provably was not processed is repeated"),
+    inFile("sdk/parts")("writes are retried only if unprocessed"),
   ),
   row(
     "F1",

@@ -1,5 +1,5 @@
-// `npm run test:package`: both packages, as they would be published, with the runtimes, test runners and compilers that people
-// have. Takes some 400 MB from the registry, so it is no part of the tests. Words choose projects: `-- deno jest`.
+// `npm run test:package`: tests both packed packages with common runtimes, test runners and compilers. It downloads
+// about 400 MB, so it is not part of `npm test`. Arguments select projects: `-- deno jest`.
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
@@ -12,69 +12,69 @@ import { type Project, projects } from "./projects.ts";
 const runMsMax = 120_000;
 
 interface Ran {
-  readonly isGood: boolean;
+  readonly isOk: boolean;
   readonly output: string;
 }
 
-async function run(folder: string, command: readonly string[], environment: NodeJS.ProcessEnv = {}): Promise<Ran> {
+async function run(dir: string, command: readonly string[], environment: NodeJS.ProcessEnv = {}): Promise<Ran> {
   const [program = "", ...args] = command;
   const child = launch(program, args, {
-    cwd: folder,
+    cwd: dir,
     timeoutMs: runMsMax,
     shell: process.platform === "win32",
     env: { ...process.env, ...environment },
   });
   const [status] = await child.closed;
-  return { isGood: status === 0, output: child.output };
+  return { isOk: status === 0, output: child.output };
 }
 
-async function mustRun(folder: string, command: readonly string[]): Promise<string> {
-  const { isGood, output } = await run(folder, command);
-  if (!isGood) throw new Error(`${command.join(" ")} failed:\n${output}`);
+async function mustRun(dir: string, command: readonly string[]): Promise<string> {
+  const { isOk, output } = await run(dir, command);
+  if (!isOk) throw new Error(`${command.join(" ")} failed:\n${output}`);
   return output;
 }
 
-const install = (folder: string, packages: readonly string[], ...flags: readonly string[]): Promise<string> =>
-  mustRun(folder, ["npm", "install", "--no-audit", "--no-fund", "--save-exact", ...flags, ...packages]);
+const install = (dir: string, packages: readonly string[], ...flags: readonly string[]): Promise<string> =>
+  mustRun(dir, ["npm", "install", "--no-audit", "--no-fund", "--save-exact", ...flags, ...packages]);
 
 let failures = 0;
-function report(name: string, { isGood, output }: Ran): void {
-  process.stdout.write(`${isGood ? "passes" : "FAILS "}  ${name}\n${isGood ? "" : output}`);
-  if (!isGood) failures++;
+function report(name: string, { isOk, output }: Ran): void {
+  process.stdout.write(`${isOk ? "passes" : "FAILS "}  ${name}\n${isOk ? "" : output}`);
+  if (!isOk) failures++;
 }
 
-/** Whether each entry's declarations say what each kind of importer gets. */
-async function judgeTypes(folder: string, archives: readonly string[]): Promise<void> {
-  mkdirSync(folder);
-  writeFileSync(join(folder, "package.json"), `{ "private": true }`);
-  await install(folder, ["@arethetypeswrong/cli@0.18.5"]);
+/** Checks that each entry point's declarations match what each kind of importer gets. */
+async function checkTypes(dir: string, archives: readonly string[]): Promise<void> {
+  mkdirSync(dir);
+  writeFileSync(join(dir, "package.json"), `{ "private": true }`);
+  await install(dir, ["@arethetypeswrong/cli@0.18.5"]);
   for (const archive of archives) {
-    // The server and its stand-in for tests are modules only; Node can require them, and the rule is older than that.
+    // The server entry points are ES modules only. Node can require them, but this rule predates that.
     const command = ["npx", "attw", "--no-emoji", "--ignore-rules", "cjs-resolves-to-esm", "--", archive];
-    report(`are the types wrong: ${basename(archive)}`, await run(folder, command));
+    report(`are the types wrong: ${basename(archive)}`, await run(dir, command));
   }
 }
 
-/** What the client's package is on a disk, with all that it needs. */
-async function weighClient(folder: string, archive: string): Promise<void> {
-  mkdirSync(folder);
-  writeFileSync(join(folder, "package.json"), `{ "private": true }`);
-  await install(folder, [archive]);
-  const files = readdirSync(join(folder, "node_modules"), { withFileTypes: true, recursive: true })
+/** Reports the installed size of the client package and checks that it has no native code. */
+async function checkClientInstall(dir: string, archive: string): Promise<void> {
+  mkdirSync(dir);
+  writeFileSync(join(dir, "package.json"), `{ "private": true }`);
+  await install(dir, [archive]);
+  const files = readdirSync(join(dir, "node_modules"), { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath ?? entry.path, entry.name));
   const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
   const native = files.filter((file) => /\.(?:node|gyp|wasm|so|dll|dylib)$/.test(file));
-  const isGood = native.length === 0;
+  const isOk = native.length === 0;
   const found = `${(bytes / 1e6).toFixed(2)} MB in ${files.length} files, native: ${native.join(" ") || "none"}`;
-  report(`quorate-client installed: ${found}`, { isGood, output: "" });
+  report(`quorate-client installed: ${found}`, { isOk, output: "" });
 }
 
-async function tryProject(folder: string, project: Project, installed: string, endpoint: string): Promise<void> {
-  mkdirSync(folder, { recursive: true });
-  for (const [file, text] of Object.entries(project.files)) writeFileSync(join(folder, file), text);
+async function tryProject(dir: string, project: Project, installed: string, endpoint: string): Promise<void> {
+  mkdirSync(dir, { recursive: true });
+  for (const [file, text] of Object.entries(project.files)) writeFileSync(join(dir, file), text);
   const path = [join(installed, "node_modules", ".bin"), process.env["PATH"]].join(delimiter);
-  report(project.name, await run(folder, project.command, { PATH: path, [endpointVariable]: endpoint }));
+  report(project.name, await run(dir, project.command, { PATH: path, [endpointVariable]: endpoint }));
 }
 
 const words = process.argv.slice(2).map((word) => word.toLowerCase());
@@ -92,17 +92,17 @@ try {
   const archives = readdirSync(scratch).filter((name) => name.endsWith(".tgz"));
   const clientArchive = archives.find((name) => name.startsWith("quorate-client")) ?? "";
   if (words.length === 0) {
-    await weighClient(join(scratch, "alone"), join(scratch, clientArchive));
+    await checkClientInstall(join(scratch, "alone"), join(scratch, clientArchive));
     for (const archive of archives) {
       const path = join(scratch, archive);
       report(`publint: ${archive}`, await run(repositoryRoot, ["npx", "publint", "--strict", path]));
     }
-    await judgeTypes(
+    await checkTypes(
       join(scratch, "types"),
       archives.map((archive) => join(scratch, archive)),
     );
   }
-  // One folder of packages for each set of them: their versions of TypeScript must not meet.
+  // Each set of dependencies gets its own directory, so that TypeScript versions do not conflict.
   const sets = new Map<string, Project[]>();
   for (const project of chosen) {
     const key = project.packages.join(" ");
@@ -110,15 +110,15 @@ try {
   }
   let number = 0;
   for (const members of sets.values()) {
-    const folder = join(scratch, `packages-${++number}`);
-    mkdirSync(folder);
-    writeFileSync(join(folder, "package.json"), `{ "private": true }`);
+    const dir = join(scratch, `packages-${++number}`);
+    mkdirSync(dir);
+    writeFileSync(join(dir, "package.json"), `{ "private": true }`);
     const own = archives.map((archive) => join(scratch, archive));
-    await install(folder, [...own, ...members[0]!.packages]);
+    await install(dir, [...own, ...members[0]!.packages]);
     for (const [index, project] of members.entries()) {
-      await tryProject(join(folder, `project-${index + 1}`), project, folder, server.endpoint);
+      await tryProject(join(dir, `project-${index + 1}`), project, dir, server.endpoint);
     }
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 } finally {
   await server.dispose();

@@ -1,5 +1,5 @@
-// The packages as programs meet them: CommonJS with and without Node's require(esm), modules, and TypeScript's ways to
-// resolve. `npm run test:package` tries more runtimes, runners and compilers, with what it takes from the registry.
+// Tests the packages from CommonJS (with and without require(esm)), ES modules and TypeScript. `npm run test:package`
+// covers more runtimes and tools.
 import assert from "node:assert/strict";
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -48,7 +48,7 @@ async function run(file: string, text: string, flags: readonly string[] = []): P
   });
   const [status] = await child.closed;
   const { output } = child;
-  // Nothing else: neither an error nor a warning about how the package is loaded.
+  // There must be no other output, such as a module loading warning.
   assert.deepEqual({ status, output }, { status: 0, output: "done\n" });
 }
 
@@ -116,7 +116,7 @@ test("TypeScript finds the declarations, whatever the module is and however it r
   }
 });
 
-test("the client's package is small and brings no programs along", () => {
+test("the client package has only the expected dependencies and no install scripts", () => {
   const manifest = JSON.parse(readFileSync(join(clientPackage, "package.json"), "utf8"));
   assert.deepEqual(Object.keys(manifest.dependencies), ["@grpc/grpc-js", "croner", "nice-grpc", "nice-grpc-common"]);
   assert.equal(manifest.scripts, undefined);

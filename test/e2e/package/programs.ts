@@ -1,20 +1,20 @@
-// One small program, written as the readers of the packages would write it: for each kind of module, test runner and
-// compiler. It connects, writes, locks and watches, and ends by itself.
+// A small user program in variants for each module system, test runner and compiler. It connects, writes, locks,
+// watches and exits.
 
 export const packages = ["quorate", "quorate-client"] as const;
 export type PackageName = (typeof packages)[number];
 
-/** The member that the programs talk to. */
+/** The environment variable that holds the server's endpoint. */
 export const endpointVariable = "QUORATE_ENDPOINT";
 
 const names = "{ connect, IndeterminateError, Mutex, op }";
-/** In two parts, so that nobody takes a program's imports for those of this file. */
+/** Split up, so that import scanners do not mistake these strings for imports of this file. */
 const from = (specifier: string): string => `${"from"} ${JSON.stringify(specifier)}`;
 
 export const importLine = (name: PackageName): string => `import ${names} ${from(name)};\n`;
 export const requireLine = (name: PackageName): string => `const ${names} = require(${JSON.stringify(name)});\n`;
 
-/** What is done, as the inside of an async function. Valid JavaScript and, strictly, TypeScript. */
+/** The body of an async function. It is valid as JavaScript and as strict TypeScript. */
 export const work = `
   const client = await connect(process.env[${JSON.stringify(endpointVariable)}] ?? "");
   const key = "greetings/" + process.pid;
@@ -36,7 +36,7 @@ export const mainFunction = `async function main() {${work}}\n`;
 export const program = `${mainFunction}main().then(() => console.log("done"), (error) => { console.error(error); process.exitCode = 1; });
 `;
 
-/** Whichever way a class is asked for in one process, it is the same. */
+/** Checks that `import` and `require` of every entry point return the same classes. */
 export const identities = (name: PackageName): string => `
 const assert = require("node:assert");
 const all = require(${JSON.stringify(name)});
@@ -57,7 +57,7 @@ assert.deepStrictEqual(Object.keys(all).sort(), [...new Set([...Object.keys(sdk)
 })();
 `;
 
-/** Types that matter, used so that a wrong or missing declaration does not compile. */
+/** Uses important types, so that a wrong or missing declaration fails to compile. */
 export const typedProgram = (name: PackageName): string => `${importLine(name)}
 import type { KeyValue, WatchBatch } ${from(`${name}/sdk`)};
 import { type Endpoint, HeldLock, Registry, Session } ${from(`${name}/recipes`)};

@@ -1,4 +1,4 @@
-// Projects as users have them, with what they take from the registry: each runs the program of programs.ts, or compiles it.
+// Sample user projects. Each runs or compiles the program in programs.ts.
 import {
   identities,
   importLine,
@@ -12,7 +12,7 @@ import {
 
 export interface Project {
   readonly name: string;
-  /** Packages, with the versions that this was tried with. A project that has some gets a folder of packages of its own. */
+  /** Dependencies, at the versions that were tested. */
   readonly packages: readonly string[];
   readonly files: { readonly [path: string]: string };
   readonly command: readonly string[];
@@ -39,7 +39,7 @@ const mixed = (name: PackageName): Project["files"] => ({
 const jestTest = `test("works", async () => {${work}});
 `;
 
-/** Also where the client comes from the other package. */
+/** Uses `quorate/testing`, also when the client comes from `quorate-client`. */
 const memberTest = `test("works with a member of its own", async () => {
   const server = await startTestServer();
   const client = await connect(server.endpoint);

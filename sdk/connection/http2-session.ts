@@ -1,0 +1,47 @@
+// Two adjustments to the HTTP/2 session that grpc-js creates and does not expose. If the session cannot be found, calls
+// still work, but streams send more slowly and one error message is less specific.
+import { EventEmitter } from "node:events";
+import type { ClientHttp2Session } from "node:http2";
+import type { Socket } from "node:net";
+import { explainGoaway } from "./connect-failure.ts";
+
+/** Calls `listener` once a session has been created on `socket`. Node stores it there under an internal key. */
+export function onSession(socket: Socket, listener: (session: ClientHttp2Session) => void): void {
+  // The session's constructor adds listeners to the socket.
+  socket.on("newListener", function findSession() {
+    const session = Reflect.ownKeys(socket)
+      .map((key): unknown => Reflect.get(socket, key))
+      .find((value): value is ClientHttp2Session => value instanceof EventEmitter && "goaway" in value);
+    if (session === undefined) return;
+    socket.off("newListener", findSession);
+    queueMicrotask(() => listener(session));
+  });
+}
+
+/** Reports the reason of a GOAWAY frame, which grpc-js discards. Quorate uses it to explain a rejected certificate. */
+export function onGoaway(session: ClientHttp2Session, listener: (reason: string) => void): void {
+  const onFrame = (code: number, _lastStreamId: number, debugData?: Buffer): void =>
+    listener(explainGoaway(code, debugData));
+  // grpc-js removes all listeners when SETTINGS arrives, so this one has to be added after that.
+  session.once("remoteSettings", () => session.prependListener("goaway", onFrame));
+}
+
+/**
+ * Lets streaming calls send many messages per event loop iteration. grpc-js waits until each message has been flushed
+ * before it writes the next, so in a busy process a batch of keepalives would take longer than the leases last.
+ * Write errors still end the call, because they close the stream.
+ */
+export function pipelineWrites(session: ClientHttp2Session): void {
+  const request = session.request.bind(session);
+  session.request = (headers, options) => {
+    const stream = request(headers, options);
+    const isUnary = headers?.["grpc-timeout"] !== undefined;
+    if (isUnary) return stream;
+    const write = stream.write.bind(stream);
+    stream.write = (chunk: Uint8Array, onWritten?: unknown) => {
+      if (typeof onWritten === "function") process.nextTick(onWritten);
+      return write(chunk);
+    };
+    return stream;
+  };
+}
