@@ -82,7 +82,7 @@ for (const [size, needed] of [
   [5, 3],
   [7, 4],
 ] as const) {
-  rule(`of ${size} voters, ${needed} must know a new one`, async () => {
+  rule(`with ${size} voters, ${needed} must record a new member`, async () => {
     const group = new Group(size);
     const fresh = await group.start(1n);
     for (let known = 0; known < needed; known++) {
@@ -94,7 +94,7 @@ for (const [size, needed] of [
   });
 }
 
-rule("a member that was emptied is refused by whoever dealt with it, also after a start", async () => {
+rule("a wiped member is rejected by every peer that recorded it, even after a restart", async () => {
   const group = new Group(3);
   await greet(await group.start(1n), await group.start(2n));
   group.empty(1n);
@@ -105,7 +105,7 @@ rule("a member that was emptied is refused by whoever dealt with it, also after 
   assert.equal(await stateOf(emptied), "emptied");
 });
 
-rule("of two directories that call at the same time one is let in", async () => {
+rule("only one of two concurrent directories with the same member ID is accepted", async () => {
   const group = new Group(3);
   const first = await group.start(1n);
   group.empty(1n);
@@ -115,7 +115,7 @@ rule("of two directories that call at the same time one is let in", async () => 
   assert.deepEqual(answers, [undefined, "emptied"]);
 });
 
-rule("the directory that a member took part with counts, not one that was given up before", async () => {
+rule("the published directory ID takes precedence over an earlier recorded one", async () => {
   const group = new Group(4);
   const witness = await group.start(2n);
   await greet(await group.start(1n), witness);
@@ -130,7 +130,7 @@ rule("the directory that a member took part with counts, not one that was given 
   assert.equal(await witness.admit(second.greeting), undefined);
 });
 
-rule("members of two histories refuse each other; one that has none yet joins either", async () => {
+rule("members with diverged histories reject each other; a member without a history may join either", async () => {
   const group = new Group(3);
   group.histories.set(1n, 5n).set(2n, 6n);
   const [first, second, third] = [await group.start(1n), await group.start(2n), await group.start(3n)];

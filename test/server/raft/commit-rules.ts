@@ -8,7 +8,7 @@ import { alone, append, encode, entriesOf, id, lead, message, type Rule, rule, t
 const accepted = (from: MemberId, term: number, index: number) =>
   message("append-accepted", from, term, { index, commit: 0 });
 
-/** Member 1 leads, holds commits back, and both others have its no-op, the entry 2. Nobody but it knows that. */
+/** Member 1 leads with `holdCommits`. Both followers have its no-op (entry 2) but do not know that it is committed. */
 function leading(): { readonly host: Host; readonly term: number } {
   const host = alone({ raft: { holdCommits: true } });
   const term = lead(host);
@@ -19,7 +19,7 @@ function leading(): { readonly host: Host; readonly term: number } {
   return { host, term };
 }
 
-/** Takes the appends out and names receiver, number of entries and commit index of each. */
+/** Removes the sent appends and returns the recipient, entry count and commit index of each. */
 const sent = (host: Host): readonly string[] =>
   take(host, "append").map(({ to, entries, commit }) => `${to}: ${entries.length} entries, commit ${commit}`);
 
@@ -47,7 +47,7 @@ export const commitRules: readonly Rule[] = [
     assert.equal(host.node.heldCommit, undefined);
   }),
 
-  rule("a commit index that the host calls for leaves at once, a newer one does not", () => {
+  rule("announceCommit sends the given commit index immediately, but not a newer one", () => {
     const { host, term } = leading();
     sent(host);
     const held = host.node.heldCommit;
@@ -66,7 +66,7 @@ export const commitRules: readonly Rule[] = [
     assert.equal(host.node.heldCommit, 3);
   }),
 
-  rule("a member whose client's proposal is committed is told at once", () => {
+  rule("a follower gets the commit index of its forwarded proposal immediately", () => {
     const { host, term } = leading();
     sent(host);
     const proposals = [{ kind: "normal", data: encode("a") }] as const;
@@ -85,7 +85,7 @@ export const commitRules: readonly Rule[] = [
     host.settle();
     sent(host);
     host.node.step(accepted(2n, term, 3));
-    // What a heartbeat tells is bounded by what the member is known to hold: the entry 3 is still on its way to it.
+    // A heartbeat's commit index is capped at the match index, and entry 3 is still in flight.
     host.node.step(message("read-request", 3n, term, { session: 7, id: 1 }));
     host.settle();
     const round = take(host, "heartbeat").at(-1)?.round ?? -1;
@@ -99,7 +99,7 @@ export const commitRules: readonly Rule[] = [
     assert.deepEqual(sent(host), ["3: 0 entries, commit 3"]);
   }),
 
-  rule("without a call, followers still come to apply everything", () => {
+  rule("without announceCommit, followers still apply every entry", () => {
     const group = new Group({ voters: [1n, 2n, 3n], raft: { holdCommits: true } });
     group.elect(1n);
     group.propose(1n, "a");
@@ -111,7 +111,7 @@ export const commitRules: readonly Rule[] = [
     assert.deepEqual(group.applied(2n), ["a", "b"]);
   }),
 
-  rule("an acknowledgement waits for the save under way, and makes no other", () => {
+  rule("an acknowledgement waits for the pending save and causes no extra save", () => {
     const host = alone();
     host.node.step(append(2n, 2, id(1, 1), entriesOf(2)));
     host.collect();

@@ -57,7 +57,7 @@ const drawProgress = (progress: Progress, confState: ConfState): string =>
   `${progress.id}: ${stateNames[progress.state]} match=${progress.match} next=${progress.next}` +
   (confState.learners.includes(progress.id) ? " learner" : "");
 
-/** One story's configuration. Each command counts as one more entry in the log, which is where new members start. */
+/** Runs one test file. Each command adds one log entry, which determines where new members are probed. */
 function createConfChangeRunner(): (command: TestCommand) => string {
   const tracker = new Tracker({ inflightMessagesMax: 10, inflightBytesMax: 1000 });
   let lastIndex = 0;

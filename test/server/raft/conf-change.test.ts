@@ -13,7 +13,7 @@ import { decodeConfChange, encodeConfChange } from "../../../server/raft/conf-ch
 import { type ConfState, emptyConfState, noBytes } from "../../../server/raft/types.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
-/** Whether some majority of one list shares no member with some majority of the other. */
+/** Whether the two lists have disjoint majorities. */
 function canSplit(left: readonly bigint[], right: readonly bigint[]): boolean {
   const subsets = (ids: readonly bigint[]): bigint[][] =>
     Array.from({ length: 1 << ids.length }, (_, mask) => ids.filter((_id, i) => (mask >> i) & 1));
@@ -22,7 +22,7 @@ function canSplit(left: readonly bigint[], right: readonly bigint[]): boolean {
   return majorities(left).some((a) => majorities(right).some((b) => !a.some((id) => b.includes(id))));
 }
 
-test("every change keeps the lists apart and leaves majorities that overlap with those before it", () => {
+test("every change keeps voters and learners disjoint, and majorities overlapping", () => {
   const seed = seedFromEnvironment();
   const random = createRandom(seed);
   let changed = 0;
@@ -46,7 +46,7 @@ test("every change keeps the lists apart and leaves majorities that overlap with
       assert(next.voters.length > 0, where);
       for (const id of next.learners) assert(![...next.voters, ...next.votersOutgoing].includes(id), where);
       for (const id of next.learnersNext) assert(next.votersOutgoing.includes(id) && !next.voters.includes(id), where);
-      // Between a joint and a plain configuration they share a half; between two plain ones any majorities must meet.
+      // A joint and a simple configuration share a half; the majorities of two simple ones must overlap.
       if (!isJoint(confState) && !isJoint(next)) assert(!canSplit(confState.voters, next.voters), where);
       if (!isJoint(confState) && isJoint(next)) assert.deepEqual(next.votersOutgoing, confState.voters, where);
       if (isJoint(confState)) assert.deepEqual(next.voters, confState.voters, where);
@@ -56,7 +56,7 @@ test("every change keeps the lists apart and leaves majorities that overlap with
   assert(changed > 300, `only ${changed} changes were legal`);
 });
 
-test("a change survives its bytes, and other bytes are refused", () => {
+test("a change round-trips through its encoding, and malformed bytes are rejected", () => {
   const change: ConfChange = {
     transition: "joint-explicit",
     steps: [

@@ -25,14 +25,14 @@ const noPreVote = { preVote: false } as const;
 const voteRequest = (from: MemberId, term: number, last = id(1, 1), transfer = false) =>
   message("vote-request", from, term, { last, transfer });
 
-/** The answers to vote requests once everything is saved. */
+/** Returns the vote responses after all saves have completed. */
 function answers(host: Host): readonly { readonly to: MemberId; readonly granted: boolean }[] {
   host.settle();
   return take(host, "vote-response").map(({ to, granted }) => ({ to, granted }));
 }
 
 export const electionRules: readonly Rule[] = [
-  rule("§5.1: whoever sees a higher term takes it over and follows", () => {
+  rule("§5.1: a member that sees a higher term adopts it and becomes a follower", () => {
     const follower = alone();
     follower.node.step(append(2n, 5, id(1, 1), []));
     const leader = alone({ raft: noPreVote });
@@ -47,7 +47,7 @@ export const electionRules: readonly Rule[] = [
     }
   }),
 
-  rule("§5.1: requests of an old term are not served, and their sender is told", () => {
+  rule("§5.1: requests from a stale term are rejected with the current term", () => {
     const host = alone({ term: 4 });
     host.node.step(append(2n, 3, id(1, 1), entriesOf(3)));
     host.node.step(voteRequest(3n, 2));
@@ -63,7 +63,7 @@ export const electionRules: readonly Rule[] = [
     assert.deepEqual(answers(host), [{ to: 3n, granted: false }]);
   }),
 
-  rule("§5.2: a leader speaks up at every heartbeat interval", () => {
+  rule("§5.2: a leader sends a heartbeat at every heartbeat interval", () => {
     const host = alone({ raft: { heartbeatTicks: 3 } });
     lead(host);
     const sentAt: number[] = [];
@@ -91,7 +91,7 @@ export const electionRules: readonly Rule[] = [
     assert(waits.size >= 8, `only ${waits.size} different waits`);
   }),
 
-  rule("§5.2: a member votes once in a term, for the first who asks, and says the same again when asked again", () => {
+  rule("§5.2: a member votes for the first candidate of a term, and repeats that vote on request", () => {
     const host = alone();
     host.node.step(voteRequest(2n, 2));
     host.node.step(voteRequest(3n, 2));
@@ -104,7 +104,7 @@ export const electionRules: readonly Rule[] = [
     assert.deepEqual(answers(host), [{ to: 3n, granted: false }]);
   }),
 
-  rule("§5.2: a majority elects, no less", () => {
+  rule("§5.2: winning an election requires a majority", () => {
     for (const [size, granting, role] of [
       [1, 0, "leader"],
       [2, 0, "candidate"],
@@ -125,7 +125,7 @@ export const electionRules: readonly Rule[] = [
     }
   }),
 
-  rule("§5.2: a candidate that a majority refuses, or that hears a leader of its term, follows", () => {
+  rule("§5.2: a candidate becomes a follower if a majority rejects it or a leader of its term appears", () => {
     const refused = alone({ raft: noPreVote });
     refused.node.campaign();
     refused.settle();
@@ -178,7 +178,7 @@ export const electionRules: readonly Rule[] = [
     );
   }),
 
-  rule("a candidate asks for votes only on the strength of what is durable, and counts its own vote no earlier", () => {
+  rule("a candidate requests votes and counts its own only after its state is durable", () => {
     const host = alone({ raft: noPreVote });
     host.node.step(append(2n, 3, id(1, 1), entriesOf(3)));
     host.collect();
@@ -193,7 +193,7 @@ export const electionRules: readonly Rule[] = [
         [3n, id(3, 2)],
       ],
     );
-    // With learners even a lone voter has somebody to mislead.
+    // With learners, even a sole voter must wait for its save.
     const lone = alone({ voters: [1n], learners: [2n], raft: noPreVote });
     lone.node.campaign();
     lone.collect();
@@ -202,7 +202,7 @@ export const electionRules: readonly Rule[] = [
     assert.equal(lone.node.status().role, "leader");
   }),
 
-  rule("§9.6: a member that was cut off comes back with its old term and disturbs nobody", () => {
+  rule("§9.6: a partitioned member rejoins with its old term and does not disrupt the leader", () => {
     const group = new Group({ voters });
     group.elect(1n);
     const { term } = group.host(1n).node.status();
@@ -228,7 +228,7 @@ export const electionRules: readonly Rule[] = [
     assert.equal(host.disk.hardState.vote, undefined);
   }),
 
-  rule("§4.2.3: a member that hears its leader neither votes nor changes its term for one who asks", () => {
+  rule("§4.2.3: a member with a live leader ignores vote requests", () => {
     const host = alone();
     host.node.step(append(2n, 2, id(1, 1), []));
     host.settle();
@@ -237,7 +237,7 @@ export const electionRules: readonly Rule[] = [
     host.node.step(message("pre-vote-request", 3n, 9, { last: id(9, 9) }));
     host.settle();
     assert.deepEqual([host.outgoing, host.node.status().term], [[], 2]);
-    // Unless the leader itself has sent the candidate.
+    // A leadership transfer overrides the leader lease.
     host.node.step(voteRequest(3n, 9, id(9, 9), true));
     assert.deepEqual(answers(host), [{ to: 3n, granted: true }]);
   }),
@@ -254,7 +254,7 @@ export const electionRules: readonly Rule[] = [
     );
   }),
 
-  rule("learners and strangers do not campaign, but give up a leader that is silent", () => {
+  rule("learners and non-members do not campaign, but forget an inactive leader", () => {
     for (const host of [alone({ voters: [2n, 3n], learners: [1n] }), alone({ voters: [2n, 3n] })]) {
       host.node.step(append(2n, 2, id(1, 1), []));
       for (let ticks = 0; ticks < 50; ticks++) host.node.tick();
@@ -280,7 +280,7 @@ export const electionRules: readonly Rule[] = [
     }
   }),
 
-  rule("any single link may fail one way, and there is a leader that stays and commits", () => {
+  rule("a stable leader commits despite a one-way failure of any single link", () => {
     for (const from of voters)
       for (const to of voters.filter((other) => other !== from)) {
         const group = new Group({ voters });
@@ -298,7 +298,7 @@ export const electionRules: readonly Rule[] = [
       }
   }),
 
-  rule("a member that is ahead in terms does not stay apart: its leader learns of it and a new term begins", () => {
+  rule("a member with a higher term rejoins by making the leader step down", () => {
     const group = new Group({ voters, raft: noPreVote });
     group.elect(1n);
     group.isolate(3n);
@@ -313,7 +313,7 @@ export const electionRules: readonly Rule[] = [
     for (const member of voters) assert.deepEqual(group.applied(member), ["a"]);
   }),
 
-  rule("nobody campaigns under a membership that is known to be an old one", () => {
+  rule("no member campaigns under an outdated configuration", () => {
     const log = [changeEntry(2, 2, change(addVoter(4n)))];
     const host = alone({ log });
     host.node.step(append(2n, 2, id(2, 2), [], 2));
@@ -343,7 +343,7 @@ export const electionRules: readonly Rule[] = [
     assert.deepEqual(host.applied.confState.voters, [1n, 2n, 3n, 4n]);
   }),
 
-  rule("§5.2: a member that asks over and over and cannot win does not keep the one that can from asking", () => {
+  rule("§5.2: a repeatedly failing candidate does not keep an eligible member from campaigning", () => {
     const host = alone({ log: entriesOf(2, 3), raft: noPreVote });
     let asked = 0;
     for (let term = 4; term < 40 && asked === 0; term += 2) {

@@ -18,7 +18,7 @@ export class Group {
   readonly #cut = new Set<string>();
   /** Members whose saves wait until a test completes them. */
   readonly slowDisks = new Set<MemberId>();
-  /** Every message that was handed to the network, delivered or not. */
+  /** Every message that was sent, whether or not it was delivered. */
   readonly trace: Message[] = [];
   /** Rewrites a message in flight; `undefined` drops it. */
   intercept: (message: Message) => Message | undefined = (message) => message;
@@ -40,7 +40,7 @@ export class Group {
     return host;
   }
 
-  /** Cuts the way from one member to another. */
+  /** Drops all messages from one member to another. */
   cut(from: MemberId, to: MemberId): void {
     this.#cut.add(`${from}>${to}`);
   }
@@ -63,7 +63,7 @@ export class Group {
     for (let round = 0; this.#move(); round++) assert(round < 10_000, "the group does not come to rest");
   }
 
-  /** One tick for each member, and what follows from it; `count` times. */
+  /** Ticks every member `count` times, settling after each tick. */
   tick(count = 1): void {
     for (let i = 0; i < count; i++) {
       for (const host of this.hosts.values()) if (host.isUp) host.node.tick();
@@ -71,21 +71,21 @@ export class Group {
     }
   }
 
-  /** Makes a member leader, by its own request. */
+  /** Makes a member campaign and become leader. */
   elect(id: MemberId): void {
     assert.deepEqual(this.host(id).node.campaign(), { kind: "accepted" });
     this.settle();
     assert.equal(this.host(id).node.status().role, "leader", `member ${id} was not elected`);
   }
 
-  /** Proposes text at a member and lets it spread. */
+  /** Proposes a string at a member and settles. */
   propose(id: MemberId, text: string): void {
     const outcome = this.host(id).node.propose(new TextEncoder().encode(text));
     assert.notEqual(outcome.kind, "refused", `${text} was refused`);
     this.settle();
   }
 
-  /** The texts a member has applied, in order. */
+  /** Returns the strings that a member has applied, in order. */
   applied(id: MemberId): readonly string[] {
     return this.host(id)
       .history.filter(({ kind }) => kind === "normal")
@@ -106,7 +106,9 @@ export class Group {
     return host;
   }
 
-  /** One round: every member does its work, then everything sent is delivered. Returns whether anything happened. */
+  /**
+   * Runs one round: every member processes its output, then messages are delivered. Returns whether anything happened.
+   */
   #move(): boolean {
     let moved = false;
     for (const host of this.hosts.values()) {

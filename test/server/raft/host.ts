@@ -24,17 +24,17 @@ export type AppliedState = SnapshotMeta & {
   readonly removed: readonly MemberId[];
 };
 
-/** Called as things happen, for checkers. */
+/** Hooks for invariant checkers. */
 export type HostObserver = {
   onReady?(host: Host, ready: Ready): void;
-  /** Before a message goes out. */
+  /** Called before a message is sent. */
   onSend?(host: Host, message: Message): void;
   onApply?(host: Host, entry: Entry, after: AppliedState): void;
 };
 
 export type HostOptions = {
   readonly id: MemberId;
-  /** What the cluster starts from, for one of its first members; nothing for one that is to join. */
+  /** The bootstrap snapshot of an initial member; undefined for a joining member. */
   readonly bootstrap?: SnapshotMeta | undefined;
   readonly seed?: number;
   readonly raft?: Partial<RaftOptions>;
@@ -45,16 +45,16 @@ export class Host {
   readonly id: MemberId;
   readonly #options: HostOptions;
   readonly #random: Random;
-  /** What is durable. The node reads its log from here. */
+  /** The durable log. */
   disk = new MemoryLog();
-  /** What is applied, and what of it would survive a crash. */
+  /** The applied state, and its flushed copy that survives a crash. */
   applied: AppliedState;
   flushed: AppliedState;
-  /** Handed out, not durable yet; oldest first. */
+  /** Saves that are not durable yet, oldest first. */
   saves: Save[] = [];
-  /** The newest snapshot that came and whose contents are durable; the log began anew with it. */
+  /** The latest received snapshot that is durable. The log starts from it. */
   #received: SnapshotMeta | undefined;
-  /** Handed out, not applied yet. */
+  /** Committed entries that are not applied yet. */
   toApply: Entry[] = [];
   outgoing: Message[] = [];
   readStates: ReadState[] = [];
@@ -89,7 +89,7 @@ export class Host {
     return this.#node;
   }
 
-  /** Starts the process from what is on disk. */
+  /** Starts a node from the durable state. */
   start(): void {
     assert(this.#node === undefined, `member ${this.id} is up already`);
     this.life++;
@@ -109,8 +109,8 @@ export class Host {
   }
 
   /**
-   * Ends the process. Of the saves under way, `keep` of them make it to the disk whole, and of the one after that the
-   * hard state, the snapshot and `keepEntries` entries, unless `keepEntries` is negative.
+   * Crashes the node. The first `keep` pending saves survive. Unless `keepEntries` is negative, the next save's hard
+   * state, snapshot and first `keepEntries` entries survive too.
    */
   crash(keep = 0, keepEntries = -1): void {
     for (const save of this.saves.slice(0, keep)) this.#write(save);
@@ -124,7 +124,7 @@ export class Host {
     this.refusals = [];
   }
 
-  /** Takes all that is ready and sorts it into the queues. */
+  /** Takes every `Ready` and queues its parts. */
   collect(): void {
     while (this.node.hasReady()) {
       const ready = this.node.ready();
@@ -138,7 +138,7 @@ export class Host {
     }
   }
 
-  /** Makes the oldest `count` saves durable and reports them with one call, as a group commit does. */
+  /** Makes the oldest `count` saves durable and acknowledges them with one call, like a group commit. */
   completeSaves(count = this.saves.length): void {
     const done = this.saves.splice(0, count);
     for (const save of done) this.#write(save);
@@ -148,7 +148,7 @@ export class Host {
     this.node.onSaved(newest.id);
   }
 
-  /** Makes all saves durable, and those that follow from it; installs and applies nothing. */
+  /** Completes saves until none is pending, without installing or applying anything. */
   settleSaves(): void {
     for (this.collect(); this.saves.length > 0; this.collect()) this.completeSaves();
   }
@@ -171,12 +171,12 @@ export class Host {
     if (this.installing === undefined) this.disk.offerSnapshot(this.applied);
   }
 
-  /** The snapshot that the log begins with, while the state is an older one. */
+  /** The snapshot that the log starts from, until it is installed. */
   get installing(): SnapshotMeta | undefined {
     return this.applied.index < this.disk.firstIndex() - 1 ? this.#received : undefined;
   }
 
-  /** Puts the snapshot in place of the state. */
+  /** Replaces the state with the snapshot. */
   install(): void {
     const snapshot = this.installing;
     if (snapshot === undefined) return;
@@ -195,19 +195,19 @@ export class Host {
     return { confState, removed: [...removed, ...gone] };
   }
 
-  /** The applied state as it is now survives a crash. */
+  /** Makes the applied state durable. */
   flush(): void {
     this.flushed = this.applied;
   }
 
-  /** Drops the log up to `index`; the state that stands for it is flushed first. */
+  /** Flushes the state and compacts the log up to `index`. */
   compact(index = this.applied.index): void {
     if (this.installing !== undefined) return;
     this.flush();
     this.disk.compactTo(index);
   }
 
-  /** Saves, applies and collects until nothing is left to do but to deliver messages. */
+  /** Saves and applies until only message delivery remains. */
   settle(): void {
     this.collect();
     while (this.saves.length > 0 || this.toApply.length > 0 || this.installing !== undefined) {
@@ -220,7 +220,7 @@ export class Host {
 
   #write(save: Save): void {
     if (save.snapshot !== undefined) {
-      // Entries handed out before are part of the snapshot.
+      // The snapshot covers the queued entries.
       this.toApply = [];
       this.#received = save.snapshot;
     }

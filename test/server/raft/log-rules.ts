@@ -1,4 +1,4 @@
-// Rules of the log: Raft §5.3, §5.4; dissertation §10.2.1 (asynchronous writes); limits of what is under way.
+// Log replication rules: Raft §5.3, §5.4; dissertation §10.2.1 (asynchronous writes); flow control.
 import assert from "node:assert/strict";
 import { entrySizeBytes, type MemberId } from "../../../server/raft/types.ts";
 import { Group } from "./group.ts";
@@ -8,7 +8,7 @@ const voters: readonly MemberId[] = [1n, 2n, 3n];
 const accepted = (from: MemberId, term: number, index: number) =>
   message("append-accepted", from, term, { index, commit: 0 });
 
-/** A group whose members hold logs of the given terms, and nobody leads. */
+/** Creates a leaderless group whose members have logs with the given terms. */
 function groupWithLogs(logs: readonly (readonly number[])[], term: number): Group {
   const group = new Group({ voters: logs.map((_terms, i) => BigInt(i + 1)) });
   for (const [i, terms] of logs.entries()) {
@@ -33,7 +33,7 @@ export const logRules: readonly Rule[] = [
     }
   }),
 
-  rule("§5.3: a follower takes entries only behind an entry that it shares with the leader", () => {
+  rule("§5.3: a follower accepts entries only after a matching previous entry", () => {
     for (const [previous, isTaken] of [
       [id(1, 1), true],
       [id(2, 2), true],
@@ -50,7 +50,7 @@ export const logRules: readonly Rule[] = [
     }
   }),
 
-  rule("§5.3: what contradicts the leader is overwritten, what it does not mention stays", () => {
+  rule("§5.3: conflicting entries are overwritten and other entries are kept", () => {
     for (const [previous, sent, result] of [
       [id(3, 3), entriesOf(2, 3, 4).slice(2), [2, 3, 4]],
       [id(2, 2), [entry(4, 3), entry(4, 4)], [2, 4, 4]],
@@ -65,7 +65,7 @@ export const logRules: readonly Rule[] = [
     }
   }),
 
-  rule("§5.3, figure 7: a leader brings every kind of log to its own", () => {
+  rule("§5.3, figure 7: a leader repairs every kind of divergent log", () => {
     const leader = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
     for (const follower of [
       [1, 1, 1, 4, 4, 5, 5, 6, 6],
@@ -102,17 +102,17 @@ export const logRules: readonly Rule[] = [
   ),
 
   rule("§5.4.2, figure 8: an old entry that a majority holds may still be lost, so nobody may have applied it", () => {
-    // (a) and (b) have happened: 1 led term 2, 5 led term 3 and has an entry of its own.
+    // State after (a) and (b): 1 led term 2; 5 led term 3 and appended an entry.
     const group = groupWithLogs([[1, 2], [1, 2], [1], [1], [1, 3]], 3);
     group.isolate(5n);
     group.cut(1n, 4n);
-    // (c): 1 leads again and replicates its old entry to 3, but nothing of the new term gets through.
+    // (c): 1 leads again and replicates its old entry to 3, but no entry of the new term.
     group.intercept = (sent) =>
       sent.type === "append" ? { ...sent, entries: sent.entries.filter(({ term }) => term <= 3) } : sent;
     group.elect(1n);
     group.tick(2);
     assert.deepEqual(termsOf(group.host(3n)), [1, 2]);
-    // (d): it crashes, and 5 is elected by those who have not heard of it.
+    // (d): 1 crashes, and 5 is elected by members that do not have the new term's entry.
     group.host(1n).crash();
     group.intercept = (sent) => sent;
     group.heal();
@@ -139,7 +139,7 @@ export const logRules: readonly Rule[] = [
     group.host(2n).completeSaves();
     group.settle();
     assert.deepEqual(group.applied(1n), ["a"]);
-    // Now the leader's disk is the slow one: both others are needed.
+    // Now the leader's disk is slow, so both followers are needed.
     group.slowDisks.clear();
     group.slowDisks.add(1n);
     group.isolate(3n);
@@ -149,7 +149,7 @@ export const logRules: readonly Rule[] = [
     group.heal();
     group.tick(2);
     assert.equal(group.host(1n).node.status().commit, commit + 1);
-    // Committed, but not applied here before it is durable here.
+    // The entry is committed, but the leader applies it only once it is locally durable.
     assert.deepEqual([group.applied(1n), group.applied(2n)], [["a"], ["a", "b"]]);
     group.slowDisks.clear();
     group.settle();
@@ -157,7 +157,7 @@ export const logRules: readonly Rule[] = [
   }),
 
   rule(
-    "a save that comes back late vouches for nothing that was overwritten meanwhile, even if it looks the same",
+    "a late save acknowledgement does not cover overwritten entries, even identical ones",
     () => {
       const host = alone();
       const [old] = entriesOf(2);
@@ -176,11 +176,11 @@ export const logRules: readonly Rule[] = [
     },
   ),
 
-  rule("a crash in the middle of a save leaves no commit index that speaks for what was to be overwritten", () => {
+  rule("a crash during a save does not commit the entries that it would have overwritten", () => {
     const host = alone({ log: entriesOf(2, 2) });
     host.node.step(append(2n, 3, id(1, 1), [entry(3, 2), entry(3, 3)], 3));
     host.collect();
-    // The hard state made it to the disk, the entries did not.
+    // The hard state reached the disk, but the entries did not.
     host.crash(0, 0);
     host.start();
     host.settle();
@@ -188,7 +188,7 @@ export const logRules: readonly Rule[] = [
     assert.deepEqual(host.history, []);
   }),
 
-  rule("a late or doubled append cuts nothing off", () => {
+  rule("a delayed or duplicated append does not truncate the log", () => {
     const host = alone();
     const entries = entriesOf(2, 2, 2, 2);
     host.node.step(append(2n, 2, id(1, 1), entries, 3));
@@ -209,7 +209,7 @@ export const logRules: readonly Rule[] = [
         [9, 0, 1],
         [1, 2, 1],
       ] as const) {
-        // Behind index 1 there are entries that this leader may not have.
+        // The leader may not have the entries after index 1.
         const host = alone({ log: entriesOf(2, 2, 2) });
         host.node.step(append(2n, 5, id(1, 1), entriesOf(2, 2, 2).slice(0, sent), commit));
         host.settle();
@@ -238,7 +238,7 @@ export const logRules: readonly Rule[] = [
     assert.deepEqual(termsOf(group.host(2n)), termsOf(group.host(1n)));
   }),
 
-  rule("no more appends are under way to a member than the window allows, in messages and in bytes", () => {
+  rule("in-flight appends stay within the message and byte limits", () => {
     for (const raft of [
       { inflightMessagesMax: 4, appendBytesMax: 100 },
       { inflightBytesMax: 400, appendBytesMax: 100 },
@@ -257,7 +257,7 @@ export const logRules: readonly Rule[] = [
       const bytes = sent.flatMap(({ entries }) => entries).reduce((sum, one) => sum + entrySizeBytes(one), 0);
       assert(sent.length <= (raft.inflightMessagesMax ?? 256) + 1, `${sent.length} messages`);
       assert(bytes <= (raft.inflightBytesMax ?? 1e6) + 200, `${bytes} bytes`);
-      // An acknowledgement makes room, and what waited goes out.
+      // An acknowledgement frees the window, and the pending entries are sent.
       const last = sent.flatMap(({ entries }) => entries).at(-1)?.index ?? 0;
       host.node.step(accepted(2n, term, last));
       host.settle();
@@ -281,7 +281,7 @@ export const logRules: readonly Rule[] = [
   }),
 
   rule(
-    "without a quorum a leader takes proposals up to a limit in bytes, refuses with its name, and takes them again",
+    "without a quorum, a leader rejects proposals beyond the byte limit until entries commit",
     () => {
       const host = alone({ raft: { uncommittedBytesMax: 1000 } });
       const term = lead(host);
@@ -296,13 +296,13 @@ export const logRules: readonly Rule[] = [
       host.node.step(accepted(2n, term, 12));
       host.settle();
       assert.equal(host.node.status().uncommittedBytes, 0);
-      // A single one is taken whatever its size, or it could never be.
+      // A single proposal is accepted regardless of its size; otherwise it never could be.
       assert.equal(host.node.propose(encode("x".repeat(5000))).kind, "accepted");
       assert.deepEqual(host.node.propose(encode("y")), { kind: "refused", reason: "uncommitted-full" });
     },
   ),
 
-  rule("no more is handed out for applying than the window allows, and a snapshot opens it again", () => {
+  rule("entries being applied stay within their limit, and a snapshot frees it", () => {
     const host = alone({ raft: { applyBytesMax: 60, applyingBytesMax: 100 } });
     host.node.step(append(2n, 2, id(1, 1), entriesOf(2, 2, 2, 2, 2, 2, 2, 2), 9));
     host.collect();

@@ -1,4 +1,4 @@
-// Rules of membership and of handing over leadership: Raft §6; dissertation chapters 3.10 and 4.
+// Rules for membership changes and leadership transfer: Raft §6; dissertation §3.10 and chapter 4.
 import assert from "node:assert/strict";
 import type { ConfChange } from "../../../server/raft/conf-change.ts";
 import { type MemberId, noBytes } from "../../../server/raft/types.ts";
@@ -63,7 +63,7 @@ export const memberRules: readonly Rule[] = [
     assert.equal(host.node.proposeConfChange(second).kind, "accepted");
   }),
 
-  rule("a change that is not legal is refused before it enters the log", () => {
+  rule("an invalid configuration change is rejected before it is appended", () => {
     const group = new Group({ voters: [1n, 2n] });
     group.elect(1n);
     const { node } = group.host(1n);
@@ -102,7 +102,7 @@ export const memberRules: readonly Rule[] = [
     group.host(1n).compact();
     group.isolate(4n);
     group.isolate(5n);
-    // Two for two: the change itself needs only the old majority, leaving it needs both.
+    // Replace two voters. Entering the joint configuration needs the old majority; leaving it needs both.
     group.host(1n).node.proposeConfChange(change(remove(2n), remove(3n), addVoter(4n), addVoter(5n)));
     group.tick(3);
     const { confState } = group.host(1n).applied;
@@ -163,10 +163,10 @@ export const memberRules: readonly Rule[] = [
     assert.deepEqual(group.applied(2n), ["after"]);
   }),
 
-  rule("a leader that removes itself leads on until those that remain know it, even after a crash", () => {
+  rule("a leader that removes itself stays leader until the others have durably recorded the commit", () => {
     const group = new Group({ voters: [1n, 2n] });
     group.elect(1n);
-    // 2 takes the entry, but does not hear that it is committed.
+    // 2 appends the entry but does not learn that it is committed.
     group.intercept = (sent) =>
       (sent.type === "append" || sent.type === "heartbeat") && sent.to === 2n ? { ...sent, commit: 0 } : sent;
     group.host(1n).node.proposeConfChange(change(remove(1n)));
@@ -184,14 +184,14 @@ export const memberRules: readonly Rule[] = [
     assert.deepEqual(group.leaders, [2n]);
   }),
 
-  rule("a member that was removed helps those that need it to learn that it was", () => {
+  rule("a removed member helps the remaining ones learn that its removal is committed", () => {
     const group = new Group({ voters: [1n, 2n] });
     group.elect(1n);
     group.intercept = (sent) =>
       (sent.type === "append" || sent.type === "heartbeat") && sent.to === 2n ? { ...sent, commit: 0 } : sent;
     group.host(1n).node.proposeConfChange(change(remove(1n)));
     group.settle();
-    // It crashes, leads no more, and its log is longer than that of the other: it will not vote for it.
+    // It crashes and loses leadership. Its log is longer than the other member's, so it denies its vote.
     group.isolate(1n);
     group.host(1n).flush();
     group.host(1n).crash();
@@ -206,7 +206,7 @@ export const memberRules: readonly Rule[] = [
     assert.deepEqual(group.host(2n).applied.confState.voters, [2n]);
   }),
 
-  rule("a membership change is applied, and told to others, only when it will be known after a crash", () => {
+  rule("a configuration change is applied and announced only once its commit is durable", () => {
     const host = alone();
     const term = lead(host);
     host.settle();
@@ -232,7 +232,7 @@ export const memberRules: readonly Rule[] = [
       host.toApply.map(({ index }) => index),
       [3],
     );
-    // 3 hears of its removal before it is forgotten.
+    // 3 receives the commit of its removal before its progress is dropped.
     host.settle();
     assert.deepEqual(
       new Set(
@@ -266,7 +266,7 @@ export const memberRules: readonly Rule[] = [
     assert.deepEqual(host.node.status().confState.voters, [1n, 2n, 4n]);
   }),
 
-  rule("§4.2.3: what a removed member asks for is ignored", () => {
+  rule("§4.2.3: requests from a removed member are ignored", () => {
     const group = new Group({ voters: [1n, 2n, 3n, 4n] });
     group.elect(1n);
     group.isolate(4n);
@@ -282,13 +282,13 @@ export const memberRules: readonly Rule[] = [
       [],
     );
     assert.deepEqual([group.leaders, group.host(1n).node.status().term], [[1n], term]);
-    // Even a request of a high term, or one that claims to be sent by the leader.
+    // Even a request with a high term or the transfer flag is ignored.
     group.host(2n).node.step({ type: "vote-request", from: 4n, to: 2n, term: 99, last: id(98, 99), transfer: true });
     group.settle();
     assert.equal(group.host(2n).node.status().term, term);
   }),
 
-  rule("§3.10: leadership goes to the member that was asked, which is brought up to date first", () => {
+  rule("§3.10: the transferee is brought up to date and then becomes leader", () => {
     const group = new Group({ voters });
     group.elect(1n);
     group.isolate(3n);
@@ -301,7 +301,7 @@ export const memberRules: readonly Rule[] = [
   }),
 
   rule(
-    "§3.10: while leadership is handed over proposals are refused, and after an election timeout taken again",
+    "§3.10: proposals are rejected during a transfer and accepted again after an election timeout",
     () => {
       const group = new Group({ voters });
       group.elect(1n);
@@ -318,11 +318,11 @@ export const memberRules: readonly Rule[] = [
     },
   ),
 
-  rule("a leader that goes hands over to a voter that answers and has most of the log", () => {
+  rule("a departing leader transfers to the most up-to-date responsive voter", () => {
     const group = new Group({ voters: [1n, 2n, 3n, 4n], learners: [5n] });
     group.elect(1n);
     const { node } = group.host(1n);
-    // Both have the whole log; only one of them answers.
+    // Both followers are up to date, but only one responds.
     group.isolate(2n);
     group.tick(4);
     assert.equal(node.heir, 3n);
@@ -341,7 +341,7 @@ export const memberRules: readonly Rule[] = [
     for (let i = 0; i < 3; i++) group.propose(1n, `${i}`);
     group.host(1n).compact();
     group.heal();
-    // On its way, and not there yet.
+    // The snapshot is still in flight.
     const { node } = group.host(1n);
     group.intercept = (sent) => {
       if (sent.type === "snapshot") {

@@ -1,4 +1,5 @@
-// Which planted bugs does chance alone find, and how soon? `node dist/test/server/raft/mutants.js [seeds] [part of a name]`.
+// Reports which mutants the simulation alone kills, and how fast: `node dist/test/server/raft/mutants.js [seeds] [name
+// filter]`.
 import { mutateEach } from "../../robustness/mutation/mutate.ts";
 import { raftMutants } from "../../robustness/mutation/raft.ts";
 

@@ -1,4 +1,4 @@
-// Every planted bug of the raft room must be found: by a rule, or by one of the first simulated seeds.
+// Every Raft mutant must be killed by a rule or by one of the first simulation seeds.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { mutateEach } from "../../robustness/mutation/mutate.ts";
@@ -7,7 +7,7 @@ import { rules } from "./rules.ts";
 
 const seedsMax = 40;
 
-/** What goes wrong, in one line, or `undefined`. */
+/** Returns the first line of the error that `run` throws, if any. */
 function failureOf(run: () => void): string | undefined {
   try {
     run();
@@ -39,7 +39,7 @@ async function findBySeeds(build: URL): Promise<string | undefined> {
 const builds = mutateEach(raftMutants.map(({ name }) => name));
 
 for (const { name, description } of raftMutants) {
-  test(`${name} is found`, async (t) => {
+  test(`mutant ${name} is killed`, async (t) => {
     const build = builds.get(name) as URL;
     const broken: typeof import("./rules.ts") = await import(new URL("test/server/raft/rules.js", build).href);
     const found = findByRules(broken.rules) ?? (await findBySeeds(build));
@@ -48,6 +48,6 @@ for (const { name, description } of raftMutants) {
   });
 }
 
-test("the rules hold where nothing is planted", () => {
+test("the rules hold without a mutant", () => {
   assert.equal(findByRules(rules), undefined);
 });

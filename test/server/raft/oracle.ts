@@ -20,11 +20,11 @@ export const draw = (value: unknown): string =>
 
 export class Oracle implements HostObserver {
   readonly #hosts: () => Iterable<Host>;
-  /** Who led a term: a member in one life of its process. */
+  /** The leader of each term: its member ID and restart count. */
   readonly #leaders = new Map<number, string>();
-  /** What was applied anywhere, by index - 1. Applied anywhere means committed, for ever and everywhere. */
+  /** Entries applied by any member, at `index - 1`. They are committed and must never change. */
   readonly #committed: Entry[] = [];
-  /** The memberships there were, with the index that brought them; newest last. */
+  /** All configurations with the index that introduced them, oldest first. */
   readonly #confStates: { readonly index: number; readonly confState: ConfState }[] = [];
   readonly #hardStates = new Map<string, HardState>();
   readonly #commits = new Map<string, number>();
@@ -43,7 +43,7 @@ export class Oracle implements HostObserver {
     return this.#committed.length;
   }
 
-  /** All memberships there ever were, the first one first. */
+  /** All configurations, oldest first. */
   get confStates(): readonly ConfState[] {
     return this.#confStates.map(({ confState }) => confState);
   }
@@ -52,7 +52,7 @@ export class Oracle implements HostObserver {
     return (this.#confStates.at(-1) as { confState: ConfState }).confState;
   }
 
-  /** A proposal was refused for good. */
+  /** Records that a proposal was definitely rejected. */
   refused(text: string): void {
     assert(!this.#appliedTexts.has(text), `${text} was applied and then refused`);
     this.#refusedTexts.add(text);
@@ -64,8 +64,7 @@ export class Oracle implements HostObserver {
 
   onReady(host: Host, ready: Ready): void {
     const life = `${host.id}/${host.life}`;
-    // A member without others leads before its term is durable, and after a crash the same term once more: nobody has heard
-    // of the first time.
+    // A single member leads before its term is durable, so it may lead the same term again after a crash.
     if (ready.roleState?.role === "leader" && membersOf(host.applied.confState).length > 1) {
       const { term } = ready.roleState;
       const other = this.#leaders.get(term);
@@ -101,7 +100,7 @@ export class Oracle implements HostObserver {
         return;
       case "vote-request":
         assert(hardState.term >= message.term, `${host.id} asked for votes in term ${message.term} before saving it`);
-        // A leader of this or a later term may have shortened the log by now; then the request has no effect any more.
+        // A leader of this or a later term may have truncated the log, which makes the request obsolete.
         if (hardState.term === message.term && !this.#leaders.has(message.term))
           assert(host.disk.lastIndex() >= message.last.index, `${host.id} asked for votes with a log it had not saved`);
         return;
@@ -135,7 +134,7 @@ export class Oracle implements HostObserver {
     this.#appliedTexts.add(text);
   }
 
-  /** A read that was asked for when `floor` was committed is answered with `index`. */
+  /** Checks the read index of a read that started when `floor` was committed. */
   onRead(host: Host, floor: number, index: number): void {
     assert(
       index >= floor,
@@ -143,12 +142,12 @@ export class Oracle implements HostObserver {
     );
   }
 
-  /** An entry that is applied somewhere is durable on a quorum, whatever happens next. */
+  /** Checks that an applied entry is durable on a quorum. */
   #checkDurable(host: Host, entry: Entry): void {
     const holders = new Set<MemberId>();
     for (const { id, disk } of this.#hosts())
       if (disk.firstIndex() > entry.index || disk.term(entry.index) === entry.term) holders.add(id);
-    // The leader that counted may not have applied the newest changes; it cannot be more than two behind.
+    // The committing leader may be up to two configuration changes behind.
     const recent = this.#confStates.slice(-3);
     const durable = recent.some(({ confState }) =>
       [confState.voters, confState.votersOutgoing].every(

@@ -17,7 +17,7 @@ import { externalPath } from "../../support/external-data.ts";
 const uniqueIds = (...lists: readonly (readonly MemberId[])[]): MemberId[] => [...new Set(lists.flat())];
 const byId = (a: MemberId, b: MemberId): number => (a < b ? -1 : a > b ? 1 : 0);
 
-/** Draws how far each member has come; `?` has told nothing, the bar's length is how many are behind. */
+/** Draws each member's index as a bar whose length is the number of members behind it; `?` means no index. */
 function drawReached(ids: readonly MemberId[], reached: ReadonlyMap<MemberId, number>): string {
   if (ids.length === 0) return "<empty majority quorum>";
   const sorted = [...ids].sort((a, b) => (reached.get(a) ?? 0) - (reached.get(b) ?? 0) || byId(a, b));

@@ -9,14 +9,14 @@ import { seedFromEnvironment } from "../../support/seed.ts";
 const uniqueIds = (...lists: readonly (readonly MemberId[])[]): MemberId[] => [...new Set(lists.flat())];
 const byId = (a: MemberId, b: MemberId): number => (a < b ? -1 : a > b ? 1 : 0);
 
-/** The highest index for which counting heads finds a majority. */
+/** Returns the highest index that a majority has reached, by counting. */
 function naiveMajorityReached(config: readonly MemberId[], reached: (id: MemberId) => number): number {
   if (config.length === 0) return Number.POSITIVE_INFINITY;
   const holds = (index: number): boolean => config.filter((id) => reached(id) >= index).length * 2 > config.length;
   return Math.max(0, ...config.map(reached).filter(holds));
 }
 
-test("what is committed agrees with counting heads, plain and joint", () => {
+test("the commit index matches a naive count, for simple and joint quorums", () => {
   const seed = seedFromEnvironment();
   const random = createRandom(seed);
   const draw = (): MemberId[] =>
@@ -42,7 +42,7 @@ test("what is committed agrees with counting heads, plain and joint", () => {
   }
 });
 
-test("a vote is won exactly when no missing vote can change it any more", () => {
+test("a vote is decided exactly when the missing votes cannot change the result", () => {
   const seed = seedFromEnvironment();
   const random = createRandom(seed);
   for (let round = 0; round < 5_000; round++) {
@@ -56,7 +56,7 @@ test("a vote is won exactly when no missing vote can change it any more", () => 
       [config.incoming, config.outgoing].every(
         (half) => half.length === 0 || half.filter(granting).length * 2 > half.length,
       );
-    // Won: even if all missing votes refuse. Lost: even if all of them grant.
+    // Won: even if all missing votes are denied. Lost: even if all are granted.
     const expected = wonBy((id) => votes.get(id) ?? false)
       ? "won"
       : wonBy((id) => votes.get(id) ?? true)

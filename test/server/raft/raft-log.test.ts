@@ -1,4 +1,4 @@
-// The log, its window of appends under way, and its settings: against dumb models, over random inputs.
+// Model-based tests of RaftLog and Inflights, and validation of the options.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRandom } from "../../../server/lib/random.ts";
@@ -11,7 +11,7 @@ import { type Entry, entrySizeBytes } from "../../../server/raft/types.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { entry } from "./rule.ts";
 
-test("the window agrees with a plain list", () => {
+test("Inflights matches a list model", () => {
   const seed = seedFromEnvironment();
   const random = createRandom(seed);
   for (let round = 0; round < 200; round++) {
@@ -40,20 +40,20 @@ test("the window agrees with a plain list", () => {
   }
 });
 
-/** The longest start of `entries` that fits, but at least one. */
+/** Returns the longest prefix of `entries` that fits, but at least one entry. */
 function fitting(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
   let bytes = 0;
   const end = entries.findIndex((one, i) => (bytes += entrySizeBytes(one)) > bytesMax && i > 0);
   return end === -1 ? entries : entries.slice(0, end);
 }
 
-test("the log agrees with a plain array, whatever is appended, overwritten, saved and applied in whatever order", () => {
+test("RaftLog matches an array model under random appends, overwrites, saves and applies", () => {
   const seed = seedFromEnvironment();
   const random = createRandom(seed);
   for (let round = 0; round < 150; round++) {
     const disk = new MemoryLog();
     const log = new RaftLog(disk, 0, 0);
-    // `model[i]` has index i + 1; `durable` is how much of it any crash would leave.
+    // `model[i]` has index i + 1; `durable` is the length that survives any crash.
     let model: Entry[] = [];
     let durable = 0;
     let term = 1;
@@ -62,7 +62,7 @@ test("the log agrees with a plain array, whatever is appended, overwritten, save
       const where = `seed ${seed}, round ${round}, move ${move}`;
       const draw = random.below(6);
       if (draw <= 1) {
-        // A leader of a new term overwrites from some uncommitted place on; or the present one goes on.
+        // Either a new leader overwrites uncommitted entries, or the current one appends.
         if (random.below(3) === 0) term++;
         const from =
           random.below(2) === 0 ? model.length : log.committed + random.below(model.length - log.committed + 1);
@@ -88,7 +88,7 @@ test("the log agrees with a plain array, whatever is appended, overwritten, save
         }
         const newest = done.at(-1)!;
         log.saved(newest.save.id);
-        // What the save proves: the part of the log that has not changed since.
+        // The save covers only the prefix that has not changed since.
         const changed = model.findIndex((one, i) => newest.model[i] !== one);
         durable = Math.max(durable, changed === -1 ? model.length : Math.min(changed, newest.model.length));
         for (const later of saves)
@@ -116,7 +116,7 @@ test("the log agrees with a plain array, whatever is appended, overwritten, save
   }
 });
 
-test("a damaged or incomplete start is refused", () => {
+test("inconsistent persisted state is rejected", () => {
   const log = (terms: readonly number[]): MemoryLog => {
     const disk = new MemoryLog();
     disk.append(terms.map((term, i) => entry(term, i + 1)));
@@ -127,11 +127,11 @@ test("a damaged or incomplete start is refused", () => {
   const compacted = log([1, 1, 1]);
   compacted.offerSnapshot({ index: 2, term: 1, confState: bootstrapSnapshot([1n]).confState });
   compacted.compactTo(2);
-  // Not damage: the snapshot that the log begins with was not installed yet.
+  // Valid: the log starts from a snapshot that is not installed yet.
   assert.equal(new RaftLog(compacted, 2, 1).installing, 2);
 });
 
-test("settings that make no sense are refused in plain words", () => {
+test("invalid options are rejected with a descriptive error", () => {
   const base = {
     id: 1n,
     log: new MemoryLog(),

@@ -1,4 +1,4 @@
-// A node by itself: what its host must do and may rely on.
+// The contract between RawNode and the application.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { drawMessage } from "./draw.ts";
@@ -38,7 +38,7 @@ test("a lone voter leads at once, and its entries commit when they are saved", (
   assert.equal(host.node.status().uncommittedBytes, 0);
 });
 
-test("a log that cannot be read for the moment stops applying and sending, not the node, and nobody spins", () => {
+test("a temporarily unreadable log pauses applying and sending without spinning", () => {
   const group = new Group({ voters: [1n, 2n, 3n] });
   group.elect(1n);
   const host = group.host(1n);
@@ -79,7 +79,7 @@ test("three members elect, replicate and apply", () => {
   for (const id of [1n, 2n, 3n]) assert.deepEqual(group.applied(id), ["a", "b"]);
 });
 
-test("a follower hands on many large proposals in several messages, none of them larger than an append", () => {
+test("a follower splits forwarded proposals into messages no larger than an append", () => {
   const group = new Group({ voters: [1n, 2n, 3n] });
   group.elect(1n);
   const { node } = group.host(2n);

@@ -1,4 +1,4 @@
-// Rules of reads that do not write: dissertation §6.4.
+// ReadIndex rules: dissertation §6.4.
 import assert from "node:assert/strict";
 import { bootstrapSnapshot } from "../../../server/raft/config.ts";
 import type { MemberId } from "../../../server/raft/types.ts";
@@ -46,7 +46,7 @@ export const readRules: readonly Rule[] = [
     assert.deepEqual(host.readStates, [{ kind: "confirmed", id: read, index: 2 }]);
   }),
 
-  rule("§6.4: a leader that was replaced and does not know it answers no read", () => {
+  rule("§6.4: a deposed leader that is unaware of it confirms no read", () => {
     const group = new Group({ voters });
     group.elect(1n);
     group.propose(1n, "a");
@@ -65,7 +65,7 @@ export const readRules: readonly Rule[] = [
   }),
 
   rule("§6.4, step 1: a new leader answers no read before it has committed an entry of its term", () => {
-    // Everything up to 3 was committed by a leader that is gone; this one knows of 1.
+    // A former leader committed up to index 3, but this member's commit index is 1.
     const host = alone({ log: entriesOf(2, 2) });
     const term = lead(host);
     const read = ask(host);
@@ -92,7 +92,7 @@ export const readRules: readonly Rule[] = [
     );
     host.node.step(answered(2n, term, early));
     host.node.step(answered(3n, term, early));
-    // Nor does an answer to a round that never was.
+    // A response to a round that was never started does not confirm it either.
     host.node.step(answered(3n, term, early + 100));
     host.settle();
     assert.equal(host.readStates.length, 1);
@@ -122,7 +122,7 @@ export const readRules: readonly Rule[] = [
     assert.equal(host.readStates.length, 1000);
   }),
 
-  rule("a read that waits when leadership is lost is dropped, and no later leadership answers it", () => {
+  rule("pending reads are dropped when leadership is lost, and not confirmed in a later term", () => {
     const { host, term } = leading();
     const read = ask(host);
     host.node.step(message("read-request", 2n, term, { session: 5, id: 1 }));
@@ -141,7 +141,7 @@ export const readRules: readonly Rule[] = [
     assert.equal(host.readStates.length, 2);
   }),
 
-  rule("a follower asks its leader, asks again when something is lost, and every read has an id of its own", () => {
+  rule("a follower forwards reads with unique IDs and retries lost requests", () => {
     const group = new Group({ voters });
     assert.deepEqual(group.host(2n).node.readIndex(), { kind: "refused", reason: "no-leader" });
     group.elect(1n);
@@ -186,7 +186,7 @@ export const readRules: readonly Rule[] = [
     assert.deepEqual(host.readStates, []);
   }),
 
-  rule("a follower's reads are dropped when its leader is given up", () => {
+  rule("a follower's reads are dropped when it loses its leader", () => {
     const host = alone();
     host.node.step(append(2n, 2, id(1, 1), []));
     const read = ask(host);
@@ -195,7 +195,7 @@ export const readRules: readonly Rule[] = [
     assert.deepEqual(host.readStates, [{ kind: "dropped", id: read }]);
   }),
 
-  rule("learners and members of one half only confirm no read", () => {
+  rule("learners, or only one half of a joint configuration, cannot confirm a read", () => {
     const group = new Group({ voters: [1n, 2n], learners: [3n] });
     group.elect(1n);
     group.isolate(2n);

@@ -22,7 +22,7 @@ export const entry = (term: number, index: number, text = `${term}/${index}`): E
   data: encode(text),
 });
 
-/** Entries of the given terms, from index 2 on: index 1 is where every cluster starts. */
+/** Creates entries with the given terms, starting at index 2, after the bootstrap snapshot. */
 export const entriesOf = (...terms: readonly number[]): Entry[] => terms.map((term, i) => entry(term, i + 2));
 
 export const change = (...steps: readonly ConfChangeStep[]): ConfChange => ({
@@ -35,7 +35,7 @@ export const addVoter = (id: MemberId): ConfChangeStep => ({ kind: "add-voter", 
 export const addLearner = (id: MemberId): ConfChangeStep => ({ kind: "add-learner", id });
 export const remove = (id: MemberId): ConfChangeStep => ({ kind: "remove", id });
 
-/** A membership change as an entry of a log. */
+/** Creates a configuration change entry. */
 export const changeEntry = (term: number, index: number, what: ConfChange): Entry => ({
   term,
   index,
@@ -46,13 +46,13 @@ export const changeEntry = (term: number, index: number, what: ConfChange): Entr
 export type LoneOptions = {
   readonly voters?: readonly MemberId[];
   readonly learners?: readonly MemberId[];
-  /** What is in the log behind index 1, and durable. */
+  /** The durable entries after index 1. */
   readonly log?: readonly Entry[];
   readonly term?: number;
   readonly raft?: Partial<RaftOptions>;
 };
 
-/** Member 1 of 1, 2 and 3 by itself; the test plays the others. */
+/** Creates member 1 of a three-member cluster. The test plays members 2 and 3. */
 export function alone(options: LoneOptions = {}): Host {
   const { voters = [1n, 2n, 3n], learners = [], log = [], raft } = options;
   const host = new Host({ id: 1n, bootstrap: bootstrapSnapshot(voters, learners), ...(raft && { raft }) });
@@ -83,7 +83,7 @@ export const append = (
 
 export const id = (term: number, index: number): EntryId => ({ index, term });
 
-/** Takes the messages of a type out of what a host wants to send. */
+/** Removes and returns the host's outgoing messages of one type. */
 export function take<Type extends MessageType>(host: Host, type: Type): Extract<Message, { type: Type }>[] {
   const taken = host.outgoing.filter((sent) => sent.type === type) as Extract<Message, { type: Type }>[];
   host.outgoing = host.outgoing.filter((sent) => sent.type !== type);

@@ -1,4 +1,4 @@
-// Every rule of the rule files as a test of its own.
+// Runs each Raft rule as a test.
 import { test } from "node:test";
 import { rules } from "./rules.ts";
 

@@ -1,5 +1,5 @@
-// All rules, in the order of the paper but for snapshots: they end with a rule that takes as long as all others, and the
-// hunt for a planted bug stops at the first rule that notices.
+// All rules, in the paper's order. Snapshot rules come last because one of them is slow, and a mutation run stops at
+// the first failure.
 import { commitRules } from "./commit-rules.ts";
 import { electionRules } from "./election-rules.ts";
 import { logRules } from "./log-rules.ts";

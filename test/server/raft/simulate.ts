@@ -1,4 +1,4 @@
-// The long campaign: `node dist/test/server/raft/simulate.js [seeds] [first seed]`. A failure prints the line that repeats it.
+// Runs many seeds: `node dist/test/server/raft/simulate.js [seeds] [first seed]`. A failure prints how to reproduce it.
 import { performance } from "node:perf_hooks";
 import { Simulation, type SimulationCounts } from "./simulation.ts";
 

@@ -17,7 +17,7 @@ test("Raft stays safe under random faults and converges afterwards", (t) => {
       totals[name] = (totals[name] ?? 0) + count;
   }
   t.diagnostic(JSON.stringify(totals));
-  // A run that does not reach what it is for proves nothing.
+  // Check that the runs exercised every feature.
   for (const [name, count] of Object.entries(totals)) assert(count > seeds / 2, `${name}: only ${count}`);
 });
 

@@ -59,7 +59,7 @@ export class Simulation {
     transfers: 0,
   };
   readonly #seed: number;
-  // A stream for each subject, so that one more draw here does not change what happens there.
+  // Separate random streams, so that an extra draw in one does not affect the others.
   readonly #network: Random;
   readonly #disks: Random;
   readonly #faults: Random;
@@ -103,12 +103,12 @@ export class Simulation {
     for (const id of [...voters, ...learners]) this.#join(id, bootstrap);
   }
 
-  /** The same for the same seed, if the simulation was made to be traced. */
+  /** A hash of the trace, if tracing is enabled. Equal seeds give equal hashes. */
   get traceHash(): number {
     return this.#traceHash;
   }
 
-  /** Runs both phases. Whatever is thrown names the seed. */
+  /** Runs both phases. Errors include the seed. */
   run(steps = 700): void {
     try {
       while (this.#now < steps) this.#step();
@@ -155,7 +155,7 @@ export class Simulation {
     this.#now++;
     for (const host of this.#hosts.values()) {
       if (!host.isUp || this.#isPaused(host.id)) continue;
-      // What clients have asked a standing process is read before what its peers have to say.
+      // A resumed process handles client reads before peer messages.
       if (this.#paused.delete(host.id)) this.#read(host);
       this.#turn(host);
     }
@@ -169,7 +169,7 @@ export class Simulation {
     return (this.#paused.get(id) ?? 0) > this.#now;
   }
 
-  /** One host's turn: time, disk, state machine, messages out. */
+  /** Runs one step of a host: ticks, saves, applies and outgoing messages. */
   #turn(host: Host): void {
     const { saveChance, applyChance } = this.#weather;
     if (this.#calm || this.#chance(this.#faults, 0.9)) host.node.tick();
@@ -190,7 +190,7 @@ export class Simulation {
     for (const message of messages) this.#launch(host, message);
   }
 
-  /** A member that was removed leaves for good as soon as it does not lead and another voter tells it that it is gone. */
+  /** Shuts down a removed member once it is not leader and another voter knows of the removal. */
   #maybeRetire(host: Host): void {
     const { confState } = host.applied;
     if (confState.voters.length === 0 || membersOf(confState).includes(host.id)) return;
@@ -200,7 +200,7 @@ export class Simulation {
     if (isTold && host.node.status().role !== "leader" && this.#chance(this.#faults, 0.05)) this.#retired.add(host);
   }
 
-  /** What a real host's timer does. In calm weather it is left to heartbeats: they must do. */
+  /** Simulates the commit announcement timer. After the fault phase, heartbeats alone must suffice. */
   #maybeAnnounceCommit({ node }: Host): void {
     const held = node.heldCommit;
     if (held !== undefined && !this.#calm && this.#chance(this.#disks, 0.3)) node.announceCommit(held);
@@ -237,7 +237,7 @@ export class Simulation {
     if (this.#traced) this.#trace(message);
     const { dropChance, duplicateChance, delayMax, lateChance } = this.#weather;
     let sent = message;
-    // A host may send a newer state than the one it offered.
+    // The application may send a newer snapshot than the one it offered.
     if (message.type === "snapshot" && host.applied.index >= message.snapshot.index)
       if (this.#calm || this.#chance(this.#network, 0.5)) sent = { ...message, snapshot: host.applied };
     if (!this.#calm && this.#chance(this.#network, dropChance)) {
@@ -260,7 +260,7 @@ export class Simulation {
   }
 
   #deliver(): void {
-    // What arrives at a paused process waits in its buffers.
+    // Messages to a paused process stay queued.
     const isDue = ({ due, message }: Flight): boolean => due <= this.#now && !this.#isPaused(message.to);
     const due = this.#flights.filter(isDue);
     this.#flights = this.#flights.filter((flight) => !isDue(flight));
@@ -282,7 +282,7 @@ export class Simulation {
     for (let i = 0; i < text.length; i++) this.#traceHash = Math.imul(this.#traceHash ^ text.charCodeAt(i), 0x01000193);
   }
 
-  /** Faults. */
+  /** Injects faults. */
   #disturb(): void {
     const { crashChance, partitionChance, compactChance, pauseChance } = this.#weather;
     const random = this.#faults;
@@ -308,7 +308,7 @@ export class Simulation {
     if (this.#chance(random, pauseChance)) this.#pause(one(random, hosts));
   }
 
-  /** Rather a leader than another: it wakes up and does not know that it was replaced. */
+  /** Prefers pausing a leader, which then resumes without knowing that it was replaced. */
   #pause(host: Host): void {
     const leader = [...this.#hosts.values()].find((other) => other.isUp && other.node.status().role === "leader");
     this.#paused.set((leader ?? host).id, this.#now + 5 + this.#faults.below(60));
@@ -326,7 +326,7 @@ export class Simulation {
         }
   }
 
-  /** What clients and operators do. */
+  /** Generates client and operator actions. */
   #work(): void {
     const random = this.#workload;
     const up = [...this.#hosts.values()].filter((host) => host.isUp && !this.#isPaused(host.id));
@@ -368,7 +368,7 @@ export class Simulation {
     const steps: ConfChangeStep[] = [];
     for (let i = one(random, [1, 1, 1, 2, 3]); i > 0; i--) {
       const known = [...voters, ...learners];
-      // A name is used once: the next one is free until it has been a member.
+      // Member IDs are never reused.
       if (this.#wasMember(BigInt(this.#idNext))) this.#idNext++;
       const id =
         known.length < 6 && this.#idNext < 20 && random.below(2) === 0 ? BigInt(this.#idNext) : one(random, known);
@@ -399,7 +399,7 @@ export class Simulation {
     for (const host of this.#hosts.values()) if (!host.isUp && !this.#retired.has(host)) host.start();
   }
 
-  /** Demands that all members of the last configuration agree, within bounded time. */
+  /** Asserts that all members of the final configuration converge within bounded time. */
   #converge(): void {
     const end = this.#now + 4000;
     let marker: string | undefined;
@@ -423,7 +423,7 @@ export class Simulation {
     assert.fail(`liveness: healed, but no agreement\n${draw(this.#oracle.confState)}\n${states.join("\n")}`);
   }
 
-  /** A read at every member is confirmed, and with what is committed before it. */
+  /** Whether a read on every member is confirmed with an index that covers all earlier commits. */
   #answersReads(members: readonly Host[]): boolean {
     const before = this.counts.readsConfirmed;
     for (const host of members) this.#read(host);

@@ -1,4 +1,4 @@
-// Rules of snapshots (Raft §7), of forwarding, and of messages that should not be.
+// Rules for snapshots (Raft §7), proposal forwarding and invalid messages.
 import assert from "node:assert/strict";
 import { createRandom } from "../../../server/lib/random.ts";
 import type { Message } from "../../../server/raft/message.ts";
@@ -11,7 +11,7 @@ const voters: readonly MemberId[] = [1n, 2n, 3n];
 const accepted = (from: MemberId, term: number, index: number) =>
   message("append-accepted", from, term, { index, commit: 0 });
 
-/** A group whose leader 1 has compacted what member 3 was not there for. */
+/** Creates a group whose leader 1 has compacted the entries that member 3 is missing. */
 function groupWithStraggler(): Group {
   const group = new Group({ voters });
   group.elect(1n);
@@ -33,7 +33,7 @@ export const snapshotRules: readonly Rule[] = [
     assert.equal(group.host(1n).node.status().progress[2]?.state, "replicate");
   }),
 
-  rule("a snapshot that does not arrive is tried again, not at once, and not for a member that is silent", () => {
+  rule("a failed snapshot is retried after a delay, and only for an active follower", () => {
     const group = groupWithStraggler();
     group.heal();
     let tries = 0;
@@ -101,7 +101,7 @@ export const snapshotRules: readonly Rule[] = [
     assert.deepEqual([host.disk.firstIndex(), host.disk.lastIndex(), host.applied.index], [21, 21, 21]);
   }),
 
-  rule("while a snapshot is being installed the member takes entries and votes, and stands for nothing itself", () => {
+  rule("while installing a snapshot, a member accepts entries and votes but does not campaign", () => {
     const host = alone({ log: entriesOf(2, 2, 2) });
     const { confState } = host.applied;
     host.node.step(message("snapshot", 2n, 5, { snapshot: { ...id(5, 20), confState } }));
@@ -122,7 +122,7 @@ export const snapshotRules: readonly Rule[] = [
       [6, false],
       [7, true],
     ]);
-    // A crash changes nothing about that: the snapshot is there, and stands for the log before it.
+    // The snapshot is durable, so a crash does not change that.
     host.crash();
     host.start();
     const { vote, lastIndex, installing, applied } = host.node.status();
@@ -164,7 +164,7 @@ export const snapshotRules: readonly Rule[] = [
       offer(3, 2);
       offer(2, 1);
       assert.equal(host.node.status().installing, undefined);
-      // The log holds this one's last entry: it tells what is committed, no more.
+      // The log contains this snapshot's last entry, so it only advances the commit index.
       offer(4, 2);
       assert.deepEqual([host.node.status().installing, host.node.status().commit], [undefined, 4]);
       offer(9, 3, { ...confState, voters: [2n, 3n] });
@@ -191,7 +191,7 @@ export const snapshotRules: readonly Rule[] = [
     host.settle();
     host.node.step(accepted(2n, term, 12));
     host.settle();
-    // Member 3 owes the answer to 3..7, its window is full, and everything it has and is to get is compacted.
+    // Member 3 has not acknowledged 3..7, its window is full, and the entries that it needs are compacted.
     host.compact();
     host.outgoing = [];
     host.node.step(message("heartbeat-response", 3n, term, { round: 0, commit: 0 }));
@@ -200,14 +200,14 @@ export const snapshotRules: readonly Rule[] = [
       host.outgoing.filter(({ to }) => to === 3n).map(({ type }) => type),
       ["snapshot"],
     );
-    // And the other side: an empty append behind an entry that is not here, with the term nobody has.
+    // On the follower: an empty append after a missing entry, with term 0.
     const follower = alone();
     follower.node.step(append(2n, 5, id(0, 9), [], 9));
     follower.settle();
     assert.deepEqual(take(follower, "append-accepted"), []);
   }),
 
-  rule("a follower hands proposals on, and learns which were refused", () => {
+  rule("a follower forwards proposals and learns which were rejected", () => {
     const group = new Group({ voters, raft: { uncommittedBytesMax: 200 } });
     assert.deepEqual(group.host(2n).node.propose(encode("early")), { kind: "refused", reason: "no-leader" });
     group.elect(1n);
@@ -249,7 +249,7 @@ export const snapshotRules: readonly Rule[] = [
     forward(8, 1, "d");
     host.settle();
     assert.equal(host.node.status().lastIndex, 2 + 4);
-    // When it leads no more it refuses what is new; what it may have taken it leaves open.
+    // After stepping down, it rejects new proposals and ignores those it may have appended.
     for (let ticks = 0; ticks < 10; ticks++) host.node.tick();
     assert.equal(host.node.status().role, "follower");
     host.outgoing = [];
@@ -260,7 +260,7 @@ export const snapshotRules: readonly Rule[] = [
       take(host, "propose-refused").map(({ sequence, reason }) => [sequence, reason]),
       [[4, "not-leader"]],
     );
-    // After a restart it knows nothing of what it took.
+    // After a restart, it has no record of what it appended.
     host.crash();
     host.start();
     forward(7, 5, "f");
@@ -268,7 +268,7 @@ export const snapshotRules: readonly Rule[] = [
     assert.deepEqual(take(host, "propose-refused"), []);
   }),
 
-  rule("messages to others, from oneself, from nobody, or without sense change nothing", () => {
+  rule("misaddressed and malformed messages are ignored", () => {
     const host = alone({ log: entriesOf(2, 3) });
     const before = host.node.status();
     const good = append(2n, 9, id(3, 3), [entry(9, 4)]);

@@ -1,4 +1,4 @@
-// Plays the stories. REWRITE=1 rewrites what they print; read the difference before committing it.
+// Runs the data-driven tests in testdata/. REWRITE=1 updates their expected output; review the diff before committing.
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";

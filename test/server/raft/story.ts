@@ -49,7 +49,7 @@ export class Story {
     return handler(command);
   }
 
-  /** The members named by bare numbers; all that are up when there are none. */
+  /** Returns the members given as positional arguments, or all running members if there are none. */
   #ids(command: TestCommand): MemberId[] {
     const named = command.args.filter(({ key, values }) => values.length === 0 && /^\d+$/.test(key));
     if (named.length > 0) return named.map(({ key }) => BigInt(key));
@@ -89,7 +89,7 @@ export class Story {
     return command.args.map(({ key }) => BigInt(key));
   }
 
-  /** Gives a member a log of the given terms, as if it had lived through them. */
+  /** Gives a member a log with the given terms. */
   #log(command: TestCommand): string {
     const host = this.#host(command);
     const terms = (argValues(command, "terms") ?? []).map(Number);
@@ -100,7 +100,7 @@ export class Story {
     return "ok";
   }
 
-  /** An append from a leader that the story plays: `append 2 from=3 term=4 after=1/1 terms=(2 4) commit=1`. */
+  /** Injects an append from a fake leader: `append 2 from=3 term=4 after=1/1 terms=(2 4) commit=1`. */
   #append(command: TestCommand): string {
     const host = this.#host(command);
     const [previousTerm, previousIndex] = argValue(command, "after").split("/").map(Number) as [number, number];
@@ -136,7 +136,7 @@ export class Story {
     return lines.join("\n");
   }
 
-  /** Takes what a member has ready, and draws it. */
+  /** Takes and formats a member's `Ready` output. */
   #collect(host: Host): string[] {
     const before = { saves: host.saves.length, apply: host.toApply.length, roles: host.roleStates.length };
     host.collect();
@@ -170,7 +170,7 @@ export class Story {
     return lines.join("\n");
   }
 
-  /** The state of a snapshot takes the place of the member's. */
+  /** Installs a member's pending snapshot. */
   #install(command: TestCommand): string {
     const host = this.#host(command);
     host.install();
@@ -187,7 +187,7 @@ export class Story {
     return lines.join("\n");
   }
 
-  /** Delivers, or loses, what is on the wire: all, or what fits `from`, `to` and `type`. Prints what follows from it. */
+  /** Delivers or drops in-flight messages, filtered by `from`, `to` and `type`, and prints the resulting output. */
   #deliver(command: TestCommand, isLost: boolean): string {
     const fits = (message: Message): boolean =>
       (["from", "to", "type"] as const).every((key) => {
@@ -211,7 +211,7 @@ export class Story {
       sender.node.reportSnapshot(to, arrives ? "finished" : "failed");
   }
 
-  /** Lets everything happen: saves, applies, deliveries. Prints the messages unless `quiet`, and what is applied. */
+  /** Runs saves, applies and deliveries until idle. Prints applied entries and, unless `quiet`, messages. */
   #settle(command: TestCommand): string {
     const lines: string[] = [];
     for (let round = 0; round < 1000; round++) {

@@ -105,7 +105,7 @@ test("an exceeded quota rejects commands that add data and proposes the alarm on
   admission.checkQuota(remove);
   assert.equal(now.alarms, 1);
   await new Promise((resolve) => setImmediate(resolve));
-  // The alarm counts also when there is room again: an operator clears it.
+  // The alarm stays in effect below the quota until an operator disarms it.
   now.storeBytes = 0;
   assert.throws(() => admission.checkQuota(put), { code: "no-space" });
   machine.alarms.clear({ memberId: 1n, type: "no-space" });

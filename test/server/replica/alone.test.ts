@@ -41,7 +41,7 @@ test("oversized commands are rejected, as are all commands after shutdown", asyn
   const { replica } = member;
   const pending = member.put("b", "x");
   const closing = member.close();
-  // It may be in the log already: nobody is told that it was, or was not, done.
+  // The proposal may already be in the log, so its outcome is unknown.
   assert.equal(await world.failure(pending), "stopped-waiting");
   await world.value(closing);
   assert.throws(() => replica.readBarrier(), { code: "stopped" });
@@ -60,7 +60,7 @@ test("what was acknowledged survives a crash at any moment, and nothing is appli
         () => acknowledged.set(key, text),
         () => undefined,
       );
-      // Sometimes with the answer, sometimes while it is on its way.
+      // Crash either after the response or while the proposal is in flight.
       if ((life + i) % 3 !== 0) await world.value(outcome);
     }
     if (life % 4 === 3) await world.clock.advance(6000);
@@ -97,7 +97,7 @@ test("a member that is closed has nothing to replay; one that crashed replays wh
   await world.close();
 });
 
-test("rows go to disk by themselves after some seconds", async () => {
+test("the store is flushed automatically after a few seconds", async () => {
   const { world, member } = await alone();
   await world.value(member.put("a", "1"));
   const isFlushed = (): boolean => member.image.current.get("a") !== undefined;
@@ -119,7 +119,7 @@ test("quota: what adds is refused and the alarm is raised once; deletes go on; a
   await world.clock.advance(1000);
   assert.equal(replica.machine.alarms.isRaised("no-space"), true);
   assert.equal(replica.machine.appliedIndex, before + 1, "one alarm for fifty requests");
-  // Also one that was on its way past the check.
+  // A proposal that bypassed the quota check is rejected at apply.
   const refused = await world.value(member.put("late", "x"));
   assert(refused.result.kind === "rejected" && refused.result.error.code === "no-space");
   const { result } = await world.value(member.delete("k1"));
@@ -148,7 +148,7 @@ test("a full store rejects writes, serves reads and deletes, and retries the flu
   await world.clock.advance(1100);
   assert.equal((await world.value(member.put("a", "3"))).result.kind, "put");
   assert.deepEqual(member.failures, []);
-  // What was taken meanwhile is on disk with the rest.
+  // Writes accepted in the meantime are flushed too.
   await world.clock.advance(6000);
   assert.equal(member.image.current.get("b"), undefined);
   await world.close();
@@ -156,7 +156,7 @@ test("a full store rejects writes, serves reads and deletes, and retries the flu
 
 test("a full WAL disk rejects writes before its reserve is used up, and recovers", async () => {
   const { world, member } = await alone();
-  // The next file of the log finds no room.
+  // Preallocating the next WAL segment fails.
   member.diskFault = ({ kind, path }) => (kind === "write" && path.endsWith("spare.tmp") ? "ENOSPC" : undefined);
   const taken: string[] = [];
   for (let i = 0; i < 100; i++) {
@@ -220,7 +220,7 @@ test("corruption during apply stops the member without exposing or flushing a pa
   member.image.current.set("z", row);
   await member.open();
   await world.until(() => world.leader === member);
-  // The first half of it is done when the second meets the damage.
+  // The first operation has been applied when the second hits the corrupt row.
   const before = Buffer.from(member.image.current.get("a") as Uint8Array);
   const put = (key: string) =>
     ({ $case: "requestPut", value: { key: Buffer.from(key), value: Buffer.from("2") } }) as const;
@@ -254,7 +254,7 @@ test("leases end by themselves, and those that are renewed do not", async () => 
   assert.equal(await member.read("k1"), "x");
   assert.equal(await member.read("k2"), undefined);
   assert.equal(await world.value(replica.leaderForwarder.renewLease(2n)), 0);
-  // After a crash nobody knows how old a lease was: it starts anew.
+  // After a crash, the lease's TTL restarts.
   member.crash();
   await world.clock.advance(60_000);
   await member.open();
@@ -279,7 +279,7 @@ test("a physical compaction resolves once the rows are removed from disk", async
   await world.value(member.put("k", "last"));
   const compaction = { kind: "compact", revision: 32, isPhysical: true } as const;
   await world.value(member.replica.propose(compaction, Buffer.from([0x08, 32, 0x10, 1])));
-  // It is compacted for everybody who reads, though not on disk: not a refusal.
+  // The compaction is applied but not yet on disk, so the error is not a rejection.
   assert.equal(await world.failure(member.replica.maintenance.waitForSweep(32)), "timed-out");
   await world.close();
 });

@@ -14,7 +14,7 @@ const hourMs = 60 * minuteMs;
 /** A store that makes ten revisions a minute. */
 class Scene {
   readonly clock = new VirtualClock();
-  /** Minute and revision of each. */
+  /** The minute and revision of each compaction. */
   readonly compactions: (readonly [minute: number, revision: number])[] = [];
   readonly compactor: AutoCompactor;
   isLeader = true;
@@ -62,7 +62,7 @@ test("periodic: a retention of several hours compacts hourly", async () => {
 test("revision: compacts every five minutes and retains the configured count", async () => {
   const scene = new Scene({ mode: "revision", retentionRevisions: 100 });
   await scene.clock.advance(22 * minuteMs);
-  // At minute 5 there are not that many yet.
+  // At minute 5 there are not enough revisions yet.
   const expected = [10, 15, 20].map((minute) => [minute, revisionAt(minute) - 100]);
   assert.deepEqual(scene.compactions, expected);
 });

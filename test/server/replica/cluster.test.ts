@@ -81,7 +81,7 @@ test("a proposal overwritten by a new leader is retried and applied once", async
 test("a proposal forwarded to a leader that crashed is retried and applied once", async () => {
   const { world, leader, first, second } = await three();
   world.cut(leader, second);
-  // It reaches the leader, which finds no quorum for it any more.
+  // The proposal reaches the leader, which no longer has a quorum.
   const lost = first.put("lost", "x");
   await world.clock.advance(1);
   leader.crash();
@@ -192,13 +192,13 @@ test("leadership is handed over when asked, and only to a voter, by the leader",
   await world.value(leader.replica.leaderTransfer.moveTo(leader.id));
   await world.value(leader.replica.leaderTransfer.moveTo(first.id));
   await world.until(() => world.leader === first);
-  // A member that stops gives it away by itself.
+  // A stopping member transfers leadership automatically.
   await world.value(first.replica.leaderTransfer.handOver());
   await world.until(() => world.leader !== undefined && world.leader !== first);
   await world.close();
 });
 
-test("a leader that stops hands leadership to a member that lives, though a dead one has as much of the log", async () => {
+test("a stopping leader transfers to a live member rather than an equally up-to-date dead one", async () => {
   const { world, leader, first, second } = await three();
   first.crash();
   await world.clock.advance(500);
@@ -256,7 +256,7 @@ test("a failed snapshot installation stops the member, and succeeds after a rest
   await world.close();
 });
 
-test("a snapshot that the disk has no room for waits, and is installed when there is some", async () => {
+test("snapshot installation waits for free disk space", async () => {
   const { world, leader, first, second } = await three({ catchUpEntries: 5, log: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   for (let i = 0; i < 60; i++) await world.value(leader.put(`k${i}`, "x".repeat(400)));
@@ -282,7 +282,7 @@ test("a learner is added, caught up, promoted only when it is, and counts from t
   assert.equal((await world.value(first.replica.changeMembership(add))).result.kind, "membership");
   const again = await world.value(leader.replica.changeMembership({ ...add, member: { ...added, id: 5n } }));
   assert(again.result.kind === "rejected", "a second learner, or the same URL");
-  // It is not started yet: promoting it could cost the quorum.
+  // The learner has not started, so promoting it could cause a loss of quorum.
   const promote = (): Promise<void> => second.replica.leaderForwarder.promoteMember(4n);
   assert.equal(await world.failure(promote()), "learner-not-ready");
   const learner = world.createMember(4n);
@@ -295,7 +295,7 @@ test("a learner is added, caught up, promoted only when it is, and counts from t
   await world.until(() => !learner.replica.isLearner);
   const { confState } = leader.replica.raftStatus();
   assert.deepEqual([[...confState.voters].sort(), confState.learners], [[1n, 2n, 3n, 4n], []]);
-  // Four voters need three: with two of them away nothing is decided.
+  // Four voters need a quorum of three, so nothing commits with two partitioned.
   world.cut(first, leader, second, learner);
   world.cut(second, leader, learner);
   const stuck = leader.put("stuck", "x");
@@ -316,10 +316,10 @@ test("a single member takes a second one in as a learner, and promotes it as soo
   const learner = world.createMember(2n);
   await learner.open([{ id: leader.id, peerUrls: ["http://10.0.0.1:2380"] }]);
   await world.until(() => learner.local("k29") === "x", 60_000);
-  // It has just come, and nobody has heard its name yet.
+  // The learner has not published its name yet.
   assert.equal(leader.replica.machine.members.list().find(({ id }) => id === 2n)?.name, "");
   const promote = (): Promise<void> => leader.replica.leaderForwarder.promoteMember(2n);
-  // Without it there would be no quorum of two, ever.
+  // Without the learner, two voters could never form a quorum.
   leader.connectedMs = () => undefined;
   assert.equal(await world.failure(promote()), "learner-not-ready");
   leader.connectedMs = () => 1;
@@ -338,7 +338,7 @@ test("strict reconfiguration: no change that could cost the quorum", async () =>
       member: { id, peerUrls: [`http://10.0.0.${id}:2380`], isLearner: false },
       learnersMax: 1,
     });
-  // Nobody has said its name: nobody counts as started.
+  // No member has published its name, so none counts as started.
   assert.equal(await world.failure(add(4n)), "not-enough-started");
   for (const member of world.members) await world.value(member.publish());
   leader.connectedMs = (id) => (id === first.id ? 1000 : undefined);
@@ -347,11 +347,11 @@ test("strict reconfiguration: no change that could cost the quorum", async () =>
     await world.failure(leader.replica.changeMembership({ kind: "member-remove", id: first.id })),
     "unhealthy",
   );
-  // One that is down may go: that only helps.
+  // Removing a member that is down is allowed.
   leader.connectedMs = (id) => (id === first.id ? 60_000 : undefined);
   const gone = await world.value(leader.replica.changeMembership({ kind: "member-remove", id: second.id }));
   assert.equal(gone.result.kind, "membership");
-  // Two are left, and the leader needs the other one.
+  // Two voters remain, and both are needed.
   leader.connectedMs = () => undefined;
   assert.equal(await world.failure(add(4n)), "unhealthy");
   leader.connectedMs = undefined;
@@ -393,7 +393,7 @@ test("concurrent membership changes are serialized", async () => {
   await world.close();
 });
 
-test("a leader that removes itself leaves a cluster that goes on", async () => {
+test("the cluster continues after the leader removes itself", async () => {
   const { world, leader, first } = await three();
   const outcome = await world.value(leader.replica.changeMembership({ kind: "member-remove", id: leader.id }));
   assert.equal(outcome.result.kind, "membership");

@@ -27,7 +27,7 @@ async function cluster(maintenanceIntervals: typeof quick) {
   return { world, leader, follower: world.followers[0] as WorldMember };
 }
 
-/** Puts another value where one was, with a checksum that is right: what a fault of ours would leave behind. */
+/** Changes a value and keeps its checksum valid, as a server bug would. */
 function changeValue(member: WorldMember, revision: number): void {
   const { backend } = member.core;
   const eventKey = eventKeyOf(revision, 0);
@@ -54,7 +54,7 @@ test("members that differ from the majority are corrupt; without a majority the 
   assert.deepEqual(differingOf(hashes(5, 6), 3), [0n]);
   assert.deepEqual(differingOf(hashes(5, 6), 2), [0n]);
   assert.deepEqual(differingOf(hashes(5, 6, 7, 5, 5), 5), [2n, 3n]);
-  // Those who are away may agree with either.
+  // The missing members may agree with either hash.
   assert.deepEqual(differingOf(hashes(5, 5, 6), 5), [0n]);
 });
 
@@ -101,7 +101,7 @@ function damage(member: WorldMember): void {
 for (const finder of ["scrub", "comparison"] as const) {
   const times = finder === "scrub" ? { ...quick, corruptCheckIntervalMs: 0, scrubPeriodMs: 1000 } : quick;
 
-  test(`a damaged row is found by ${finder}: its member stops, hands over and says what to do`, async () => {
+  test(`when ${finder} finds a corrupt row, the member transfers leadership and stops with instructions`, async () => {
     const { world, leader } = await cluster(times);
     damage(leader);
     await world.until(() => leader.failures.length > 0);
@@ -112,12 +112,12 @@ for (const finder of ["scrub", "comparison"] as const) {
     await world.close();
   });
 
-  test(`a member without others goes on when ${finder} finds a damaged row, and raises the alarm`, async () => {
+  test(`when ${finder} finds a corrupt row, a single member keeps serving and raises the alarm`, async () => {
     const world = await World.start(1, { maintenanceIntervals: times });
     const [member] = world.members as [WorldMember];
     await world.value(Promise.all(Array.from({ length: 9 }, (_, i) => member.put(`k${i}`, "sound"))));
     damage(member);
-    // There is nobody to compare it with; a client that asks for the hash finds it, too.
+    // There is no peer to compare with, so request the hash directly.
     if (finder === "comparison") await world.settled(member.replica.maintenance.keyHashes.at(0));
     await world.until(() => alarmsOf(member).length > 0);
     assert.deepEqual(alarmsOf(member), [{ memberId: member.id, type: "corrupt" }]);

@@ -17,7 +17,7 @@ test("an entry of a later term reports proposals from earlier terms as lost, onc
   assert.deepEqual(forwarded.onApplied(4), []);
   assert.deepEqual(forwarded.onApplied(6), [idOf(1), idOf(2)]);
   assert.deepEqual(forwarded.onApplied(6), []);
-  // What has not left yet is meant for a leader that is still to come.
+  // An unsent proposal will go to a future leader, so it is not lost.
   assert.deepEqual(forwarded.onApplied(7), [idOf(3)]);
   assert.equal(forwarded.size, 1);
 });
@@ -32,7 +32,7 @@ test("proposals that a snapshot may contain are no longer tracked", () => {
   assert.deepEqual(forwarded.onRefused(11, 3), [idOf(3)]);
 });
 
-test("the leader's refusals name raft's numbers, also ones that are not known any more", () => {
+test("rejections are matched by sequence number, and unknown numbers are ignored", () => {
   const forwarded = forwardedOf(new Set([1, 2]));
   forwarded.add(11, idOf(1));
   forwarded.add(12, idOf(2));
@@ -46,7 +46,7 @@ test("completed proposals are dropped as new ones are added", () => {
   for (let sequence = 1; sequence <= 10_000; sequence++) {
     forwarded.add(sequence, idOf(sequence));
     waiting.add(sequence);
-    // Ten are on their way at a time.
+    // Ten proposals are in flight at a time.
     waiting.delete(sequence - 10);
   }
   assert(forwarded.size <= 11, String(forwarded.size));

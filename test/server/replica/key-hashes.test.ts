@@ -1,4 +1,4 @@
-// Members hash what they hold, whatever each of them is doing at that moment.
+// Key-value hashes are equal across members, regardless of concurrent work.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isAbortError } from "../../../server/lib/abort.ts";
@@ -7,7 +7,7 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import { KeyHashes } from "../../../server/replica/maintenance/key-hashes.ts";
 import { inTurn, World, type WorldMember } from "./world.ts";
 
-/** Commands are carried out in steps of this little. */
+/** Tiny steps, so that commands are applied incrementally. */
 const commandSteps = { incrementalDeleteThreshold: 4, stepRows: 2, turnSteps: 1, eventsKeptMax: 100 };
 
 const compact = (member: WorldMember, revision: number) =>
@@ -42,7 +42,7 @@ test("all members give the same hash at a revision, and of the last ten compacti
   await world.close();
 });
 
-test("a hash waits for a deletion under way, and holds what a compaction would take", async () => {
+test("a hash waits for an incremental delete and pins revisions against compaction", async () => {
   const world = await World.start(1, { commandSteps });
   const [member] = world.members as [WorldMember];
   await world.value(Promise.all(Array.from({ length: 40 }, (_, i) => member.put(`a${i}`, "x"))));
@@ -63,7 +63,7 @@ test("a hash waits for a deletion under way, and holds what a compaction would t
   await world.close();
 });
 
-test("a hash that nobody waits for any more is given up, and a closing member refuses", async () => {
+test("a hash without waiters is canceled, and a closed member rejects requests", async () => {
   const world = await World.start(1);
   const [member] = world.members as [WorldMember];
   await world.value(Promise.all(Array.from({ length: 100 }, (_, i) => member.put(`a${i}`, "x"))));
@@ -81,14 +81,14 @@ test("a hash that nobody waits for any more is given up, and a closing member re
   await assert.rejects(keyHashes.at(0), { code: "stopped" });
 });
 
-test("the compactions of a store that takes too long are left alone for a while", async () => {
+test("compaction hashes are suspended after one takes too long", async () => {
   const world = await World.start(1);
   const [member] = world.members as [WorldMember];
   await world.value(Promise.all(Array.from({ length: 300 }, (_, i) => member.put(`a${i}`, "x"))));
   const due: (() => void)[] = [];
   let nowMs = 0;
   const setTimer = (_: number, callback: () => void) => ({ cancel: () => undefined, at: due.push(callback) });
-  // A look at the time takes six seconds, so each step does.
+  // Each clock read advances time by six seconds, so every step appears slow.
   const clock: Clock = { nowMs: () => (nowMs += 6000), wallMs: () => 0, setTimer, nextTurn: (turn) => due.push(turn) };
   const { mvcc } = member.replica.machine;
   const options = { mvcc, clock, metrics: noMetrics, untilWhole: () => undefined, onDamaged: assert.fail };

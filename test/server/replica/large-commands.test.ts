@@ -8,7 +8,7 @@ import { inTurn, World, type WorldMember } from "./world.ts";
 
 const keys = 400;
 
-/** A member with many keys below "many/", and steps so small that they take long. */
+/** Creates a member with many keys under "many/" and a very small step size. */
 async function withManyKeys(lease = 0n) {
   const world = await World.start(1, {
     commandSteps: { incrementalDeleteThreshold: 8, stepRows: 4, turnSteps: 16, eventsKeptMax: 100 },
@@ -36,7 +36,7 @@ const countOf = (member: WorldMember): number => {
 };
 
 for (const what of ["range", "lease"] as const) {
-  test(`a wide deletion (${what}) counts at once, and what does not touch it goes on beside it`, async () => {
+  test(`an incremental delete (${what}) is visible immediately and does not block unrelated requests`, async () => {
     const { world, member } = await withManyKeys(what === "lease" ? 5n : 0n);
     const { replica } = member;
     const before = replica.machine.mvcc.currentRevision;
@@ -119,7 +119,7 @@ test("slow watchers receive incremental deletes and the events between them in o
   await world.close();
 });
 
-test("a flush and the end of a member wait for whole commands, and a crash in the middle loses none", async () => {
+test("flush and shutdown wait for a command boundary, and a crash mid-command loses nothing", async () => {
   const { world, member } = await withManyKeys();
   await world.clock.advance(6000);
   const before = member.replica.machine.mvcc.currentRevision;

@@ -16,7 +16,7 @@ const minuteMs = 60_000;
 
 type Refusal = "timed-out" | "too-many-requests" | "leader-changed";
 
-/** What was proposed, in the order of the log; it is applied when the test says so. */
+/** A proposal. The test controls when it is applied. */
 type Proposal =
   | { readonly kind: "revoke"; readonly id: bigint; readonly term: number }
   | { readonly kind: "checkpoint"; readonly id: bigint; readonly remainingTtlSeconds: number };
@@ -32,7 +32,7 @@ class Scene {
   readonly leases: LeaseStore;
   readonly lessor: Lessor;
   readonly revoked: { readonly id: bigint; readonly atMs: number }[] = [];
-  /** Proposals that wait; applied at once while `isHolding` is false. */
+  /** Pending proposals. They are applied immediately unless `isHolding` is set. */
   readonly waiting: Pending[] = [];
   isHolding = false;
   refusal: Refusal | undefined;
@@ -61,7 +61,7 @@ class Scene {
     await new Promise<void>((resolve) => this.waiting.push({ proposal, resolve }));
   }
 
-  /** Applies what waits, oldest first. */
+  /** Applies the pending proposals in order. */
   applyWaiting(): void {
     for (const { proposal, resolve } of this.waiting.splice(0)) {
       this.#apply(proposal);
@@ -94,7 +94,7 @@ class Scene {
     this.lessor.onResult({ kind: "lease-grant", id, ttlSeconds, revision: 1 });
   }
 
-  /** How long the only lease lived from `fromMs` on; undefined if it still does. */
+  /** Returns the time from `fromMs` until the only lease was revoked; undefined if it still exists. */
   lifeMs(fromMs: number): number | undefined {
     const end = this.revoked[0];
     return end === undefined ? undefined : end.atMs - fromMs;
@@ -129,7 +129,7 @@ test("a renewal restarts the TTL", async () => {
   assert.equal(scene.lessor.timeToLive(1n), undefined);
 });
 
-test("a new leader gives every lease its full time and an election's, from when it has applied an entry of its own", async () => {
+test("a new leader extends every lease by an election timeout once it has applied its own entry", async () => {
   const scene = new Scene();
   scene.follow(1);
   scene.grant(1n, 10);
@@ -137,7 +137,7 @@ test("a new leader gives every lease its full time and an election's, from when 
   scene.lessor.onRoleState({ role: "leader", term: 2, leader: 1n });
   scene.lessor.onApplied(1);
   assert.equal(scene.lessor.isPrimary, false);
-  // What an earlier leader promised may still be on its way here.
+  // Entries of the previous leader may still be unapplied.
   await scene.clock.advance(minuteMs);
   assert.equal(await scene.lessor.renew(1n), undefined);
   assert.equal(scene.leases.size, 1);
@@ -149,12 +149,12 @@ test("a new leader gives every lease its full time and an election's, from when 
   assert.equal(scene.lifeMs(leadsMs), 10_000 * 1.1 + electionTimeoutMs);
 });
 
-test("a checkpoint that was on its way when leadership moved is taken into account", async () => {
+test("a checkpoint in flight during a leader change is honored", async () => {
   const scene = new Scene();
   scene.leases.grant(1n, 1000);
   scene.leases.checkpoint(1n, 400);
   scene.lessor.onRoleState({ role: "leader", term: 2, leader: 1n });
-  // The old leader renewed the lease: the entry that says so is applied before this leader's own.
+  // The old leader's renewal checkpoint is applied before this leader's first entry.
   scene.leases.checkpoint(1n, 1000);
   scene.lessor.onApplied(2);
   await scene.clock.advance(1_000_000);
@@ -184,19 +184,19 @@ test("a process pause does not expire leases", async () => {
   assert.equal(scene.revoked.length, 1);
 });
 
-test("a stall is noticed also when something else is handled first", async () => {
+test("a process pause is detected even if another event runs before the timer", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
   await scene.clock.advance(9000);
   scene.clock.stall(30_000);
-  // An entry that waited in a socket is applied before the timer's turn comes.
+  // An entry from the socket buffer is applied before the timer fires.
   scene.grant(2n, 100);
   await scene.clock.advance(1400);
   assert.deepEqual(scene.revoked, []);
 });
 
-test("a lease that is renewed first thing after a stall gets its time, and not the stall's on top", async () => {
+test("a renewal right after a pause is not extended by the pause", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
@@ -209,7 +209,7 @@ test("a lease that is renewed first thing after a stall gets its time, and not t
   assert.equal(scene.revoked.length, 1);
 });
 
-test("while a revoke is under way its lease is neither renewed nor revoked again", async () => {
+test("a lease with a pending revoke is neither renewed nor revoked again", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
@@ -221,12 +221,12 @@ test("while a revoke is under way its lease is neither renewed nor revoked again
   assert.equal(scene.leases.size, 0);
 });
 
-test("a lease that ends while its keys are being deleted is not revoked again, which could end the next one of its id", async () => {
+test("a lease that expires while its keys are being deleted is not revoked again", async () => {
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
   await scene.clock.advance(10_000);
-  // A client revokes it; who follows what is applied hears of that when all keys are gone.
+  // A client revokes the lease; the lessor is notified only after all keys are deleted.
   scene.leases.remove(1n);
   await scene.clock.advance(5000);
   assert.equal(scene.proposed, 0);
@@ -252,7 +252,7 @@ test("after a revoke times out, the lease cannot be renewed until the leader cha
 });
 
 test("a rejected revoke is retried, and the lease is renewable until then", async () => {
-  // A transfer of leadership that came to nothing leaves the same leader.
+  // An aborted leadership transfer leaves the same leader.
   for (const refusal of ["too-many-requests", "leader-changed"] as const) {
     const scene = new Scene();
     scene.lead(1);
@@ -290,12 +290,12 @@ test("checkpoints keep leader changes from extending long leases forever", async
   await clock.advance(ttlSeconds * 2000);
   const lifeMs = scene.lifeMs(grantedMs) ?? Number.POSITIVE_INFINITY;
   assert(lifeMs >= ttlSeconds * 1000, `ended after ${lifeMs} ms`);
-  // Each leader may lose what went by since its last checkpoint.
+  // Each leader change may add the time since the last checkpoint.
   const checkpointMs = 5 * minuteMs;
   assert(lifeMs <= ttlSeconds * 1100 + changes * (checkpointMs + electionTimeoutMs), `ended after ${lifeMs} ms`);
 });
 
-test("a renewal is answered only when the next leader would know of it", async () => {
+test("a renewal responds only after its checkpoint is applied", async () => {
   const clock = new VirtualClock();
   const scene = new Scene(clock);
   scene.lead(1);
@@ -313,13 +313,13 @@ test("a renewal is answered only when the next leader would know of it", async (
   await clock.settle();
   assert.deepEqual(answered, { ttlSeconds: 1000 });
   assert.equal(scene.leases.get(1n)?.remainingTtlSeconds, 1000);
-  // From then on no further entry is needed.
+  // Later renewals need no checkpoint.
   const { proposed } = scene;
   assert.deepEqual(await scene.lessor.renew(1n), { ttlSeconds: 1000 });
   assert.equal(scene.proposed, proposed);
 });
 
-test("a renewal is given at once, unless the next leader has to be told first", async () => {
+test("a renewal is synchronous unless it needs a checkpoint", async () => {
   const scene = new Scene();
   assert.equal(scene.lessor.renewAtOnce(1n), 0, "nobody leads");
   scene.lead(1);
@@ -339,11 +339,11 @@ test("a renewal is given at once, unless the next leader has to be told first", 
   assert.equal(scene.lessor.renewAtOnce(1n), 0, "its end was decided");
 });
 
-test("a renewal right after a change of leaders counts from when it comes, too", async () => {
+test("a renewal right after a leader change restarts the TTL", async () => {
   const scene = new Scene();
   scene.leases.grant(1n, 10);
   scene.lead(1);
-  // It takes back the time that the election was given.
+  // The renewal removes the election timeout extension.
   assert.equal(scene.lessor.renewAtOnce(1n), 10);
   await scene.clock.advance(10 * 1100 - 1);
   assert.deepEqual(scene.revoked, []);
@@ -351,13 +351,13 @@ test("a renewal right after a change of leaders counts from when it comes, too",
   assert.equal(scene.revoked.length, 1);
 });
 
-test("leases that are renewed end when their last time is over, each at its own", async () => {
+test("each renewed lease expires at its own latest deadline", async () => {
   const scene = new Scene();
   scene.lead(1);
   const leases = 12_000;
   const ends = new Map<bigint, number>();
   for (let i = 0; i < leases; i++) scene.grant(BigInt(i), 10);
-  // Renewed at some time of the first ten seconds, so the places that they were granted are all out of date together.
+  // Renew within the first ten seconds, so that all heap keys become stale together.
   for (let second = 0; second < 10; second++) {
     await scene.clock.advance(1000);
     for (let i = second; i < leases; i += 10) {
@@ -393,7 +393,7 @@ test("a renewal during a pending checkpoint checkpoints the full TTL after it", 
   await clock.settle();
   assert.deepEqual(answered, { ttlSeconds: 1000 });
   assert.equal(scene.leases.get(1n)?.remainingTtlSeconds, 1000);
-  // The next leader, from here: not a moment less than was promised.
+  // The next leader must honor the full TTL from this point.
   const promisedMs = clock.nowMs();
   const next = new Scene(clock, scene.leases);
   scene.lessor.close();
@@ -402,7 +402,7 @@ test("a renewal during a pending checkpoint checkpoints the full TTL after it", 
   assert((next.lifeMs(promisedMs) ?? 0) >= 1_000_000);
 });
 
-test("a renewal whose checkpoint fails is not answered as if it had worked", async () => {
+test("a renewal fails if its checkpoint fails", async () => {
   const scene = new Scene();
   scene.leases.grant(1n, 1000);
   scene.leases.checkpoint(1n, 500);
@@ -418,7 +418,7 @@ test("a renewal whose checkpoint fails is not answered as if it had worked", asy
   await assert.rejects(renewing, { code: "not-leader" });
 });
 
-test("a hundred thousand leases that end together are revoked a few at a time, all of them", async () => {
+test("100,000 leases that expire together are all revoked, in small batches", async () => {
   const scene = new Scene();
   scene.lead(1);
   const count = 20_000;

@@ -6,7 +6,9 @@ import { silentLogger } from "../../../server/lib/logger.ts";
 import { WalRetention } from "../../../server/replica/maintenance/wal-retention.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
-/** What is logged when the store has `flushed` entries, the log begins with `first`, and one member has those up to `after`. */
+/**
+ * Returns the warnings for a flushed index, the WAL's first index and a follower that needs the entries after `after`.
+ */
 function warningsOf({ flushed, first, after }: { flushed: number; first: number; after: number }): readonly unknown[] {
   const warnings: unknown[] = [];
   const logger: Logger = {

@@ -1,4 +1,4 @@
-// Members whose storage stalls or fills up: who leads afterwards, and who still accepts writes.
+// Leadership and write availability when a member's storage stalls or fills up.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { World, type WorldMember } from "./world.ts";
@@ -14,7 +14,7 @@ async function three() {
 const termsOf = (world: World): number[] => [...new Set(world.members.map(({ replica }) => replica.roleState.term))];
 const isAlarmed = ({ replica }: WorldMember): boolean => replica.machine.alarms.isRaised("no-space");
 
-/** Proposes a put through `member` every second, whatever becomes of it. */
+/** Proposes a put through `member` every second, ignoring the outcome. */
 async function writeFor(world: World, member: WorldMember, seconds: number): Promise<void> {
   for (let second = 0; second < seconds; second++) {
     void Promise.allSettled([member.put("load", String(second))]);

@@ -174,7 +174,7 @@ test("held proposals go to the next leader in order", async () => {
 
 const mebibyte = 1024 * 1024;
 
-/** A follower whose leader takes whatever arrives. */
+/** Creates a follower whose leader accepts every proposal. */
 function setUpFollower() {
   const all = setUp();
   all.route.onRoleState(follower(2n));

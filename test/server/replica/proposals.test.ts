@@ -34,7 +34,7 @@ test("each waiter gets exactly one outcome or timeout, in any order", async () =
   assert.equal(new Set(answers).size, 3000);
   assert.equal(answers.filter((answer) => answer.endsWith("done")).length, 1500);
   assert.equal(table.size, 0);
-  // A number that was given before all of them, and is waited for when they are gone.
+  // An ID that was assigned before the others but is registered after they have finished.
   await clock.advance(100);
   table.wait(late, compaction, waiterOf("late"));
   await clock.advance(1500);

@@ -5,7 +5,7 @@ import { noMetrics } from "../../../server/lib/metrics.ts";
 import { ReadIndex } from "../../../server/replica/read-index.ts";
 import { VirtualClock } from "../../support/virtual-clock.ts";
 
-/** Raft's side in the hands of the test. */
+/** A ReadIndex with a fake Raft node. */
 class Scene {
   readonly clock = new VirtualClock();
   readonly asked: number[] = [];
@@ -32,7 +32,7 @@ class Scene {
     });
   }
 
-  /** A read, and what has become of it so far. */
+  /** Starts a read and returns an accessor for its state. */
   read(): { readonly state: () => string } {
     let state = "waits";
     const barrier = this.reads.barrier();
@@ -77,7 +77,7 @@ test("reads of one turn share a request, and later ones get their own", async ()
   assert.equal(late.state(), "read");
 });
 
-test("a confirmed read waits until what it must see is applied", async () => {
+test("a confirmed read waits until its read index is applied", async () => {
   const scene = new Scene();
   const read = scene.read();
   await scene.clock.settle();
@@ -103,7 +103,7 @@ test("an unanswered request is retried with a new ID, and responses to the old I
   assert.equal(read.state(), "read");
 });
 
-test("a request that was dropped is made again at once, together with what came since", async () => {
+test("a dropped request is retried immediately, batched with newer reads", async () => {
   const scene = new Scene();
   const read = scene.read();
   await scene.clock.settle();
@@ -117,7 +117,7 @@ test("a request that was dropped is made again at once, together with what came 
   assert.deepEqual([read.state(), joined.state()], ["read", "read"]);
 });
 
-test("without a leader a read waits for one, up to its time", async () => {
+test("without a leader, a read waits until its timeout", async () => {
   const scene = new Scene();
   scene.hasLeader = false;
   const [read, other] = [scene.read(), scene.read()];
@@ -137,7 +137,7 @@ test("without a leader a read waits for one, up to its time", async () => {
   assert.equal(scene.clock.nextDueMs, undefined, "nothing is left to wake up for");
 });
 
-test("one that is confirmed and never applied fails in time, too", async () => {
+test("a confirmed read times out if its index is never applied", async () => {
   const scene = new Scene();
   const read = scene.read();
   await scene.clock.settle();

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { mutate } from "../../robustness/mutation/mutate.ts";
 import { World, type WorldMember } from "./world.ts";
 
-/** Three members, of which the third is cut off and misses more than the log keeps. */
+/** Creates three members; the third is partitioned and misses more entries than the WAL retains. */
 async function withStraggler(write: (leader: WorldMember, i: number) => Promise<unknown>, worlds = World) {
   const world = await worlds.start(3, { catchUpEntries: 5, log: { segmentBytes: 8192 } });
   const leader = world.leader as WorldMember;
@@ -21,7 +21,7 @@ const isInstalled = ({ snapshots }: World, { replica }: WorldMember): boolean =>
   replica.machine.appliedIndex >= (snapshots[0]?.snapshot.index ?? Number.POSITIVE_INFINITY);
 
 test("a historical watch gets past and new events across a snapshot of the same revision", async () => {
-  // Writes that are refused take their place in the log and leave the revision as it is.
+  // Rejected writes add log entries without changing the revision.
   const { world, leader, third } = await withStraggler((to) => to.put("refused", "x".repeat(400), 99n));
   const { currentRevision } = third.replica.machine.mvcc;
   third.storeFault = "no-space";
@@ -57,7 +57,7 @@ test("a historical watch gets past and new events across a snapshot of the same 
 
 async function catchUpWhileWritesGoOn(worlds: typeof World): Promise<void> {
   const { world, leader, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)), worlds);
-  // 24 kB take 20 seconds. Meanwhile the store is flushed four times, and the log written over and over.
+  // Sending 24 kB takes 20 seconds, during which the store is flushed four times.
   world.snapshotPieceMs = 800;
   world.healAll();
   let written = 0;
@@ -69,7 +69,7 @@ async function catchUpWhileWritesGoOn(worlds: typeof World): Promise<void> {
   await world.value(leader.put("last", "z"));
   await world.until(() => third.local("last") !== undefined);
   assert.equal(world.snapshots.length, 1);
-  // Once nobody needs it, the log goes.
+  // The WAL is released once no follower needs it.
   const { firstIndex } = leader.replica.raftStatus();
   await world.clock.advance(10_000);
   await world.value(leader.put("last", "z"));
@@ -81,7 +81,7 @@ async function catchUpWhileWritesGoOn(worlds: typeof World): Promise<void> {
   await world.close();
 }
 
-test("a follower catches up with one snapshot, however much is written while it travels", async () => {
+test("a follower catches up with one snapshot, despite writes during the transfer", async () => {
   await catchUpWhileWritesGoOn(World);
   const broken = new URL("test/server/replica/world.js", mutate(["replica/log-gone-behind-snapshot"]));
   const { World: BrokenWorld }: typeof import("./world.ts") = await import(broken.href);
@@ -90,7 +90,7 @@ test("a follower catches up with one snapshot, however much is written while it 
 
 test("a member that installs a snapshot votes, and answers from its old state until it has the new one", async () => {
   const { world, leader, second, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)));
-  // However long it takes: it does not come to an end before the disk has room.
+  // The installation cannot finish until the disk has free space.
   third.storeFault = "no-space";
   world.healAll();
   await world.until(() => third.replica.raftStatus().installing !== undefined, 60_000);
@@ -108,7 +108,7 @@ test("a member that installs a snapshot votes, and answers from its old state un
   await world.close();
 });
 
-test("no snapshot is made for a member that does not take one", async () => {
+test("no snapshot is created for a busy follower", async () => {
   const { world, leader, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)));
   const { backend } = leader.core;
   const dump = backend.dump.bind(backend);
@@ -117,7 +117,7 @@ test("no snapshot is made for a member that does not take one", async () => {
     dumps++;
     return dump(onSeal);
   };
-  // Another one is on its way to it, from a leader that is none any more.
+  // The follower is already receiving a snapshot from a former leader.
   const { confState, term } = leader.replica.raftStatus();
   const { peerHandler } = third.replica;
   const header = { type: "snapshot", from: 9n, to: third.id, term, snapshot: { index: 7, term, confState } } as const;

@@ -37,7 +37,7 @@ type Settings = Partial<
 
 const urlOf = (id: bigint): string => `http://10.0.0.${id}:2380`;
 
-/** What a connection begins with, on wires that never fail. */
+/** Performs the peer handshake in memory. */
 async function greet(caller: PeerVerifier, listener: PeerVerifier): Promise<void> {
   const refusal = await listener.admit(caller.greeting);
   if (refusal !== undefined) caller.onRefusedBy(listener.greeting.memberId, refusal);
@@ -79,7 +79,7 @@ export class World {
   readonly members: readonly WorldMember[];
   /** Snapshots that were sent, oldest first. */
   readonly snapshots: SnapshotMessage[] = [];
-  /** How long 1,000 bytes of a snapshot take from one member to another. */
+  /** Transfer time per 1,000 bytes of a snapshot. */
   snapshotPieceMs = 0;
   readonly #cut = new Set<string>();
 
@@ -99,7 +99,7 @@ export class World {
     return world;
   }
 
-  /** A further member, which is to be added; it is opened by the caller. */
+  /** Creates a member that will join the cluster. The caller opens it. */
   createMember(id: bigint, settings: Settings = {}): WorldMember {
     const member = new WorldMember(this, id, [], settings);
     (this.members as WorldMember[]).push(member);
@@ -147,7 +147,7 @@ export class World {
     }
   }
 
-  /** Lets time pass until a promise is settled, and returns what came of it. */
+  /** Advances the clock until the promise settles, and returns its result. */
   async settled<T>(promise: Promise<T>, withinMs = 30_000): Promise<PromiseSettledResult<T>> {
     let result: PromiseSettledResult<T> | undefined;
     void Promise.allSettled([promise]).then(([settled]) => {
@@ -177,7 +177,7 @@ export class World {
   }
 }
 
-/** Does something in the first turn of the event loop in which a condition holds: time stands still meanwhile. */
+/** Runs an action in the first event loop turn in which `condition` holds, without advancing the clock. */
 export async function inTurn<T>(world: World, condition: () => boolean, act: () => T): Promise<T> {
   let done: { readonly value: T } | undefined;
   let turns = 0;
@@ -193,13 +193,13 @@ export async function inTurn<T>(world: World, condition: () => boolean, act: () 
 export class WorldMember {
   readonly id: bigint;
   readonly failures: unknown[] = [];
-  /** How long watchers take to be told of a revision. */
+  /** Simulated time to deliver one revision to watchers. */
   tellingMs = 0;
-  /** Revisions that watchers were told of, and outcomes that callers got, in order. */
+  /** Revisions delivered to watchers and outcomes delivered to callers, in order. */
   readonly told: string[] = [];
   storeFault: StorageErrorCode | undefined;
   diskFault: ((operation: DiskOperation) => DiskFault | undefined) | undefined;
-  /** What the transport says of connections, instead of how they are. */
+  /** Overrides the connection ages that the transport reports. */
   connectedMs: ((id: bigint) => number | undefined) | undefined;
   /** Peer requests to this member fail, while Raft messages still arrive. */
   rejectsRequests = false;
@@ -255,7 +255,7 @@ export class WorldMember {
     return this.core.replica;
   }
 
-  /** Opens what is there and starts. `others`: where one finds members when the state does not say yet. */
+  /** Opens and starts the member. `others` are the peer addresses to use while the member list is empty. */
   async open(others: readonly PeerAddress[] = this.#initial): Promise<void> {
     const clock = new LifeClock(this.#world.clock);
     this.#clock = clock;
@@ -357,7 +357,7 @@ export class WorldMember {
     for (const complete of stalled) complete();
   }
 
-  /** Pauses apply as a hanging flush does: too much memory waits for the disk. */
+  /** Pauses apply by simulating an overfull write buffer. */
   pauseApply(): void {
     Object.defineProperty(this.core.backend, "memoryBytes", { value: 2 ** 40, configurable: true });
   }
@@ -383,7 +383,7 @@ export class WorldMember {
     return this.replica.propose({ kind: "delete-range", range, wantsPrevious: false }, request);
   }
 
-  /** What this member has of a key now. */
+  /** Reads a key from the local state. */
   local(key: string): string | undefined {
     const { mvcc } = this.replica.machine;
     const version = mvcc.current(key);
@@ -409,7 +409,7 @@ export class WorldMember {
     this.#core = undefined;
   }
 
-  /** Ends this member's machine: what was not durable may be gone. It can be opened again. */
+  /** Simulates a machine crash, which may lose unsynced data. The member can be opened again. */
   crash(): void {
     if (this.#clock !== undefined) this.#clock.isOver = true;
     this.#core = undefined;

@@ -10,7 +10,7 @@ const salt = 0x1234_5678;
 const sectorBytes = 512;
 
 interface Placed {
-  /** A file of zeros with the frame in it. */
+  /** A zero-filled file that contains the frame. */
   readonly file: Buffer;
   readonly at: number;
   /** Where payload and padding end. */
@@ -33,7 +33,7 @@ function kindAt({ file, at }: Placed): string {
   return frameAt(file, at, salt).kind;
 }
 
-/** Values that are hard to tell from a file's zeros, and some that are not. */
+/** Values that resemble zero-filled space, and some ordinary ones. */
 const awkwardValues: readonly Uint8Array[] = [
   noBytes,
   Buffer.from("x"),
@@ -58,7 +58,7 @@ test("every flipped bit is detected as corruption, at any frame offset", () => {
   }
 });
 
-test("a frame that lost any of its sectors counts as torn, never as damaged, never as whole", (t) => {
+test("a frame with any missing sector is torn, never corrupt or valid", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
@@ -120,7 +120,7 @@ function randomBytes(random: Random, lengthMax: number): Buffer {
   return bytes;
 }
 
-test("records come back as they went in", (t) => {
+test("records round-trip through the encoding", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);

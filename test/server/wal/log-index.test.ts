@@ -8,7 +8,7 @@ import { WalIndex } from "../../../server/wal/wal-index.ts";
 import { entryOf } from "../../bench/micro/wal.ts";
 import { seedFromEnvironment } from "../../support/seed.ts";
 
-test("the index knows the term and the frame of every entry, whatever was cut off or given up", (t) => {
+test("the index returns the term and frame of every entry after truncations and releases", (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   const random = createRandom(seed);
@@ -65,7 +65,7 @@ test("the index knows the term and the frame of every entry, whatever was cut of
   }
 });
 
-test("an entry that replaces one before the beginning becomes the beginning", () => {
+test("an entry that replaces one before the base becomes the new base", () => {
   const index = new WalIndex({ index: 9, term: 1 });
   index.addEntry(entryOf(10, 1));
   index.addEntry(entryOf(11, 1));

@@ -20,7 +20,7 @@ import {
 import { seedFromEnvironment } from "../../support/seed.ts";
 import { microtasks } from "../../support/virtual-clock.ts";
 
-/** What a log should hold after some save. */
+/** The expected contents of the WAL after a save. */
 interface LogModel {
   readonly hardState: HardState;
   readonly base: EntryId;
@@ -33,14 +33,14 @@ function textOfModel({ hardState: { term, vote, commit }, base, entries }: LogMo
 
 const segmentBytes = 4096;
 
-/** Drives a log by chance through writes, slow disks, releases and crashes, and checks it against a model. */
+/** Runs random writes, slow disks, releases and crashes against the WAL, and compares it with a model. */
 class LogTrial {
   readonly #random: Random;
   readonly #frameBytes: number;
   #slow: SlowDisk;
   #opened!: OpenLog;
   #model: LogModel = { hardState: { term: 0, vote: undefined, commit: 0 }, base: noEntryId, entries: [] };
-  /** What the log held after each save since it was opened; the first is what it was opened with. */
+  /** The expected contents when the WAL was opened and after each save since. */
   #history: { readonly id: number; readonly model: LogModel }[] = [];
   #saveId = 0;
   #released = 0;
@@ -83,7 +83,7 @@ class LogTrial {
     this.#saveId = save.id;
     const kept = save.snapshot === undefined ? entries : [];
     const first = save.entries[0]?.index ?? Number.POSITIVE_INFINITY;
-    // A crash may leave the first frames of a save. It is not reported then.
+    // A crash may keep the first frames of an unacknowledged save.
     const partCount = Number.isFinite(this.#frameBytes) ? save.entries.length : 0;
     for (let count = 0; count < partCount; count++) {
       const left =
@@ -102,7 +102,7 @@ class LogTrial {
 
   #entriesSave(last: number, term: number): Save {
     const { base, hardState } = this.#model;
-    // Entries are only ever replaced in a newer term, and never those that were given up: they were committed.
+    // Entries are replaced only in a newer term, and released entries never are, because they are committed.
     const isCut = term > hardState.term && this.#random.below(2) === 0;
     const floor = Math.max(base.index, this.#released);
     const from = isCut ? floor + 1 + this.#random.below(last - floor + 1) : last + 1;
@@ -123,7 +123,7 @@ class LogTrial {
     return saveOf(this.#saveId + 1, [], { term: Math.max(1, term), commit: index }, snapshot);
   }
 
-  /** The newest save that was reported, or the one the log was opened with. */
+  /** The latest acknowledged save, or the initial state. */
   get #reported(): number {
     return this.#opened.saved.at(-1) ?? this.#openedWith;
   }
@@ -158,11 +158,11 @@ class LogTrial {
     this.#released = Math.max(this.#released, to);
     const slow = this.#slow;
     const released = this.#opened.log.release(to).catch((error: unknown) => {
-      // One that was under way at a crash goes no further.
+      // A release that was in progress at a crash fails.
       if (slow === this.#slow) throw error;
     });
     this.#forget();
-    // Not waiting for it leaves several under way.
+    // Without the await, several releases overlap.
     if (this.#random.below(2) === 0) {
       const wasFast = this.#slow.isFast;
       this.#slow.isFast = true;
@@ -173,7 +173,7 @@ class LogTrial {
     for (const { index, term } of this.#model.entries) assert.equal(this.#opened.log.term(index), term);
   }
 
-  /** Follows the log in what it has given up, which is up to it within what was released. */
+  /** Removes from the model the entries that the WAL has deleted. */
   #forget(): void {
     const index = this.#opened.log.firstIndex() - 1;
     assert(index <= Math.max(this.#released, this.#model.base.index), `the log gave up ${index}`);
@@ -205,13 +205,13 @@ class LogTrial {
     const before = this.#history;
     await this.open();
     const content = contentOf(this.#opened.log).join("\n");
-    // What a release gave up may be back: its files are still there.
+    // Released entries may reappear if their segments were not deleted yet.
     const found = before
       .filter(({ id }) => id >= reported)
       .find(({ model }) => isSameFrom(this.#opened.log, content, model));
     assert(found !== undefined, `after save ${reported} was reported, a crash left\n${content.slice(0, 2000)}`);
     this.#model = this.#modelOf(found.model);
-    // A snapshot that a crash undid gave nothing up.
+    // A snapshot that was lost in the crash released nothing.
     this.#released = Math.min(this.#released, this.#opened.log.lastIndex());
     this.#history = [{ id: this.#saveId, model: this.#model }];
   }
@@ -242,7 +242,7 @@ class LogTrial {
   }
 }
 
-/** Whether the log holds what the model does, from the later of their two beginnings on. */
+/** Whether the WAL matches the model from the later of their two bases on. */
 function isSameFrom(log: Wal, content: string, model: LogModel): boolean {
   const { term, vote, commit } = model.hardState;
   const first = Math.max(log.firstIndex(), model.base.index + 1);
@@ -259,7 +259,7 @@ function isSameFrom(log: Wal, content: string, model: LogModel): boolean {
   );
 }
 
-test("random saves, slow disks, releases and crashes leave what a plain array says", async (t) => {
+test("the WAL matches an array model under random saves, slow disks, releases and crashes", async (t) => {
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   for (let round = 0; round < 25; round++) {
@@ -293,7 +293,7 @@ test("entries that arrive while a frame is written are found in their own frame"
   await opened.log.close();
 });
 
-test("a save that comes just when the one before is done is written too", async () => {
+test("a save that arrives just as the previous one completes is written", async () => {
   for (let delay = 0; delay < 8; delay++) {
     const { log, saved } = await openLog(new SlowDisk(createRandom(1)).disk);
     log.save(saveOf(1, []));
@@ -306,7 +306,7 @@ test("a save that comes just when the one before is done is written too", async 
   }
 });
 
-test("a follower that is sent what waited together in parts has each frame read once", async () => {
+test("reading a batch in parts reads each frame only once", async () => {
   const slow = new SlowDisk(createRandom(1));
   const opened = await openLog(slow.disk, { segmentBytes: 65536, frameBytes: 4096, cacheBytes: 1 });
   await saveNow(
@@ -326,7 +326,7 @@ test("a follower that is sent what waited together in parts has each frame read 
   await opened.log.close();
 });
 
-test("one sync serves all saves that came while another one ran", async () => {
+test("saves that arrive during an fsync share the next one", async () => {
   const slow = new SlowDisk(createRandom(1));
   const opened = await openLog(slow.disk, { segmentBytes: 65536 });
   await microtasks();
@@ -385,7 +385,7 @@ test("on a full disk the WAL reports its remaining space, waits, and then resume
   saveOne();
   await opened.clock.advance(5000);
   assert(!opened.saved.includes(stuck));
-  // Room comes back: the state was flushed elsewhere, and old files go.
+  // Releasing old segments frees space.
   await opened.log.release(stuck - 1);
   await opened.clock.advance(2000);
   assert.equal(opened.saved.at(-1), id);
@@ -419,10 +419,10 @@ test("closing waits for what was saved", async () => {
   assert.equal(opened.saved.at(-1), 30);
 });
 
-test("files whose entries were overwritten before they were given up leave a log that opens", async () => {
+test("the WAL opens after releasing segments whose entries were overwritten", async () => {
   const disk = diskWithWalDir(createRandom(1));
   const opened = await openLog(disk, { segmentBytes: 2048 });
-  // Two entries to a file; then 2 and all behind it anew, in a file that therefore begins after entry 6 and has a 2.
+  // Two entries per segment. Then overwrite from entry 2, in a segment whose header says it follows entry 6.
   for (let index = 1; index <= 6; index++) {
     await saveNow(opened, saveOf(index, [entryOf(index, 1, Buffer.alloc(420))]));
   }
@@ -439,7 +439,7 @@ test("files whose entries were overwritten before they were given up leave a log
   await again.log.close();
 });
 
-test("a log whose dir is new survives a crash with all that was reported", async () => {
+test("a WAL in a new directory keeps all acknowledged saves after a crash", async () => {
   for (let round = 0; round < 20; round++) {
     const disk = diskWithWalDir(createRandom(round));
     const opened = await openLog(disk);

@@ -25,14 +25,14 @@ const random = createRandom(seedFromEnvironment());
 
 interface History {
   readonly disk: MemoryDisk;
-  /** What the log held before the first save and after each. */
+  /** The WAL's contents before the first save and after each one. */
   readonly contents: readonly (readonly string[])[];
-  /** Where in the last file each save begins and ends, in bytes. */
+  /** The byte range of each save in the last segment. */
   readonly places: readonly { readonly from: number; readonly to: number }[];
   readonly path: string;
 }
 
-/** A log into which saves went one by one, each of them a frame. */
+/** Writes a WAL with one frame per save. */
 async function record(saves: readonly Save[], segmentBytes = 8192): Promise<History> {
   const disk = diskWithWalDir(random);
   const opened = await openLog(disk, { segmentBytes, random });
@@ -68,7 +68,7 @@ const smallSaves: readonly Save[] = [
   saveOf(6, [entryOf(5, 3, Buffer.alloc(90))]),
 ];
 
-/** Opens what is there, checks it against `expected`, and that it goes on from there through another end. */
+/** Opens the WAL, compares it with `expected`, and checks that it stays writable across another restart. */
 async function checkGoesOn(disk: MemoryDisk, expected: readonly string[], what: string): Promise<void> {
   const opened = await openLog(disk, { random });
   assert.deepEqual(contentOf(opened.log), expected, what);
@@ -89,14 +89,14 @@ test("a file cut at every byte of its last three frames recovers with the frames
   assert(third !== undefined && last !== undefined);
   for (let size = third.from; size <= last.to; size++) {
     const whole = places.filter(({ to }) => to <= size).length;
-    // The file ends there, as after a copy that broke off; and zeros follow, as after a loss of power.
+    // Test both a truncated file, as after an interrupted copy, and trailing zeros, as after a power loss.
     const short = disk.copy();
     short.replaceFile(path, bytes.subarray(0, size));
     await checkGoesOn(short, contents[whole] as string[], `cut at byte ${size}`);
     const zeros = Buffer.concat([bytes.subarray(0, size), Buffer.alloc(bytes.length - size)]);
     const zeroed = disk.copy();
     zeroed.replaceFile(path, zeros);
-    // Zeros over what was zero anyway change nothing.
+    // Zeroing bytes that were already zero changes nothing.
     const intact = places.filter(({ from, to }) => zeros.subarray(from, to).equals(bytes.subarray(from, to))).length;
     const where = places[intact];
     const isWithinSector = where !== undefined && where.from < size && size % 512 !== 0;
@@ -105,7 +105,7 @@ test("a file cut at every byte of its last three frames recovers with the frames
   }
 });
 
-/** No loss of power ends within a sector: a frame that is wrong and has no sector of zeros is damaged. */
+/** Power loss tears only at sector boundaries, so an invalid frame without a zero sector is corrupt. */
 async function checkIsDamageOrEnd(disk: MemoryDisk, expected: readonly string[], size: number): Promise<void> {
   let opened: Awaited<ReturnType<typeof openLog>>;
   try {
@@ -138,7 +138,7 @@ test("every flipped bit in the file's header and frames is reported, and nothing
   }
 });
 
-test("a sector of zeros is reported, unless it is in the last frame, where it is what a loss of power leaves", async () => {
+test("a zeroed sector is corruption, except in the last frame, where it is a torn write", async () => {
   const saves = [
     saveOf(1, [entryOf(1, 1, Buffer.alloc(1500, 1))]),
     saveOf(2, [entryOf(2, 1, Buffer.alloc(1500, 2))]),
@@ -158,7 +158,7 @@ test("a sector of zeros is reported, unless it is in the last frame, where it is
   }
 });
 
-test("leftovers behind the end are cleared before anything is written over them", async () => {
+test("a torn tail is zeroed before new frames are written", async () => {
   const { disk, contents, places, path } = await record(smallSaves);
   const end = places.at(-1)?.to ?? 0;
   for (const at of [end + 100, 8000]) {
@@ -174,7 +174,7 @@ test("bytes that a client stored cannot pass for a frame behind a torn one", asy
   const inner = await record([saveOf(1, [entryOf(1, 1, "inner")])]);
   const from = inner.places[0]?.from ?? 0;
   const frame = inner.disk.fileBytes(inner.path).subarray(from, from + 128);
-  // A whole frame at every alignment, in every sector.
+  // Embed a valid frame at every alignment, in every sector.
   const value = Buffer.concat(Array.from({ length: 64 }, (_, i) => Buffer.concat([Buffer.alloc(i % 8, 7), frame])));
   const { disk, contents, places, path } = await record(
     [saveOf(1, [entryOf(1, 1, "a")]), saveOf(2, [entryOf(2, 1, value)])],
@@ -220,7 +220,7 @@ test("files that are missing, swapped or older than their neighbours are reporte
   await assert.rejects(openLog(empty, { segmentBytes: 2048 }), { code: "corrupt" });
 });
 
-test("a block that came back from elsewhere in the log is noticed", async () => {
+test("a misplaced block from elsewhere in the WAL is detected", async () => {
   const saves = Array.from({ length: 12 }, (_, i) => saveOf(i + 1, [entryOf(i + 1, 1, Buffer.alloc(455, i + 1))]));
   const { disk, places, path } = await record(saves);
   const bytes = disk.fileBytes(path);
@@ -251,7 +251,7 @@ test("an entry that is damaged while the log is open is not served", async () =>
   await opened.log.close();
 });
 
-test("leftovers of making the next file do no harm", async () => {
+test("a leftover spare segment is harmless", async () => {
   const { disk, contents } = await record(smallSaves);
   disk.replaceFile(`${walDir}/spare.tmp`, Buffer.from("a file of zeros that was not finished"));
   disk.replaceFile(`${walDir}/notes.txt`, Buffer.from("not ours"));

@@ -8,7 +8,7 @@ type Bench = typeof import("../../bench/micro/wal.ts");
 
 const benchOf = (build: URL): Promise<Bench> => import(new URL("test/bench/micro/wal.js", build).href);
 
-/** Gives files up in two calls at once, crashes after so many steps of the disk, and opens what is left. */
+/** Runs two concurrent releases, crashes after `steps` disk operations, and reopens the WAL. */
 async function releaseTwice(bench: Bench, steps: number): Promise<void> {
   const { entryOf, openLog, SlowDisk, saveNow, saveOf } = bench;
   const slow = new SlowDisk(createRandom(1));
@@ -17,7 +17,7 @@ async function releaseTwice(bench: Bench, steps: number): Promise<void> {
     await saveNow(opened, saveOf(index, [entryOf(index, 1, Buffer.alloc(420))]));
   }
   slow.isFast = false;
-  // After the crash nothing of this comes to an end.
+  // These never settle after the crash.
   void Promise.allSettled([opened.log.release(7), opened.log.release(9)]);
   assert(opened.log.firstIndex() > 7);
   for (let step = 0; step < steps; step++) await slow.completeSome(1);
