@@ -1,4 +1,5 @@
 // The composition root: builds a member from its components, starts it, and stops them in reverse order.
+
 import { randomBytes, randomInt } from "node:crypto";
 import { Snapshots } from "./backup/snapshots.ts";
 import { defragmentAtStart } from "./bootstrap/defragmentation.ts";
@@ -18,6 +19,7 @@ import { createDeferred } from "./lib/deferred.ts";
 import { type Logger, MutableLogLevel } from "./lib/logger.ts";
 import { createRandom } from "./lib/random.ts";
 import { createSampledLogger } from "./lib/sampled-logger.ts";
+import { sleep } from "./lib/sleep.ts";
 import { keepProcessAlive, systemClock } from "./lib/system-clock.ts";
 import { descriptorsInUse, descriptorsMax } from "./lib/system-descriptors.ts";
 import { limitGarbage } from "./lib/system-garbage.ts";
@@ -374,7 +376,7 @@ async function buildMember(
   parts.add(async () => {
     serving.set(false);
     await waitingCalls.stop(drainMs.queues);
-    await replica.leaderTransfer.handOver();
+    await replica.leaderTransfer.transferToBest();
     await Promise.all([clientDoor, metricsDoor].map((door) => door.drain(drainMs.calls, drainMs.idle)));
   });
   const clientUrls: string[] = [];
@@ -422,7 +424,7 @@ async function buildMember(
 
   const advertised = config.advertiseClientUrls.length > 0 ? config.advertiseClientUrls : clientUrls;
   const { memberId: id } = identity;
-  const { directoryId } = core.peerVerifier.greeting;
+  const { directoryId } = core.peerVerifier.identity;
   const attributes = { id, name: config.name, clientUrls: advertised, directoryId };
   await publish(replica, attributes, { randomId, clock, logger });
   return {
@@ -457,7 +459,7 @@ async function untilCurrent(replica: Replica, clock: Clock): Promise<void> {
       // Keep retrying until there is a quorum.
       if (!(error instanceof ReplicaError) || !["timed-out", "stalled", "other-history"].includes(error.code))
         throw error;
-      await new Promise<void>((resolve) => clock.setTimer(100, resolve));
+      await sleep(clock, 100);
     }
   }
 }

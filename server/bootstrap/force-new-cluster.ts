@@ -17,7 +17,7 @@ import type { RegistrationOptions } from "./register-data-dir.ts";
 
 export interface ForceOptions {
   readonly identity: Identity;
-  readonly log: Wal;
+  readonly wal: Wal;
   readonly machine: StateMachine;
   /** Raft configuration at the applied index. */
   readonly confState: ConfState;
@@ -41,14 +41,14 @@ const noProposal = { proposer: 0, sequence: 0 };
  * @throws StartError if the data directory is new or the member was removed.
  */
 export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
-  const { identity, log, machine, directories, logger } = options;
+  const { identity, wal, machine, directories, logger } = options;
   if (directories.isForced && (await isAnotherMemberRunning(options))) {
     logger.log("warn", "ignoring --force-new-cluster: the previous start was forced, and another member is running", {
       advice: "Remove the flag. To force a new cluster again, stop all other members first.",
     });
     return false;
   }
-  if (!directories.isIntroduced) {
+  if (!directories.isRegistered) {
     throw new StartError(
       "failed to force a new cluster: --force-new-cluster requires existing member data in --data-dir",
     );
@@ -64,9 +64,9 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
     { kind: "member-promote", id: identity.memberId },
     ...others.map((id) => ({ kind: "member-remove", id }) as const),
   ];
-  const { term: lastTerm } = log.hardState;
+  const { term: lastTerm } = wal.hardState;
   const term = lastTerm + 1;
-  const first = log.lastIndex() + 1;
+  const first = wal.lastIndex() + 1;
   const entries = commands.map((command, at): Entry => {
     const context = encodeInternalCommand(noProposal, systemUser, command);
     const data = encodeConfChange({ transition: "auto", steps: stepsOf(command), context });
@@ -74,7 +74,7 @@ export async function forceNewCluster(options: ForceOptions): Promise<boolean> {
   });
   const begin = { kind: "history-begin", historyId: options.historyId, isForced: true } as const;
   const data = encodeInternalCommand(noProposal, systemUser, begin);
-  await log.appendCommitted([...entries, { index: first + entries.length, term, kind: "normal", data }]);
+  await wal.appendCommitted([...entries, { index: first + entries.length, term, kind: "normal", data }]);
   await directories.setForced(true);
   logger.log("warn", "forced a new single-member cluster; do not restart the former members with their old data", {
     removed: others.map((id) => id.toString(16)),
@@ -105,10 +105,10 @@ async function isAnotherMemberRunning(options: ForceOptions): Promise<boolean> {
   return (await fetchMembers([...peers.values()]))?.some(({ id }) => id === identity.memberId) ?? false;
 }
 
-function* unappliedConfChanges({ log, machine }: ForceOptions): Generator<ConfChange> {
+function* unappliedConfChanges({ wal, machine }: ForceOptions): Generator<ConfChange> {
   // Entries before `firstIndex` are covered by a snapshot that has yet to be installed.
-  for (let index = Math.max(machine.appliedIndex + 1, log.firstIndex()); index <= log.lastIndex(); ) {
-    const entries = log.entries(index, log.lastIndex() + 1, scanBytes);
+  for (let index = Math.max(machine.appliedIndex + 1, wal.firstIndex()); index <= wal.lastIndex(); ) {
+    const entries = wal.entries(index, wal.lastIndex() + 1, scanBytes);
     if (typeof entries === "string")
       throw new StartError(`failed to force a new cluster: entry ${index} is missing from the WAL`);
     for (const { kind, data } of entries) {

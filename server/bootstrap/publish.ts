@@ -1,7 +1,9 @@
 // Publishes the member's name, client URLs and data directory ID to the cluster. The first member to publish also
 // assigns the cluster's history ID.
+
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
+import { sleep } from "../lib/sleep.ts";
 import { ReplicaError } from "../replica/errors.ts";
 import type { InternalCommand } from "../replica/options.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -29,7 +31,7 @@ export async function publish(
       } catch (error) {
         if (!(error instanceof ReplicaError) || error.code.startsWith("stopped")) throw error;
         logger.log("warn", "failed to publish member attributes; retrying", { error: error.code });
-        await new Promise<void>((resolve) => clock.setTimer(retryMs, resolve));
+        await sleep(clock, retryMs);
       }
     }
   };

@@ -14,7 +14,7 @@ import type { Transport } from "../replica/transport.ts";
 /** Delay before the first warning about missing members, and the interval between later ones. */
 const reminderMs = { first: 3000, later: 60_000 } as const;
 /** How often a joining member refreshes the member list while it waits. */
-const askAgainMs = 5000;
+const refreshMs = 5000;
 
 /**
  * Opens `directories.json`, creating it if necessary. Must be called before the WAL is opened: a data directory that
@@ -23,9 +23,9 @@ const askAgainMs = 5000;
  * @throws StartError
  */
 export async function openDirectories(disk: Disk, dir: string, randomId: () => bigint): Promise<KnownDirectories> {
-  const isIntroduced = hasDefaultWal(disk, dir);
+  const isRegistered = hasDefaultWal(disk, dir);
   try {
-    return await KnownDirectories.open(disk, dir, { randomId, isIntroduced });
+    return await KnownDirectories.open(disk, dir, { randomId, isRegistered });
   } catch (cause) {
     throw new StartError(`failed to open ${join(dir, "directories.json")}: ${(cause as Error).message}`, { cause });
   }
@@ -73,12 +73,12 @@ export async function waitForRegistration(options: RegistrationOptions): Promise
   timer = clock.setTimer(reminderMs.first, remind);
 
   // Members may be removed or added while a joining member waits. Use the current member list, as a fresh start would.
-  let asking: Timer | undefined;
+  let refreshTimer: Timer | undefined;
   let isOver = false;
-  const askAgain = async (): Promise<void> => {
+  const refresh = async (): Promise<void> => {
     const members = await fetchMembers(others);
     if (isOver) return;
-    asking = clock.setTimer(askAgainMs, () => void askAgain());
+    refreshTimer = clock.setTimer(refreshMs, () => void refresh());
     const now = members?.filter(({ id }) => id !== identity.memberId) ?? [];
     const voters = now.filter(({ isLearner }) => !isLearner);
     if (voters.length === 0) return;
@@ -86,12 +86,12 @@ export async function waitForRegistration(options: RegistrationOptions): Promise
     transport.setPeers(others);
     peerVerifier.setOtherVoters(voters.map(({ id }) => id));
   };
-  if (identity.initialMembers.length === 0) asking = clock.setTimer(askAgainMs, () => void askAgain());
+  if (identity.initialMembers.length === 0) refreshTimer = clock.setTimer(refreshMs, () => void refresh());
   try {
-    await peerVerifier.introduced;
+    await peerVerifier.registered;
   } finally {
     isOver = true;
     timer.cancel();
-    asking?.cancel();
+    refreshTimer?.cancel();
   }
 }

@@ -7,6 +7,7 @@ import { closeSync, constants, openSync, readFileSync, realpathSync, rmSync, sta
 import { hostname } from "node:os";
 import { join } from "node:path";
 import type { Clock, Timer } from "../lib/clock.ts";
+import { sleep } from "../lib/sleep.ts";
 import { keepProcessAlive } from "../lib/system-clock.ts";
 import { LmdbLock } from "../storage/lmdb-lock.ts";
 
@@ -116,7 +117,7 @@ async function takeGuard(path: string, clock: Clock): Promise<() => void> {
       if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
     }
     if (clock.nowMs() >= endMs) rmSync(path, { force: true });
-    else await new Promise<void>((resolve) => clock.setTimer(pollMs, resolve));
+    else await sleep(clock, pollMs);
   }
 }
 
@@ -145,7 +146,7 @@ class HeartbeatFile {
   async #waitForSilence(found: Heartbeat, dir: string): Promise<void> {
     const endMs = this.#clock.nowMs() + heartbeatTimeoutMs;
     while (this.#clock.nowMs() < endMs) {
-      await new Promise<void>((resolve) => this.#clock.setTimer(heartbeatMs / 4, resolve));
+      await sleep(this.#clock, heartbeatMs / 4);
       const heartbeat = this.#read();
       if (heartbeat === undefined) return;
       if (heartbeat.count !== found.count || heartbeat.life !== found.life) throw lockedBy(dir, heartbeat);

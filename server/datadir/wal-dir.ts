@@ -33,7 +33,7 @@ export async function claimWalDir(
   disk: Disk,
   dir: string,
   walDir: string,
-  directories: Pick<KnownDirectories, "ownId" | "isIntroduced">,
+  directories: Pick<KnownDirectories, "ownId" | "isRegistered">,
 ): Promise<void> {
   disk.makeDir(walDir);
   const names = disk.list(walDir);
@@ -49,7 +49,7 @@ export async function claimWalDir(
         "and restart, or start without --wal-dir.",
     );
   }
-  if (!hasWal && directories.isIntroduced) {
+  if (!hasWal && directories.isRegistered) {
     throw new StartError(
       `the WAL in ${walDir} is missing, including entries that this member acknowledged. If it is elsewhere, set ` +
         "--wal-dir and check that its volume is mounted. Otherwise restore all of this member's directories from one " +

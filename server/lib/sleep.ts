@@ -2,15 +2,15 @@
 import type { Clock } from "./clock.ts";
 
 /** Resolves after `delayMs`, or as soon as `signal` is aborted. */
-export function sleep(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
+export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
       timer.cancel();
-      signal.removeEventListener("abort", end);
+      signal?.removeEventListener("abort", end);
       resolve();
     };
     const timer = clock.setTimer(delayMs, end);
-    if (signal.aborted) end();
-    else signal.addEventListener("abort", end);
+    if (signal?.aborted) end();
+    else signal?.addEventListener("abort", end);
   });
 }

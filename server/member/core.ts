@@ -68,9 +68,9 @@ export interface MemberCoreOptions extends ReplicaSettings {
   readonly logger: Logger;
   readonly metrics: Metrics;
   /** Overrides the WAL's segment, frame and cache sizes. */
-  readonly log?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
+  readonly wal?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
   readonly watchLimits?: WatchLimits;
-  /** Sizes caches and buffers, unless `log` or `watchLimits` override it. Default: each component's own limit. */
+  /** Sizes caches and buffers, unless `wal` or `watchLimits` override it. Default: each component's own limit. */
   readonly memory?: MemberMemory;
   /** Thresholds above which commands are applied incrementally. */
   readonly commandSteps?: StateMachineOptions;
@@ -127,9 +127,9 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     if (machine.configuration === undefined) machine.setConfiguration(encodeConfState(beginning.confState));
   }
 
-  const log = await Wal.open({
+  const wal = await Wal.open({
     ...(memory && { cacheBytes: memory.walCacheBytes }),
-    ...options.log,
+    ...options.wal,
     disk,
     dir: walDir,
     clock,
@@ -143,20 +143,20 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     onSaved: (saveId) => replica.onSaved(saveId),
     onFailed: (error) => replica.fail(error),
   });
-  onOpened(() => log.close());
+  onOpened(() => wal.close());
   const snapshots = new SnapshotStore(disk, join(dir, "snapshots"), clock);
-  const unfinished = matchLogToState(log, machine, snapshots, walDir);
+  const unfinished = matchLogToState(wal, machine, snapshots, walDir);
   if (unfinished !== undefined)
     logger.log("info", "resuming an interrupted snapshot installation", { index: unfinished.meta.index });
   const applied = machine.configuration === undefined ? emptyConfState : decodeConfState(machine.configuration);
   const confState = unfinished?.meta.confState ?? applied;
 
   if (options.forceNewCluster) {
-    const force = { ...options, log, machine, confState, directories, historyId: options.randomId() };
+    const force = { ...options, wal, machine, confState, directories, historyId: options.randomId() };
     if (await forceNewCluster(force)) await liftQuarantine(disk, dir);
     else checkNotQuarantined(disk, dir);
   } else await directories.setForced(false);
-  const committed = log.hardState.commit;
+  const committed = wal.hardState.commit;
   const caughtUp = createDeferred<void>();
   const peerVerifier = createPeerVerifier(identity, confState, {
     directories,
@@ -192,7 +192,7 @@ export async function openMemberCore(options: MemberCoreOptions): Promise<Member
     initialPeers: identity.initialPeers,
     machine,
     backend,
-    log,
+    wal,
     snapshots,
     unfinished,
     transport,
@@ -243,24 +243,24 @@ function beginningOf({ initialMembers }: Identity): SnapshotMeta {
  * starts at a snapshot that was received but not yet installed. That snapshot is returned.
  */
 function matchLogToState(
-  log: Wal,
+  wal: Wal,
   machine: StateMachine,
   snapshots: SnapshotStore,
   walDir: string,
 ): ReceivedSnapshot | undefined {
   const { appliedIndex: index, appliedTerm: term } = machine;
-  const { resetSnapshot: meta } = log;
-  const isBehind = meta !== undefined && meta.index === log.firstIndex() - 1 && meta.index > index;
+  const { resetSnapshot: meta } = wal;
+  const isBehind = meta !== undefined && meta.index === wal.firstIndex() - 1 && meta.index > index;
   // `recover` deletes snapshot files, so it runs only when the WAL and the store are consistent.
   const file = isBehind && snapshots.hasReceived(meta) ? snapshots.recover(meta) : undefined;
   if (isBehind && file !== undefined) return { meta, file };
-  if (log.lastIndex() >= index && log.firstIndex() - 1 <= index && log.term(index) === term) {
+  if (wal.lastIndex() >= index && wal.firstIndex() - 1 <= index && wal.term(index) === term) {
     snapshots.recover(undefined);
     return undefined;
   }
   throw new StartError(
-    `the store has applied entry ${index} of term ${term}, but the WAL in ${walDir} contains ${log.firstIndex()} to ` +
-      `${log.lastIndex()}: files are missing or were replaced. Restore the whole data directory from one backup, or ` +
+    `the store has applied entry ${index} of term ${term}, but the WAL in ${walDir} contains ${wal.firstIndex()} to ` +
+      `${wal.lastIndex()}: files are missing or were replaced. Restore the whole data directory from one backup, or ` +
       "remove the member, add it again and start it with an empty data directory.",
   );
 }

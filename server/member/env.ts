@@ -16,7 +16,7 @@ export interface Env {
   /** Fraction of its TTL by which a lease is extended to allow for clock drift. Default: 0.1. */
   readonly leaseSlack?: number;
   /** Overrides the WAL's segment, frame and cache sizes. */
-  readonly log?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
+  readonly wal?: Pick<WalOptions, "segmentBytes" | "frameBytes" | "cacheBytes">;
   /** Whether the member has the process to itself, so that process memory and GC metrics describe the member. */
   readonly hasOwnProcess: boolean;
   /**

@@ -17,7 +17,7 @@ export interface DialOptions {
 
 export interface Dialled {
   readonly socket: Socket;
-  readonly answer: HelloResponse;
+  readonly response: HelloResponse;
   /** Bytes that arrived after the handshake response. */
   readonly rest: Buffer;
 }
@@ -31,7 +31,7 @@ export async function dial(url: string, hello: Hello, options: DialOptions): Pro
   try {
     socket.write(encodeHello(hello));
     const { text, rest } = await readLine(socket, options.clock, helloBytesMax, options.timeoutMs);
-    return { socket, answer: decodeHelloResponse(text), rest };
+    return { socket, response: decodeHelloResponse(text), rest };
   } catch (error) {
     socket.destroy();
     throw error;

@@ -1,6 +1,8 @@
 // Fetches the member list from a running cluster that this member is about to join.
+
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/logger.ts";
+import { sleep } from "../lib/sleep.ts";
 import type { Member } from "../state/cluster/member-codec.ts";
 import { dial } from "./dial.ts";
 import type { PeerClientTls } from "./peer-tls.ts";
@@ -31,7 +33,7 @@ export async function fetchCluster(
           peerUrls: [],
           versions: unversioned,
         } as const;
-        const { socket, answer } = await dial(url, hello, { ...options, timeoutMs });
+        const { socket, response: answer } = await dial(url, hello, { ...options, timeoutMs });
         socket.destroy();
         if (answer.kind === "members")
           return { clusterId: answer.clusterId, members: answer.members, featureVersion: answer.versions.current };
@@ -39,7 +41,7 @@ export async function fetchCluster(
         logger.log("warn", "failed to fetch the member list from peer", { url, error: String(error) });
       }
     }
-    await new Promise<void>((resolve) => clock.setTimer(pauseMs, resolve));
+    await sleep(clock, pauseMs);
   }
   return undefined;
 }

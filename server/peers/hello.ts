@@ -2,7 +2,7 @@
 // of JSON, so that the port is easy to identify from a terminal.
 import type { Member } from "../state/cluster/member-codec.ts";
 import { PeerProtocolError } from "./byte-buffer.ts";
-import type { Refusal } from "./peer-verifier.ts";
+import type { PeerRejection } from "./peer-verifier.ts";
 import { unversioned, type VersionReport } from "./peer-versions.ts";
 
 export const helloBytesMax = 16 * 1024;
@@ -39,7 +39,13 @@ export interface Hello {
  * - `emptied`: the dialer previously had a different data directory.
  * - `busy`: another snapshot is being received.
  */
-export type HelloRejection = Refusal | "cluster-mismatch" | "wrong-member" | "removed" | "busy" | "unknown-version";
+export type HelloRejection =
+  | PeerRejection
+  | "cluster-mismatch"
+  | "wrong-member"
+  | "removed"
+  | "busy"
+  | "unknown-version";
 
 export type HelloResponse =
   /** Accepts the connection, and reports the listener's directory ID and history ID. */

@@ -10,7 +10,7 @@ const knownMax = 1000;
 
 interface Content {
   readonly directoryId: bigint;
-  readonly isIntroduced: boolean;
+  readonly isRegistered: boolean;
   readonly isForced: boolean;
   readonly known: ReadonlyMap<bigint, bigint>;
 }
@@ -19,6 +19,7 @@ interface Content {
 interface DirectoriesFile {
   readonly format: 1;
   readonly directoryId: string;
+  /** See {@link KnownDirectories.isRegistered}. */
   readonly isIntroduced: boolean;
   readonly isForced?: boolean;
   readonly known: { readonly [memberId: string]: string };
@@ -39,21 +40,21 @@ export class KnownDirectories {
   /**
    * Reads the file, or durably creates it with a new directory ID.
    *
-   * @param beginning Values for a new file. `isIntroduced` is true for a directory created by an older version, which is
+   * @param beginning Values for a new file. `isRegistered` is true for a directory created by an older version, which is
    *   already part of its cluster.
    * @throws Error if the file is corrupt.
    */
   static async open(
     disk: Disk,
     dir: string,
-    beginning: { readonly randomId: () => bigint; readonly isIntroduced: boolean },
+    beginning: { readonly randomId: () => bigint; readonly isRegistered: boolean },
   ): Promise<KnownDirectories> {
     if (disk.list(dir).includes(fileName)) {
       return new KnownDirectories(disk, dir, read(disk, join(dir, fileName)));
     }
     const content = {
       directoryId: beginning.randomId(),
-      isIntroduced: beginning.isIntroduced,
+      isRegistered: beginning.isRegistered,
       isForced: false,
       known: new Map<bigint, bigint>(),
     };
@@ -67,8 +68,8 @@ export class KnownDirectories {
   }
 
   /** Whether this member may take part in Raft. See `PeerVerifier`. */
-  get isIntroduced(): boolean {
-    return this.#content.isIntroduced;
+  get isRegistered(): boolean {
+    return this.#content.isRegistered;
   }
 
   /** Whether the previous start had `--force-new-cluster`. */
@@ -91,8 +92,8 @@ export class KnownDirectories {
   }
 
   /** Durably records that this member may take part in Raft. */
-  setIntroduced(): Promise<void> {
-    return this.#change((content) => ({ ...content, isIntroduced: true }));
+  setRegistered(): Promise<void> {
+    return this.#change((content) => ({ ...content, isRegistered: true }));
   }
 
   /** Durably records whether this start used `--force-new-cluster`. */
@@ -128,15 +129,15 @@ function read(disk: Disk, path: string): Content {
   const known = Object.entries(parsed.known).map(
     ([member, directory]) => [parseId(member), parseId(directory)] as const,
   );
-  const { isIntroduced, isForced = false } = parsed;
-  return { directoryId: parseId(parsed.directoryId), isIntroduced, isForced, known: new Map(known) };
+  const { isIntroduced: isRegistered, isForced = false } = parsed;
+  return { directoryId: parseId(parsed.directoryId), isRegistered, isForced, known: new Map(known) };
 }
 
-function write(disk: Disk, dir: string, { directoryId, isIntroduced, isForced, known }: Content): Promise<void> {
+function write(disk: Disk, dir: string, { directoryId, isRegistered, isForced, known }: Content): Promise<void> {
   const file: DirectoriesFile = {
     format: 1,
     directoryId: directoryId.toString(16),
-    isIntroduced,
+    isIntroduced: isRegistered,
     isForced,
     known: Object.fromEntries([...known].map(([member, directory]) => [member.toString(16), directory.toString(16)])),
   };

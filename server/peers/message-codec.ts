@@ -141,7 +141,7 @@ const layouts: Layouts = {
   "pre-vote-response": { granted: boolean, committed: entryId },
   "timeout-now": {},
   propose: { session: number, sequence: number, proposals: listOf(proposal) },
-  "propose-refused": { session: number, sequence: number, count: number, reason: refusal },
+  "propose-rejected": { session: number, sequence: number, count: number, reason: refusal },
   "read-request": { session: number, id: number },
   "read-response": { session: number, id: number, index: number },
   "newer-term": {},

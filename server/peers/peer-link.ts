@@ -157,7 +157,7 @@ export class PeerLink {
     await peerVerifier.ready;
     // WAL replay may have removed the peer meanwhile.
     if (this.#state.kind === "closed") throw new PeerProtocolError("peer link is closed");
-    const { directoryId, historyId } = peerVerifier.greeting;
+    const { directoryId, historyId } = peerVerifier.identity;
     const hello = {
       purpose,
       clusterId,
@@ -169,7 +169,7 @@ export class PeerLink {
       versions: versions.own,
     };
     const dialled = await dial(url, hello, this.#options);
-    const { answer, socket } = dialled;
+    const { response: answer, socket } = dialled;
     if (answer.kind === "refused" && "versions" in answer) versions.onRejectedBy(answer.versions);
     if (answer.kind !== "welcome") return dialled;
     try {
@@ -195,7 +195,7 @@ export class PeerLink {
     );
   }
 
-  #onDialled(url: string, { socket, answer, rest }: Dialled): void {
+  #onDialled(url: string, { socket, response: answer, rest }: Dialled): void {
     if (this.#state.kind === "closed") {
       socket.destroy();
       return;
@@ -205,7 +205,7 @@ export class PeerLink {
       const reason = answer.kind === "refused" ? answer.reason : "unexpected handshake response";
       if (reason === "removed") this.#options.onRemoved();
       if (reason === "emptied" || reason === "other-history" || reason === "superseded")
-        this.#options.peerVerifier.onRefusedBy(this.#options.peerId, reason);
+        this.#options.peerVerifier.onRejectedBy(this.#options.peerId, reason);
       this.#onFailed(url, `refused: ${reason}`);
       return;
     }

@@ -162,7 +162,7 @@ export class PeerListener {
     if (refusal !== undefined) return { kind: "refused", reason: refusal };
     const conflict = versions.conflictWith(hello.versions);
     if (conflict !== undefined) return { kind: "refused", reason: conflict, versions: versions.own };
-    const { directoryId, historyId } = peerVerifier.greeting;
+    const { directoryId, historyId } = peerVerifier.identity;
     return { kind: "welcome", directoryId, historyId, versions: versions.own };
   }
 

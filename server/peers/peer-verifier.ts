@@ -14,7 +14,7 @@ import { ReplicaError } from "../replica/errors.ts";
 import type { KnownDirectories } from "./known-directories.ts";
 
 /** The IDs that a member presents in the handshake. */
-export interface Greeting {
+export interface PeerIdentity {
   readonly memberId: bigint;
   /** 0n from builds that predate directory IDs. */
   readonly directoryId: bigint;
@@ -27,7 +27,7 @@ export interface Greeting {
  * - `other-history`: its history has diverged from this member's.
  * - `superseded`: its history has diverged, and this one removed it, as `--force-new-cluster` does. It must stop.
  */
-export type Refusal = "emptied" | "other-history" | "superseded";
+export type PeerRejection = "emptied" | "other-history" | "superseded";
 
 /** How long a member with a diverged history counts as running. While it runs, it dials about once per second. */
 const otherHistoryMs = 10_000;
@@ -68,7 +68,7 @@ export class DataDirMismatchError extends Error {
 export class PeerVerifier {
   readonly #options: PeerVerifierOptions;
   readonly #admittedBy = new Set<bigint>();
-  readonly #introduced = createDeferred<void>();
+  readonly #registered = createDeferred<void>();
   /** When each member with a diverged history was last seen. */
   readonly #otherHistories = new Map<bigint, number>();
   #otherVoters: readonly bigint[];
@@ -81,8 +81,8 @@ export class PeerVerifier {
       this.#isReady = true;
     });
     // Avoid an unhandled rejection if the verifier is closed before the member is started.
-    this.#introduced.promise.catch(() => undefined);
-    this.#countIntroductions();
+    this.#registered.promise.catch(() => undefined);
+    this.#checkRegistration();
   }
 
   /** Must be awaited before any handshake. */
@@ -94,7 +94,7 @@ export class PeerVerifier {
     return this.#isReady;
   }
 
-  get greeting(): Greeting {
+  get identity(): PeerIdentity {
     const { memberId, directories, historyId } = this.#options;
     return { memberId, directoryId: directories.ownId, historyId: historyId() };
   }
@@ -112,27 +112,27 @@ export class PeerVerifier {
    *
    * @throws DataDirMismatchError, or ReplicaError `stopped`
    */
-  get introduced(): Promise<void> {
-    return this.#introduced.promise;
+  get registered(): Promise<void> {
+    return this.#registered.promise;
   }
 
   /** Voters that have not yet recorded this member's directory. Empty once it is registered. */
   get missing(): readonly bigint[] {
-    if (this.#options.directories.isIntroduced) return [];
+    if (this.#options.directories.isRegistered) return [];
     return this.#otherVoters.filter((id) => !this.#admittedBy.has(id));
   }
 
   /** Updates the voters while this member waits for registration. The list must not be empty. */
   setOtherVoters(otherVoters: readonly bigint[]): void {
     this.#otherVoters = otherVoters;
-    this.#countIntroductions();
+    this.#checkRegistration();
   }
 
   /** Verifies a peer's IDs. Returns `unknown` if its directory ID has to be recorded first. */
-  judge({ memberId, directoryId, historyId }: Greeting): "welcome" | "unknown" | Refusal {
+  verify({ memberId, directoryId, historyId }: PeerIdentity): "welcome" | "unknown" | PeerRejection {
     const { directories, publishedDirectoryOf } = this.#options;
     const own = this.#options.historyId();
-    if (historyId !== own && historyId !== 0n && own !== 0n) return this.#refusalFor(memberId, directoryId);
+    if (historyId !== own && historyId !== 0n && own !== 0n) return this.#rejectionFor(memberId, directoryId);
     if (directoryId === 0n) return "welcome";
     // The published ID takes precedence: the locally recorded one may belong to a directory that was discarded before
     // it ever took part.
@@ -143,21 +143,21 @@ export class PeerVerifier {
   }
 
   /** A restored snapshot reuses member IDs with new directories. Such a member is not the one that was removed. */
-  #refusalFor(memberId: bigint, directoryId: bigint): Refusal {
+  #rejectionFor(memberId: bigint, directoryId: bigint): PeerRejection {
     const isSameDirectory = (this.#options.directories.of(memberId) ?? directoryId) === directoryId;
     return isSameDirectory && this.#options.wasRemoved(memberId) ? "superseded" : "other-history";
   }
 
   /** Accepts a peer after durably recording its directory ID, or returns the reason for rejecting it. */
-  async admit(greeting: Greeting): Promise<Refusal | undefined> {
-    if (this.judge(greeting) === "unknown") {
-      await this.#options.directories.remember(greeting.memberId, greeting.directoryId);
+  async admit(identity: PeerIdentity): Promise<PeerRejection | undefined> {
+    if (this.verify(identity) === "unknown") {
+      await this.#options.directories.remember(identity.memberId, identity.directoryId);
     }
     // Check again: another directory ID may have been recorded for this member in the meantime.
-    const verdict = this.judge(greeting);
-    if (verdict === "other-history") this.#noteOtherHistory(greeting.memberId);
+    const verdict = this.verify(identity);
+    if (verdict === "other-history") this.#noteOtherHistory(identity.memberId);
     if (verdict === "superseded") {
-      const member = greeting.memberId.toString(16);
+      const member = identity.memberId.toString(16);
       this.#options.logger.log("warn", "rejected a member of the cluster that --force-new-cluster replaced", {
         member,
       });
@@ -168,19 +168,19 @@ export class PeerVerifier {
   /** Called when a peer has accepted this member, and has therefore recorded its directory ID. */
   onAdmittedBy(memberId: bigint): void {
     this.#admittedBy.add(memberId);
-    this.#countIntroductions();
+    this.#checkRegistration();
   }
 
   /** Called when a peer has rejected this member. */
-  onRefusedBy(memberId: bigint, refusal: Refusal): void {
+  onRejectedBy(memberId: bigint, refusal: PeerRejection): void {
     // Ignore removed members. In particular, two members that were both forced never stop each other.
     if (this.#options.wasRemoved(memberId)) return;
     if (refusal === "superseded") this.#options.onSuperseded(memberId);
     if (refusal === "other-history") this.#noteOtherHistory(memberId);
     // Fatal only before registration. Afterwards a majority knows this directory, so the peer's record is of one that
     // never took part.
-    if (refusal === "emptied" && !this.#options.directories.isIntroduced) {
-      this.#introduced.reject(new DataDirMismatchError(memberId));
+    if (refusal === "emptied" && !this.#options.directories.isRegistered) {
+      this.#registered.reject(new DataDirMismatchError(memberId));
     }
   }
 
@@ -198,16 +198,16 @@ export class PeerVerifier {
 
   /** Rejects a pending wait for registration. Idempotent. */
   close(): void {
-    this.#introduced.reject(new ReplicaError("stopped"));
+    this.#registered.reject(new ReplicaError("stopped"));
   }
 
-  #countIntroductions(): void {
+  #checkRegistration(): void {
     const { directories } = this.#options;
     const otherVoters = this.#otherVoters;
     const needed = otherVoters.length === 0 ? 0 : majoritySize(otherVoters.length);
-    if (!directories.isIntroduced && otherVoters.length - this.missing.length < needed) return;
+    if (!directories.isRegistered && otherVoters.length - this.missing.length < needed) return;
     // Persist the registration, so that later starts do not wait.
-    const written = directories.isIntroduced ? Promise.resolve() : directories.setIntroduced();
-    written.then(this.#introduced.resolve, this.#introduced.reject);
+    const written = directories.isRegistered ? Promise.resolve() : directories.setRegistered();
+    written.then(this.#registered.resolve, this.#registered.reject);
   }
 }

@@ -21,7 +21,7 @@ const answerMs = 120_000;
 
 /** @throws PeerProtocolError if the peer did not store the snapshot. */
 export async function sendSnapshot(
-  { socket, answer }: Dialled,
+  { socket, response: answer }: Dialled,
   message: SnapshotMessage,
   file: SnapshotFile,
   clock: Clock,

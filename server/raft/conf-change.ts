@@ -38,7 +38,7 @@ export type ConfChangeRejection =
 
 export type ConfChangeResult =
   | { readonly kind: "changed"; readonly confState: ConfState }
-  | { readonly kind: "refused"; readonly reason: ConfChangeRejection };
+  | { readonly kind: "rejected"; readonly reason: ConfChangeRejection };
 
 export function isJoint(confState: ConfState): boolean {
   return confState.votersOutgoing.length > 0;
@@ -61,10 +61,10 @@ export function leavesJoint(change: ConfChange): boolean {
  * majority of the old configuration overlap every majority of the new one (dissertation §4.1).
  */
 export function changeSimply(confState: ConfState, steps: readonly ConfChangeStep[]): ConfChangeResult {
-  if (isJoint(confState)) return refused("joint");
+  if (isJoint(confState)) return rejected("joint");
   const next = applySteps(confState, steps);
-  if (next.voters.length === 0) return refused("removed-all-voters");
-  if (differenceSize(confState.voters, next.voters) > 1) return refused("several-voters-changed");
+  if (next.voters.length === 0) return rejected("removed-all-voters");
+  if (differenceSize(confState.voters, next.voters) > 1) return rejected("several-voters-changed");
   return { kind: "changed", confState: next };
 }
 
@@ -77,16 +77,16 @@ export function enterJoint(
   autoLeave: boolean,
   steps: readonly ConfChangeStep[],
 ): ConfChangeResult {
-  if (isJoint(confState)) return refused("already-joint");
-  if (confState.voters.length === 0) return refused("no-voters");
+  if (isJoint(confState)) return rejected("already-joint");
+  if (confState.voters.length === 0) return rejected("no-voters");
   const next = applySteps({ ...confState, votersOutgoing: confState.voters }, steps);
-  if (next.voters.length === 0) return refused("removed-all-voters");
+  if (next.voters.length === 0) return rejected("removed-all-voters");
   return { kind: "changed", confState: { ...next, autoLeave } };
 }
 
 /** Leaves the joint configuration: drops the outgoing voters and turns demoted voters into learners. */
 export function leaveJoint(confState: ConfState): ConfChangeResult {
-  if (!isJoint(confState)) return refused("not-joint");
+  if (!isJoint(confState)) return rejected("not-joint");
   const learners = sortIds(new Set([...confState.learners, ...confState.learnersNext]));
   return { kind: "changed", confState: { ...emptyConfState, voters: confState.voters, learners } };
 }
@@ -136,8 +136,8 @@ function applySteps(confState: ConfState, steps: readonly ConfChangeStep[]): Con
   };
 }
 
-function refused(reason: ConfChangeRejection): ConfChangeResult {
-  return { kind: "refused", reason };
+function rejected(reason: ConfChangeRejection): ConfChangeResult {
+  return { kind: "rejected", reason };
 }
 
 function differenceSize(left: readonly MemberId[], right: readonly MemberId[]): number {

@@ -1,7 +1,7 @@
 // Proposal forwarding from followers to the leader: the follower's send queue, and the leader's deduplication, which
 // keeps a duplicated message from appending a proposal twice.
 
-import type { Proposal, ProposalRejection, ProposeRefusedMessage } from "./message.ts";
+import type { Proposal, ProposalRejection, ProposeRejectedMessage } from "./message.ts";
 import type { ForwardRejection } from "./ready.ts";
 import { entrySizeBytes, type MemberId } from "./types.ts";
 
@@ -14,7 +14,7 @@ export class ForwardQueue {
   #bytes = 0;
   /** Sequence number of `#proposals[0]`. */
   #sequence = 1;
-  #refusals: ForwardRejection[] = [];
+  #rejections: ForwardRejection[] = [];
 
   /**
    * @param bytesMax Maximum size of the queue.
@@ -30,8 +30,8 @@ export class ForwardQueue {
     return this.#proposals.length === 0;
   }
 
-  get hasRefusals(): boolean {
-    return this.#refusals.length > 0;
+  get hasRejections(): boolean {
+    return this.#rejections.length > 0;
   }
 
   /**
@@ -72,25 +72,25 @@ export class ForwardQueue {
   /** Rejects all queued proposals. None of them has been sent. */
   rejectAll(reason: ProposalRejection): void {
     const { sequence, proposals } = this.#takeAll();
-    if (proposals.length > 0) this.#refusals.push({ sequence, count: proposals.length, reason });
+    if (proposals.length > 0) this.#rejections.push({ sequence, count: proposals.length, reason });
   }
 
   /** Records a rejection from the leader. Rejections for another session (before a restart) are ignored. */
-  refused({ session, sequence, count, reason }: ProposeRefusedMessage): void {
-    if (session === this.session) this.#refusals.push({ sequence, count, reason });
+  rejected({ session, sequence, count, reason }: ProposeRejectedMessage): void {
+    if (session === this.session) this.#rejections.push({ sequence, count, reason });
   }
 
-  takeRefusals(): readonly ForwardRejection[] {
-    const refusals = this.#refusals;
-    if (refusals.length > 0) this.#refusals = [];
-    return refusals;
+  takeRejections(): readonly ForwardRejection[] {
+    const rejections = this.#rejections;
+    if (rejections.length > 0) this.#rejections = [];
+    return rejections;
   }
 }
 
 const sessionsMax = 64;
 
 /** The leader's record of the highest sequence number received from each follower session in one term. */
-export class ForwardLedger {
+export class ForwardDeduplicator {
   /** The term that the record covers. It proves nothing about sequence numbers in other terms. */
   #term = 0;
   readonly #taken = new Map<MemberId, Map<number, number>>();

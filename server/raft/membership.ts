@@ -28,7 +28,7 @@ export function checkConfChange(
   if (leadership.confChangeIndex > raft.log.applied)
     return leadership.confChangeIndex === leadership.openedAt ? "leader-not-ready" : "conf-change-in-flight";
   if (isJoint(raft.tracker.confState) && !leavesJoint(change)) return "conf-change-in-flight";
-  return changeConfiguration(raft.tracker.confState, change).kind === "refused" ? "conf-change-invalid" : undefined;
+  return changeConfiguration(raft.tracker.confState, change).kind === "rejected" ? "conf-change-invalid" : undefined;
 }
 
 /** Applies a committed configuration change to this node. */
@@ -60,7 +60,7 @@ function followUpAsLeader(raft: RaftState, leadership: Leadership, index: number
   advanceCommit(raft);
   confirmReads(raft);
   leadership.removedAt = raft.tracker.isVoter(raft.id) ? undefined : index;
-  maybeResign(raft);
+  maybeStepDown(raft);
 }
 
 /**
@@ -68,13 +68,13 @@ function followUpAsLeader(raft: RaftState, leadership: Leadership, index: number
  * durably recorded that the removal is committed; until then they may need its vote. Sends `timeout-now` to the best
  * successor, so that the cluster does not wait for an election timeout.
  */
-export function maybeResign(raft: RaftState): void {
+export function maybeStepDown(raft: RaftState): void {
   const removedAt = raft.leadership?.removedAt;
   if (removedAt === undefined) return;
   if (raft.tracker.reachedByQuorum(({ durableCommit }) => durableCommit) < removedAt) return;
   sendAppends(raft);
-  const heir = pickTransferee(raft);
-  if (heir !== undefined) raft.send({ type: "timeout-now", from: raft.id, to: heir, term: raft.term });
+  const best = pickTransferee(raft);
+  if (best !== undefined) raft.send({ type: "timeout-now", from: raft.id, to: best, term: raft.term });
   raft.becomeFollower(raft.term, undefined);
 }
 

@@ -23,7 +23,7 @@ export function isWellFormed(message: Message): boolean {
       return isEntryId(message.last) && message.last.term <= message.term;
     case "propose":
       return isCounter(message.session) && isCounter(message.sequence) && message.proposals.length > 0;
-    case "propose-refused":
+    case "propose-rejected":
       return isCounter(message.session) && isCounter(message.sequence) && isCounter(message.count);
     case "read-request":
       return isCounter(message.session) && isCounter(message.id);

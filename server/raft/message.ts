@@ -112,8 +112,8 @@ export type ProposeMessage = Envelope & {
 };
 
 /** Leader to follower: the `count` forwarded proposals starting at `sequence` will never be appended. */
-export type ProposeRefusedMessage = Envelope & {
-  readonly type: "propose-refused";
+export type ProposeRejectedMessage = Envelope & {
+  readonly type: "propose-rejected";
   readonly session: number;
   readonly sequence: number;
   readonly count: number;
@@ -151,7 +151,7 @@ export type Message =
   | PreVoteResponseMessage
   | TimeoutNowMessage
   | ProposeMessage
-  | ProposeRefusedMessage
+  | ProposeRejectedMessage
   | ReadRequestMessage
   | ReadResponseMessage
   | NewerTermMessage;

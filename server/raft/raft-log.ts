@@ -28,7 +28,7 @@ export type SaveOutcome = {
 export class RaftLog {
   readonly #reader: LogReader;
   readonly #unstable: Unstable;
-  readonly #ledger = new PendingSaves();
+  readonly #pendingSaves = new PendingSaves();
   #committed: number;
   #applying: number;
   #applied: number;
@@ -198,7 +198,7 @@ export class RaftLog {
         () => `entry ${first.index} of term ${first.term} conflicts with a committed entry (commit ${this.#committed})`,
       );
       this.#unstable.truncateFrom(first.index);
-      this.#ledger.truncatedFrom(first.index);
+      this.#pendingSaves.truncatedFrom(first.index);
       this.#confChanges = this.#confChanges.filter((index) => index < first.index);
     }
     assert(first.index === this.lastIndex + 1, () => `gap in the log: entry ${first.index} follows ${this.lastIndex}`);
@@ -251,7 +251,7 @@ export class RaftLog {
   restore(snapshot: SnapshotMeta): void {
     assert(snapshot.index > this.#committed, () => `snapshot ${snapshot.index} is not ahead of ${this.#committed}`);
     this.#unstable.restore(snapshot);
-    this.#ledger.truncatedFrom(0);
+    this.#pendingSaves.truncatedFrom(0);
     this.#confChanges = [];
     this.#committed = snapshot.index;
     this.#applying = snapshot.index;
@@ -283,15 +283,15 @@ export class RaftLog {
 
   /** Whether all issued saves have been acknowledged. */
   get savesSettled(): boolean {
-    return this.#ledger.settled;
+    return this.#pendingSaves.settled;
   }
 
   /**
    * Issues a save of all new state. A snapshot is saved on its own; later entries follow in the next save. `prevCommit`
    * is the commit index of the previous save.
    */
-  handOutForSave(term: number, vote: MemberId | undefined, prevCommit: number): Omit<Save, "messagesAfter"> {
-    const { snapshot, entries } = this.#unstable.handOut();
+  nextSave(term: number, vote: MemberId | undefined, prevCommit: number): Omit<Save, "messagesAfter"> {
+    const { snapshot, entries } = this.#unstable.takeNew();
     const lastIndex = snapshot?.index ?? this.lastIndex;
     const first = entries[0];
     const commit =
@@ -301,12 +301,12 @@ export class RaftLog {
           ? this.#committed
           : Math.min(this.#committed, first.index - 1);
     const hardState: HardState = { term, vote, commit };
-    return { id: this.#ledger.issue(lastIndex, snapshot?.index, hardState), hardState, snapshot, entries };
+    return { id: this.#pendingSaves.issue(lastIndex, snapshot?.index, hardState), hardState, snapshot, entries };
   }
 
   /** Records that save `id` and all earlier ones are durable. Returns undefined if that was already known. */
   saved(id: number): SaveOutcome | undefined {
-    const saved = this.#ledger.acknowledge(id);
+    const saved = this.#pendingSaves.acknowledge(id);
     if (saved === undefined) return undefined;
     const beginning = saved.snapshotIndex === undefined ? undefined : this.#unstable.snapshotSaved(saved.snapshotIndex);
     this.#unstable.savedTo(saved.lastIndex);
@@ -324,7 +324,7 @@ export class RaftLog {
   }
 
   /** Returns the next entries to apply, limited to `bytesMax`. Empty if the durable log is temporarily unavailable. */
-  handOutForApply(bytesMax: number): readonly Entry[] {
+  nextCommittedEntries(bytesMax: number): readonly Entry[] {
     if (!this.hasUnapplied) return [];
     const found = this.entries(this.#applying + 1, this.#applyMax + 1, bytesMax);
     assert(found !== "compacted", () => `entry ${this.#applying + 1} was compacted before it was applied`);

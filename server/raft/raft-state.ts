@@ -3,7 +3,7 @@
 import { assert } from "../lib/assert.ts";
 import type { Random } from "../lib/random.ts";
 import { type RaftConfig, type RaftOptions, resolveOptions } from "./config.ts";
-import { ForwardLedger, ForwardQueue } from "./forwarding.ts";
+import { ForwardDeduplicator, ForwardQueue } from "./forwarding.ts";
 import type { Message } from "./message.ts";
 import { queueAfterAppend } from "./messages-after-append.ts";
 import { RaftLog } from "./raft-log.ts";
@@ -59,7 +59,7 @@ export class RaftState {
   readonly reads = new ReadQueue();
   readonly localReads: LocalReads;
   readonly forwards: ForwardQueue;
-  readonly forwardLedger = new ForwardLedger();
+  readonly forwardDeduplicator = new ForwardDeduplicator();
   /** Permanently removed members. Their requests are ignored (dissertation §4.2.3). */
   readonly removed: Set<MemberId>;
   /** Number of messages dropped as misaddressed, from an unknown sender, or malformed. */
@@ -168,7 +168,7 @@ export class RaftState {
       commitToAnnounce: 0,
       removedAt: undefined,
     };
-    this.forwardLedger.open(this.term);
+    this.forwardDeduplicator.open(this.term);
     this.tracker.reset(openedAt, this.nowTicks);
     const own = this.tracker.progress(this.id);
     assert(own !== undefined, () => `leader ${this.id} is not in the configuration`);

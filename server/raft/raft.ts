@@ -32,17 +32,17 @@ export function step(raft: RaftState, message: Message): void {
     return;
   }
   // A removed member may still be leader, and its leader messages remain valid.
-  const isOfficial = isFromLeader(message) || message.type === "timeout-now";
-  if (raft.removed.has(message.from) && !isOfficial) {
+  const isLeaderMessage = isFromLeader(message) || message.type === "timeout-now";
+  if (raft.removed.has(message.from) && !isLeaderMessage) {
     raft.ignoredMessages++;
     return;
   }
   if (message.type === "heartbeat") checkAcknowledged(raft, message);
-  if (!passTermGate(raft, message)) return;
+  if (!checkTerm(raft, message)) return;
   switch (message.type) {
     case "vote-request":
     case "pre-vote-request":
-      answerVoteRequest(raft, message);
+      handleVoteRequest(raft, message);
       return;
     case "append":
     case "heartbeat":
@@ -62,16 +62,16 @@ export function step(raft: RaftState, message: Message): void {
 }
 
 /** Compares terms, and adopts a higher one except for pre-votes. Returns false if the message must be ignored. */
-function passTermGate(raft: RaftState, message: Message): boolean {
+function checkTerm(raft: RaftState, message: Message): boolean {
   if (message.term < raft.term) {
-    answerOldTerm(raft, message);
+    respondToStaleTerm(raft, message);
     return false;
   }
   if (message.term === raft.term) return true;
-  const asks = message.type === "pre-vote-request" || (message.type === "vote-request" && !message.transfer);
+  const isVoteRequest = message.type === "pre-vote-request" || (message.type === "vote-request" && !message.transfer);
   // Ignore vote requests while the leader is alive, so that neither a formerly partitioned member nor a removed one can
   // depose it (dissertation §4.2.3).
-  if (asks && raft.leaderIsAlive) return false;
+  if (isVoteRequest && raft.leaderIsAlive) return false;
   // A pre-vote request and a granting response carry a future term, which must not be adopted.
   if (message.type === "pre-vote-request") return true;
   if (message.type === "pre-vote-response" && message.granted) return true;
@@ -87,12 +87,12 @@ function isFromLeader(message: Message): boolean {
  * Responds to a message from an older term if the sender would otherwise be stuck: a deposed leader may have no other
  * way to learn this member's term, and a stale candidate would keep campaigning.
  */
-function answerOldTerm(raft: RaftState, message: Message): void {
+function respondToStaleTerm(raft: RaftState, message: Message): void {
   if (isFromLeader(message)) raft.send({ type: "newer-term", from: raft.id, to: message.from, term: raft.term });
-  else if (message.type === "vote-request" || message.type === "pre-vote-request") raft.send(refusal(raft, message));
+  else if (message.type === "vote-request" || message.type === "pre-vote-request") raft.send(rejection(raft, message));
 }
 
-function refusal(raft: RaftState, request: VoteRequestMessage | PreVoteRequestMessage): Message {
+function rejection(raft: RaftState, request: VoteRequestMessage | PreVoteRequestMessage): Message {
   const type = request.type === "vote-request" ? "vote-response" : "pre-vote-response";
   const { id: from, term, log } = raft;
   return {
@@ -109,12 +109,12 @@ function refusal(raft: RaftState, request: VoteRequestMessage | PreVoteRequestMe
  * Grants the vote to the first candidate of a term whose log is up to date (Raft §5.2, §5.4.1). Learners vote too: a
  * learner may have been promoted without knowing it yet, and its vote may be needed for a quorum.
  */
-function answerVoteRequest(raft: RaftState, message: VoteRequestMessage | PreVoteRequestMessage): void {
+function handleVoteRequest(raft: RaftState, message: VoteRequestMessage | PreVoteRequestMessage): void {
   const { from: to, last } = message;
   const isPreVote = message.type === "pre-vote-request";
   const isFree = isPreVote ? message.term > raft.term : isVoteFree(raft, to);
   if (!isFree || !raft.log.isUpToDate(last)) {
-    raft.send(refusal(raft, message));
+    raft.send(rejection(raft, message));
     return;
   }
   const answer = { from: raft.id, to, term: message.term, granted: true, committed: raft.log.committedId } as const;

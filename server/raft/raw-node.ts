@@ -30,14 +30,16 @@ export type ProposeOutcome =
   | { readonly kind: "accepted"; readonly index: number; readonly term: number }
   /** Will be sent to the leader with the next `Ready`. It may be lost; a rejection refers to it by `sequence`. */
   | { readonly kind: "forwarded"; readonly to: MemberId; readonly sequence: number }
-  | { readonly kind: "refused"; readonly reason: ProposalRejection };
+  | { readonly kind: "rejected"; readonly reason: ProposalRejection };
 
 export type ReadRequestOutcome =
   /** A `ReadState` with this ID follows when a quorum confirms the read or the leader changes. */
   | { readonly kind: "accepted"; readonly id: number }
-  | { readonly kind: "refused"; readonly reason: "no-leader" | "too-many-reads" };
+  | { readonly kind: "rejected"; readonly reason: "no-leader" | "too-many-reads" };
 
-export type Outcome<Refusal> = { readonly kind: "accepted" } | { readonly kind: "refused"; readonly reason: Refusal };
+export type Outcome<Rejection> =
+  | { readonly kind: "accepted" }
+  | { readonly kind: "rejected"; readonly reason: Rejection };
 
 const noMessages: readonly Message[] = [];
 const acceptedOutcome = { kind: "accepted" } as const;
@@ -46,8 +48,8 @@ export class RawNode {
   readonly #raft: RaftState;
   /** Entries that were returned for applying and not yet reported as applied. */
   readonly #applyWindow: Inflights;
-  #handedHardState: HardState;
-  #handedRoleState: RoleState;
+  #prevHardState: HardState;
+  #prevRoleState: RoleState;
   /** Set when committed entries were unreadable. Cleared on the next tick, so that the application does not spin. */
   #applyBlocked = false;
 
@@ -56,8 +58,8 @@ export class RawNode {
     const raft = new RaftState(config);
     this.#raft = raft;
     this.#applyWindow = new Inflights(Number.MAX_SAFE_INTEGER, raft.options.applyingBytesMax);
-    this.#handedHardState = config.hardState;
-    this.#handedRoleState = { role: raft.role, term: raft.term, leader: raft.leader };
+    this.#prevHardState = config.hardState;
+    this.#prevRoleState = { role: raft.role, term: raft.term, leader: raft.leader };
   }
 
   // --- Inputs.
@@ -97,9 +99,9 @@ export class RawNode {
    */
   readIndex(): ReadRequestOutcome {
     const raft = this.#raft;
-    if (raft.leader === undefined) return { kind: "refused", reason: "no-leader" };
+    if (raft.leader === undefined) return { kind: "rejected", reason: "no-leader" };
     const waiting = raft.leadership !== undefined ? raft.reads.length : raft.localReads.openCount;
-    if (waiting >= raft.options.readsMax) return { kind: "refused", reason: "too-many-reads" };
+    if (waiting >= raft.options.readsMax) return { kind: "rejected", reason: "too-many-reads" };
     const id = raft.localReads.open();
     if (raft.leadership !== undefined)
       raft.reads.add(
@@ -129,7 +131,7 @@ export class RawNode {
   }
 
   /** The best target for a leadership transfer. Undefined if there is none or this member is not leader. */
-  get heir(): MemberId | undefined {
+  get bestTransferee(): MemberId | undefined {
     return this.#raft.leadership === undefined ? undefined : pickTransferee(this.#raft);
   }
 
@@ -201,7 +203,7 @@ export class RawNode {
       this.#hardStateChanged ||
       this.#roleStateChanged ||
       raft.localReads.hasStates ||
-      raft.forwards.hasRefusals ||
+      raft.forwards.hasRejections ||
       (raft.leadership !== undefined ? this.#hasLeaderWork() : !raft.forwards.isEmpty || raft.localReads.hasUnsent)
     );
   }
@@ -222,7 +224,7 @@ export class RawNode {
       committed,
       commit: raft.log.committed,
       readStates: raft.localReads.takeStates(),
-      refusals: raft.forwards.takeRefusals(),
+      rejections: raft.forwards.takeRejections(),
     };
   }
 
@@ -235,12 +237,12 @@ export class RawNode {
     if (raft.leadership !== undefined) {
       const result = proposeAsLeader(raft, raft.leadership, kind, data);
       if (typeof result === "number") return { kind: "accepted", index: result, term: raft.term };
-      return { kind: "refused", reason: result };
+      return { kind: "rejected", reason: result };
     }
-    if (raft.leader === undefined) return { kind: "refused", reason: "no-leader" };
-    if (!raft.options.forwardProposals) return { kind: "refused", reason: "not-leader" };
+    if (raft.leader === undefined) return { kind: "rejected", reason: "no-leader" };
+    if (!raft.options.forwardProposals) return { kind: "rejected", reason: "not-leader" };
     const sequence = raft.forwards.add({ kind, data });
-    if (sequence === undefined) return { kind: "refused", reason: "uncommitted-full" };
+    if (sequence === undefined) return { kind: "rejected", reason: "uncommitted-full" };
     return { kind: "forwarded", to: raft.leader, sequence };
   }
 
@@ -272,21 +274,21 @@ export class RawNode {
   }
 
   get #roleStateChanged(): boolean {
-    const { role, term, leader } = this.#handedRoleState;
+    const { role, term, leader } = this.#prevRoleState;
     return role !== this.#raft.role || term !== this.#raft.term || leader !== this.#raft.leader;
   }
 
   #takeRoleState(): RoleState | undefined {
     if (!this.#roleStateChanged) return undefined;
     const { role, term, leader } = this.#raft;
-    this.#handedRoleState = { role, term, leader };
-    return this.#handedRoleState;
+    this.#prevRoleState = { role, term, leader };
+    return this.#prevRoleState;
   }
 
   // A new commit index alone does not require a save: later saves include it, and it can be learned again from the
   // leader. Configuration changes are the exception, because the members to learn it from may have been removed.
   get #hardStateChanged(): boolean {
-    const { term, vote, commit } = this.#handedHardState;
+    const { term, vote, commit } = this.#prevHardState;
     return term !== this.#raft.term || vote !== this.#raft.vote || this.#raft.log.hasConfChangeCommittedAfter(commit);
   }
 
@@ -301,8 +303,8 @@ export class RawNode {
       }
       return undefined;
     }
-    const { id, hardState, snapshot, entries } = log.handOutForSave(raft.term, raft.vote, this.#handedHardState.commit);
-    this.#handedHardState = hardState;
+    const { id, hardState, snapshot, entries } = log.nextSave(raft.term, raft.vote, this.#prevHardState.commit);
+    this.#prevHardState = hardState;
     // A snapshot is saved on its own. The messages may refer to entries after it, so they wait for the save of those.
     const complete = !log.hasUnsaved;
     if (complete) raft.messagesAfterAppend = [];
@@ -316,7 +318,7 @@ export class RawNode {
   #takeCommitted(): readonly Entry[] {
     if (!this.#hasWorkToApply) return [];
     const raft = this.#raft;
-    const committed = raft.log.handOutForApply(raft.options.applyBytesMax);
+    const committed = raft.log.nextCommittedEntries(raft.options.applyBytesMax);
     this.#applyBlocked = committed.length === 0;
     const openedAt = raft.leadership?.openedAt ?? Number.POSITIVE_INFINITY;
     let bytes = 0;
@@ -332,6 +334,6 @@ export class RawNode {
   }
 }
 
-function outcomeOf<Refusal>(refusal: Refusal | undefined): Outcome<Refusal> {
-  return refusal === undefined ? acceptedOutcome : { kind: "refused", reason: refusal };
+function outcomeOf<Rejection>(rejection: Rejection | undefined): Outcome<Rejection> {
+  return rejection === undefined ? acceptedOutcome : { kind: "rejected", reason: rejection };
 }

@@ -67,5 +67,5 @@ export type Ready = {
   /** The latest known commit index. The application may persist it lazily, in order to replay more after a restart. */
   readonly commit: number;
   readonly readStates: readonly ReadState[];
-  readonly refusals: readonly ForwardRejection[];
+  readonly rejections: readonly ForwardRejection[];
 };

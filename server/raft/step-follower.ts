@@ -11,8 +11,8 @@ export function stepFollower(raft: RaftState, message: Message): void {
     case "timeout-now":
       if (message.from === raft.leader) campaign(raft, true);
       return;
-    case "propose-refused":
-      raft.forwards.refused(message);
+    case "propose-rejected":
+      raft.forwards.rejected(message);
       return;
     case "read-response":
       raft.localReads.confirmed(message.session, message.id, message.index);

@@ -1,6 +1,6 @@
 // The leader's handling of proposals, follower responses and ticks.
 import { assert } from "../lib/assert.ts";
-import { checkConfChange, maybeLeaveJoint, maybeResign } from "./membership.ts";
+import { checkConfChange, maybeLeaveJoint, maybeStepDown } from "./membership.ts";
 import type {
   AppendAcceptedMessage,
   AppendRejectedMessage,
@@ -30,8 +30,8 @@ export function proposeAsLeader(
   const waiting = leadership.uncommittedBytes;
   if (waiting > 0 && waiting + sizeBytes > raft.options.uncommittedBytesMax) return "uncommitted-full";
   if (kind === "conf-change") {
-    const refusal = checkConfChange(raft, leadership, data);
-    if (refusal !== undefined) return refusal;
+    const rejection = checkConfChange(raft, leadership, data);
+    if (rejection !== undefined) return rejection;
   }
   const index = raft.appendEntry(leadership, kind, data);
   if (kind === "conf-change") leadership.confChangeIndex = index;
@@ -77,7 +77,7 @@ function handleAccepted(
     raft.ignoredMessages++;
     return;
   }
-  const news = progress.accepted(index);
+  const advanced = progress.accepted(index);
   switch (progress.state) {
     case "probe":
       // Even if `match` did not advance: the response of an up-to-date follower confirms where the logs match.
@@ -88,15 +88,15 @@ function handleAccepted(
       break;
     case "snapshot":
       // Any acknowledgement that puts the follower within the log ends this state, not only that of the snapshot.
-      if (news && progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
+      if (advanced && progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
       break;
     default:
       progress.state satisfies never;
   }
   if (progress.isRecovering) progress.noteKeepingUp(raft.log.lastIndex);
   raft.appendsDue = true;
-  if (news) advanceCommit(raft);
-  noteCommitKept(raft, progress, commit);
+  if (advanced) advanceCommit(raft);
+  noteDurableCommit(raft, progress, commit);
   if (raft.role === "leader" && leadership.transferee === progress.id) maybeSendTimeoutNow(raft, progress);
 }
 
@@ -122,13 +122,13 @@ function handleHeartbeatResponse(
     progress.roundAcked = round;
     confirmReads(raft);
   }
-  noteCommitKept(raft, progress, commit);
+  noteDurableCommit(raft, progress, commit);
 }
 
-function noteCommitKept(raft: RaftState, progress: Progress, commit: number): void {
+function noteDurableCommit(raft: RaftState, progress: Progress, commit: number): void {
   if (commit <= progress.durableCommit) return;
   progress.durableCommit = commit;
-  maybeResign(raft);
+  maybeStepDown(raft);
 }
 
 /** Handles forwarded proposals, on the leader or on a member that has since stepped down. */
@@ -137,8 +137,8 @@ export function receiveForwarded(raft: RaftState, message: ProposeMessage): void
   const last = sequence + proposals.length - 1;
   const sender = raft.tracker.progress(from);
   // Without the complete record for this term, the proposal may already be in the log, so it must not be rejected.
-  const isKnown = raft.forwardLedger.covers(raft.term);
-  if (sender === undefined || !isKnown || !raft.forwardLedger.take(from, session, sequence, last)) {
+  const isKnown = raft.forwardDeduplicator.covers(raft.term);
+  if (sender === undefined || !isKnown || !raft.forwardDeduplicator.take(from, session, sequence, last)) {
     raft.ignoredMessages++;
     return;
   }
@@ -158,16 +158,16 @@ function rejectForwarded(
   reason: ProposalRejection,
 ): void {
   const last = raft.outbox.at(-1);
-  const refusal = { type: "propose-refused", from: raft.id, to: from, term: raft.term, session, reason } as const;
+  const rejection = { type: "propose-rejected", from: raft.id, to: from, term: raft.term, session, reason } as const;
   if (
-    last?.type === "propose-refused" &&
+    last?.type === "propose-rejected" &&
     last.to === from &&
     last.session === session &&
     last.reason === reason &&
     last.sequence + last.count === sequence
   )
-    raft.outbox[raft.outbox.length - 1] = { ...refusal, sequence: last.sequence, count: last.count + 1 };
-  else raft.send({ ...refusal, sequence, count: 1 });
+    raft.outbox[raft.outbox.length - 1] = { ...rejection, sequence: last.sequence, count: last.count + 1 };
+  else raft.send({ ...rejection, sequence, count: 1 });
 }
 
 /** Reason why leadership cannot be transferred to a member. */

@@ -12,17 +12,19 @@ const heartbeatsMissedMax = 3;
  */
 export function pickTransferee(raft: RaftState): MemberId | undefined {
   const { heartbeatTicks } = raft.options;
-  const answers = ({ contactTicks }: Progress): boolean =>
+  const isResponsive = ({ contactTicks }: Progress): boolean =>
     raft.nowTicks - contactTicks <= heartbeatsMissedMax * heartbeatTicks;
-  let heir: Progress | undefined;
+  let best: Progress | undefined;
   for (const progress of raft.tracker.members) {
     if (progress.id === raft.id || !raft.tracker.isVoter(progress.id) || !canTakeOver(raft, progress)) continue;
     const isBetter =
-      heir === undefined ||
-      (answers(progress) === answers(heir) ? progress.match > heir.match : answers(progress) && !answers(heir));
-    if (isBetter) heir = progress;
+      best === undefined ||
+      (isResponsive(progress) === isResponsive(best)
+        ? progress.match > best.match
+        : isResponsive(progress) && !isResponsive(best));
+    if (isBetter) best = progress;
   }
-  return heir?.id;
+  return best?.id;
 }
 
 /** Whether the follower can be expected to catch up within an election timeout. */

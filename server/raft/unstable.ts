@@ -19,7 +19,7 @@ export class Unstable {
   #offset: number;
   #inProgressTo: number;
   #snapshot: SnapshotMeta | undefined;
-  #snapshotHanded = false;
+  #snapshotInProgress = false;
 
   /** `lastDurable` is the index of the last durable entry. */
   constructor(lastDurable: number) {
@@ -42,7 +42,7 @@ export class Unstable {
 
   /** Whether there are entries or a snapshot that have not been returned for saving. */
   get hasNew(): boolean {
-    return this.#inProgressTo < this.lastIndex || (this.#snapshot !== undefined && !this.#snapshotHanded);
+    return this.#inProgressTo < this.lastIndex || (this.#snapshot !== undefined && !this.#snapshotInProgress);
   }
 
   entry(index: number): Entry {
@@ -93,13 +93,13 @@ export class Unstable {
     this.#offset = snapshot.index + 1;
     this.#inProgressTo = snapshot.index;
     this.#snapshot = snapshot;
-    this.#snapshotHanded = false;
+    this.#snapshotInProgress = false;
   }
 
   /** Returns what has to be saved next, either the snapshot or entries, and marks it as in progress. */
-  handOut(): { readonly snapshot: SnapshotMeta | undefined; readonly entries: readonly Entry[] } {
-    if (this.#snapshot !== undefined && !this.#snapshotHanded) {
-      this.#snapshotHanded = true;
+  takeNew(): { readonly snapshot: SnapshotMeta | undefined; readonly entries: readonly Entry[] } {
+    if (this.#snapshot !== undefined && !this.#snapshotInProgress) {
+      this.#snapshotInProgress = true;
       return { snapshot: this.#snapshot, entries: [] };
     }
     const entries = this.slice(this.#inProgressTo + 1, this.lastIndex + 1, Number.POSITIVE_INFINITY);

@@ -130,7 +130,7 @@ export class ApplyLoop {
    * @throws ReplicaError `stopped` if the loop was closed in the middle of a command.
    */
   betweenCommands(): Promise<void> | undefined {
-    if (this.#isQuiet || (this.#isClosed && this.#options.machine.isAtCommandBoundary)) return undefined;
+    if (this.#isAtBoundary || (this.#isClosed && this.#options.machine.isAtCommandBoundary)) return undefined;
     if (this.#isClosed) throw new ReplicaError("stopped");
     this.#quiet ??= createDeferred<void>();
     return this.#quiet.promise;
@@ -141,7 +141,7 @@ export class ApplyLoop {
     for (let wait = this.betweenCommands(); wait !== undefined; wait = this.betweenCommands()) await wait;
   }
 
-  get #isQuiet(): boolean {
+  get #isAtBoundary(): boolean {
     return this.#stepping === undefined && this.#isDelivered;
   }
 
@@ -155,7 +155,7 @@ export class ApplyLoop {
 
   #run(): void {
     const { clock, machine } = this.#options;
-    if (this.#isClosed || (this.#isQuiet && (this.backlog === 0 || this.#options.isPaused()))) return;
+    if (this.#isClosed || (this.#isAtBoundary && (this.backlog === 0 || this.#options.isPaused()))) return;
     const startedMs = clock.nowMs();
     let canContinue: boolean;
     try {
@@ -169,8 +169,8 @@ export class ApplyLoop {
     }
     this.#noteTime(clock.nowMs() - startedMs, "batch of entries");
     this.#appliedGauge.set(machine.appliedIndex);
-    if (!this.#isQuiet || (this.backlog > 0 && canContinue)) this.#schedule();
-    if (this.#isQuiet && this.#quiet !== undefined) {
+    if (!this.#isAtBoundary || (this.backlog > 0 && canContinue)) this.#schedule();
+    if (this.#isAtBoundary && this.#quiet !== undefined) {
       this.#quiet.resolve();
       this.#quiet = undefined;
     }
@@ -197,7 +197,7 @@ export class ApplyLoop {
         unchecked = clockCheckBytes;
       } else {
         // Stop at the boundary if a caller is waiting for one. Back-to-back large commands would otherwise starve it.
-        if (this.#quiet !== undefined && this.#isQuiet) return true;
+        if (this.#quiet !== undefined && this.#isAtBoundary) return true;
         if (this.#head >= this.#queue.length || this.#options.isPaused()) return false;
         if (this.#pendingEvents.length - this.#deliveredCount >= pendingEventsMax) return true;
         const entry = this.#queue[this.#head] as Entry;
@@ -233,8 +233,8 @@ export class ApplyLoop {
     const maxResponseBytes = proposals.isWaiting(id) ? this.#options.memory?.responseBytesMax() : 0;
     const begun = machine.begin(entry.index, entry.term, command, author, this.#stepSize.rows, maxResponseBytes);
     if (begun === "blocked") return false;
-    const isUnderWay = begun === "stepping" || begun === "deleting";
-    if (isUnderWay) proposals.begin(id);
+    const isApplying = begun === "stepping" || begun === "deleting";
+    if (isApplying) proposals.begin(id);
     if (begun === "stepping") this.#stepping = { entry, id, ...this.#beginning(command.kind) };
     else if (begun === "deleting") {
       const pendingEvents = { batch: undefined };

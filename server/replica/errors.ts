@@ -71,7 +71,7 @@ export class ReplicaError extends Error {
 }
 
 /** Maps Raft's rejection of a proposal to an error. The proposal is not in any log. */
-export function refusalError(reason: ProposalRejection): ReplicaError {
+export function rejectionError(reason: ProposalRejection): ReplicaError {
   switch (reason) {
     case "no-leader":
       return new ReplicaError("no-leader");

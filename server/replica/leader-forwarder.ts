@@ -1,6 +1,8 @@
 // Handles requests that only the leader can serve: lease renewal, lease TTL and learner promotion. Followers forward
 // them to the leader, and retry if the leader changes.
+
 import type { Clock } from "../lib/clock.ts";
+import { sleep } from "../lib/sleep.ts";
 import type { RoleState } from "../raft/types.ts";
 import { StateError, type StateErrorCode, stateErrorCodes } from "../state/errors.ts";
 import { ReplicaError, type ReplicaErrorCode } from "./errors.ts";
@@ -39,7 +41,7 @@ export class LeaderForwarder {
    * @throws ReplicaError `no-leader`, `timed-out`
    */
   async renewLease(id: bigint): Promise<number> {
-    const response = await this.#ask({ kind: "lease-renew", id });
+    const response = await this.#call({ kind: "lease-renew", id });
     return response.kind === "lease-renewed" ? response.ttlSeconds : 0;
   }
 
@@ -49,35 +51,35 @@ export class LeaderForwarder {
    * @throws ReplicaError `no-leader`, `timed-out`
    */
   async leaseTimeToLive(id: bigint): Promise<LeaseTime | undefined> {
-    const response = await this.#ask({ kind: "lease-time-to-live", id });
+    const response = await this.#call({ kind: "lease-time-to-live", id });
     if (response.kind !== "lease-time" || response.grantedTtlSeconds === 0) return undefined;
     return response;
   }
 
   /** @throws ReplicaError StateError */
   async promoteMember(id: bigint): Promise<void> {
-    await this.#ask({ kind: "member-promote", id });
+    await this.#call({ kind: "member-promote", id });
   }
 
   /** Sends a request to the current leader, retrying until there is a response or the timeout expires. */
-  async #ask(request: LeaderRequest): Promise<PeerResponse> {
+  async #call(request: LeaderRequest): Promise<PeerResponse> {
     const { clock, transport, roleState } = this.#options;
     const deadlineMs = clock.nowMs() + this.#options.timeoutMs;
     for (;;) {
       const { role, leader } = roleState();
       let response: PeerResponse;
-      if (role === "leader") response = await this.answer(request);
+      if (role === "leader") response = await this.handle(request);
       else if (leader === undefined) response = { kind: "failed", code: "no-leader" satisfies ReplicaErrorCode };
       else response = await transport.call(leader, request).catch((error: unknown) => unanswered(request, error));
       if (response.kind !== "failed") return response;
       const isMoving = response.code === "not-leader" || response.code === "no-leader";
       if (!isMoving || clock.nowMs() + retryMs >= deadlineMs) throw fromFailure(response.code);
-      await new Promise<void>((resolve) => clock.setTimer(retryMs, resolve));
+      await sleep(clock, retryMs);
     }
   }
 
   /** Handles a request on the leader. Expected errors are returned as a `failed` response. */
-  async answer(request: LeaderRequest): Promise<PeerResponse> {
+  async handle(request: LeaderRequest): Promise<PeerResponse> {
     const { lessor, readBarrier, promote } = this.#options;
     try {
       if (request.kind === "lease-renew") {

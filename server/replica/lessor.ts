@@ -44,7 +44,7 @@ const checkpointIntervalMs = 5 * 60 * 1000;
 const checkpointsPerCommandMax = 1000;
 
 /** Maximum heap operations per check. Each costs about a microsecond. */
-const looksPerCheckMax = 5000;
+const heapOpsPerCheckMax = 5000;
 
 /** The deadline of a lease, in lease time. */
 interface LeaseEnd {
@@ -317,7 +317,7 @@ export class Lessor {
   #revokeEnded(): void {
     const nowMs = this.#nowMs;
     let revokes = 0;
-    for (let samples = 0; samples < looksPerCheckMax && this.#revoking.size < revokesPendingMax; samples++) {
+    for (let samples = 0; samples < heapOpsPerCheckMax && this.#revoking.size < revokesPendingMax; samples++) {
       const next = this.#order.peek();
       if (next === undefined || next.rank > nowMs) return;
       const end = next.item;

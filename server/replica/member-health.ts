@@ -108,7 +108,7 @@ export class MemberHealth {
   }
 
   /** The response to another member's health probe. */
-  answerProbe(): PeerResponse {
+  handleProbe(): PeerResponse {
     const { clock, isApplyPaused } = this.#options;
     const isStalled = isApplyPaused() || clock.nowMs() < this.#quarantineEndMs;
     const problems = [...(this.diskSpace.isFull ? ["no-space"] : []), ...(isStalled ? ["stalled"] : [])];

@@ -35,7 +35,7 @@ export interface ReplicaOptions {
   readonly initialPeers: readonly PeerAddress[];
   readonly machine: StateMachine;
   readonly backend: Backend;
-  readonly log: Wal;
+  readonly wal: Wal;
   readonly disk: Disk;
   /** The member's directory on the data volume. */
   readonly dir: string;

@@ -39,9 +39,9 @@ export function createPeerHandler(options: PeerHandlerOptions): PeerHandler {
       options.readyLoop.schedule();
     },
     onRequest: async (request) => {
-      if (request.kind === "health") return options.health.answerProbe();
-      if (request.kind === "snapshot-offer") return snapshotter.answerOffer();
-      return "revision" in request ? options.checks.answer(request) : options.leaderForwarder.answer(request);
+      if (request.kind === "health") return options.health.handleProbe();
+      if (request.kind === "snapshot-offer") return snapshotter.handleOffer();
+      return "revision" in request ? options.checks.handle(request) : options.leaderForwarder.handle(request);
     },
     openSnapshot: (message) => snapshotter.openIncoming(message),
     onSnapshot: (message, file) => {

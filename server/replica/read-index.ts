@@ -73,7 +73,7 @@ export class ReadIndex {
     if (batch === undefined) return;
     const outcome = this.#options.node.readIndex();
     // Without a leader, the reads keep waiting and the timer retries.
-    if (outcome.kind === "refused") return;
+    if (outcome.kind === "rejected") return;
     this.#unrequested = undefined;
     this.#requested.set(outcome.id, batch);
   }

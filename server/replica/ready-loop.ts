@@ -12,7 +12,7 @@ import type { Transport } from "./transport.ts";
 
 export interface ReadyLoopOptions {
   readonly node: RawNode;
-  readonly log: Pick<Wal, "save">;
+  readonly wal: Pick<Wal, "save">;
   readonly transport: Transport;
   readonly clock: Clock;
   /** Duration of a Raft tick, in milliseconds. */
@@ -30,7 +30,7 @@ export interface ReadyLoopOptions {
   readonly onReadStates: (states: readonly ReadState[]) => void;
   /** Called when proposals are sent to the leader. */
   readonly onForwarded: (message: ProposeMessage) => void;
-  readonly onRefusals: (refusals: readonly ForwardRejection[]) => void;
+  readonly onRejections: (rejections: readonly ForwardRejection[]) => void;
 }
 
 /**
@@ -101,13 +101,13 @@ export class ReadyLoop {
     if (this.#isClosed) return;
     this.#options.beforeReady();
     while (node.hasReady()) {
-      const { roleState, messages, save, committed, commit, readStates, refusals } = node.ready();
+      const { roleState, messages, save, committed, commit, readStates, rejections } = node.ready();
       if (roleState !== undefined) this.#options.onRoleState(roleState);
       if (messages.length > 0) this.#send(messages);
       if (save !== undefined) this.#save(save);
       if (committed.length > 0) this.#options.onCommitted(committed, commit);
       if (readStates.length > 0) this.#options.onReadStates(readStates);
-      if (refusals.length > 0) this.#options.onRefusals(refusals);
+      if (rejections.length > 0) this.#options.onRejections(rejections);
     }
     if (this.#commitTimer === undefined) this.#watchHeldCommit();
   }
@@ -141,7 +141,7 @@ export class ReadyLoop {
     if (messagesAfter.length > 0) this.#messagesAfterAppend.push({ saveId, messages: messagesAfter });
     if (snapshot !== undefined) this.#beginning = { saveId, snapshot };
     this.#options.onAppended(save.entries);
-    this.#options.log.save(save);
+    this.#options.wal.save(save);
   }
 
   close(): void {

@@ -41,7 +41,7 @@ export class Replica {
   readonly memberId: bigint;
   readonly machine: StateMachine;
   readonly lessor: Lessor;
-  readonly logins: SimpleTokenTable;
+  readonly simpleTokens: SimpleTokenTable;
   readonly leaderForwarder: LeaderForwarder;
   readonly leaderTransfer: LeaderTransfer;
   readonly snapshotter: Snapshotter;
@@ -73,7 +73,7 @@ export class Replica {
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
-    const { machine, log, clock, metrics, logger, transport } = options;
+    const { machine, wal, clock, metrics, logger, transport } = options;
     this.memberId = options.memberId;
     this.machine = machine;
     this.#storeInUseBytes = options.backend.sizeBytes().inUse;
@@ -86,9 +86,9 @@ export class Replica {
     this.#node = new RawNode({
       ...options.memory?.raft,
       id: options.memberId,
-      log: withNewestSnapshot(log, () => this.#snapshotMeta()),
+      log: withNewestSnapshot(wal, () => this.#snapshotMeta()),
       random: options.random,
-      hardState: log.hardState,
+      hardState: wal.hardState,
       confState: options.confState,
       appliedIndex: machine.appliedIndex,
       removed: machine.members.removedIds(),
@@ -137,7 +137,7 @@ export class Replica {
     this.health = new MemberHealth({
       ...options,
       node: this.#node,
-      isWriteFailing: () => this.#flusher.isDiskFull || log.isOutOfSpace,
+      isWriteFailing: () => this.#flusher.isDiskFull || wal.isOutOfSpace,
       isApplyPaused: () => this.#flusher.isOverfull && this.#applyLoop.backlog > 0,
       onFull: () => this.#flusher.flushSoon(),
       transferLeadership: (to) => this.leaderTransfer.moveTo(to),
@@ -161,7 +161,7 @@ export class Replica {
       roleState: () => this.#roleState,
       storeBytes: () => this.#storeInUseBytes,
       raiseAlarm: (alarm) => this.proposeInternal({ kind: "alarm", alarm, isRaised: true }, systemUser),
-      handOver: () => this.leaderTransfer.handOver(),
+      handOver: () => this.leaderTransfer.transferToBest(),
       untilWhole: () => this.#applyLoop.betweenCommands(),
       isPaused: () => this.#installer.isInstalling || !machine.isAtCommandBoundary,
       onWrites: () => this.#flusher.noteWrites(),
@@ -196,7 +196,7 @@ export class Replica {
     });
     this.#admission = new Admission({
       memberId: options.memberId,
-      log,
+      wal,
       alarms: machine.alarms,
       featureVersion: () => machine.featureVersion,
       logger: logger.child("replica/admission"),
@@ -243,7 +243,7 @@ export class Replica {
       revoke: (id, term) => this.proposeInternal({ kind: "lease-revoke", id, expiry: { term } }, systemUser),
       checkpoint: (checkpoints) => this.proposeInternal({ kind: "lease-checkpoint", checkpoints }, systemUser),
     });
-    this.logins = new SimpleTokenTable(clock, options.authTokenTtlMs);
+    this.simpleTokens = new SimpleTokenTable(clock, options.authTokenTtlMs);
     this.leaderForwarder = new LeaderForwarder({
       lessor: this.lessor,
       transport,
@@ -267,7 +267,7 @@ export class Replica {
     });
     this.#readyLoop = new ReadyLoop({
       node: this.#node,
-      log,
+      wal,
       transport,
       clock,
       tickMs,
@@ -279,7 +279,7 @@ export class Replica {
       onCommitted: (entries, commit) => this.#onCommitted(entries, commit),
       onReadStates: (states) => this.#barriers.onReadStates(states),
       onForwarded: (message) => this.#route.onForwarded(message),
-      onRefusals: (refusals) => this.#route.onRefusals(refusals),
+      onRejections: (rejections) => this.#route.onRejections(rejections),
     });
     this.peerHandler = createPeerHandler({
       node: this.#node,
@@ -433,7 +433,7 @@ export class Replica {
     this.#operationCounts.note(outcome.result);
     this.lessor.onResult(outcome.result);
     if (outcome.result.kind === "compact") this.maintenance.onCompacted();
-    this.logins.onResult(outcome.result);
+    this.simpleTokens.onResult(outcome.result);
   }
 
   #onApplied(index: number): void {
@@ -441,7 +441,7 @@ export class Replica {
     this.lessor.onApplied(this.machine.appliedTerm);
     this.#pendingLeaseChanges.onApplied(index);
     this.#barriers.onApplied(index);
-    if (this.#membership.isAlone) this.#options.log.forget(index);
+    if (this.#membership.isAlone) this.#options.wal.forget(index);
     this.#flusher.noteWrites();
     this.#readyLoop.schedule();
   }
@@ -488,7 +488,7 @@ export class Replica {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.lessor.close();
-    this.logins.close();
+    this.simpleTokens.close();
     this.#readyLoop.close();
     this.#applyLoop.close();
     this.#walRetention.close();

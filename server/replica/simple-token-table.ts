@@ -4,7 +4,7 @@ import type { ByteString } from "../lib/byte-string.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { CommandResult } from "../state/outcome.ts";
 
-export interface Login {
+export interface SimpleToken {
   /** The user name. */
   readonly name: ByteString;
   /** The password hash when the token was issued. Changing the password invalidates the token. */
@@ -23,7 +23,7 @@ export class SimpleTokenTable {
   readonly #clock: Clock;
   readonly #ttlMs: number;
   /** Keyed by the token's digest. */
-  readonly #logins = new Map<ByteString, Login>();
+  readonly #logins = new Map<ByteString, SimpleToken>();
   #timer: Timer | undefined;
 
   /** @param ttlMs How long a token stays valid after its last use. */
@@ -47,12 +47,12 @@ export class SimpleTokenTable {
     this.#timer ??= this.#clock.setTimer(sweepMs, () => this.#sweep());
   }
 
-  find(tokenDigest: ByteString): Login | undefined {
+  find(tokenDigest: ByteString): SimpleToken | undefined {
     return this.#logins.get(tokenDigest);
   }
 
   /** Resets the token's TTL. Returns false if it has already expired. */
-  use(login: Login): boolean {
+  use(login: SimpleToken): boolean {
     const nowMs = this.#clock.nowMs();
     if (login.endsMs <= nowMs) return false;
     login.endsMs = nowMs + this.#ttlMs;

@@ -16,7 +16,7 @@ export class MemoryEnv implements Env {
   /** Clients run on the same machine, so leases need no allowance for clock drift. */
   readonly leaseSlack = 0;
   /** Small sizes, because WAL segments are preallocated and tests write little. */
-  readonly log = { segmentBytes: 256 * kibibyte, frameBytes: 64 * kibibyte, cacheBytes: 1024 * kibibyte } as const;
+  readonly wal = { segmentBytes: 256 * kibibyte, frameBytes: 64 * kibibyte, cacheBytes: 1024 * kibibyte } as const;
   readonly hasOwnProcess = false;
   readonly #image: MemoryImage;
 

@@ -28,7 +28,7 @@ export interface SnapshotFile {
    *
    * @throws WalError `corrupt`
    */
-  pieces(): AsyncIterable<Uint8Array>;
+  chunks(): AsyncIterable<Uint8Array>;
   /** Deletes the file. Idempotent. */
   dispose(): Promise<void>;
   /** Closes the file and keeps it for the next start. Reads in progress fail. */
@@ -149,7 +149,7 @@ class FileWriter implements SnapshotWriter {
   async finishRaw(): Promise<SnapshotFile> {
     const file = await this.#close();
     try {
-      for await (const _ of file.pieces());
+      for await (const _ of file.chunks());
       await this.#file.sync();
       await this.#disk.syncDir(this.#dir);
       await this.#disk.syncDir(dirname(this.#dir));
@@ -215,7 +215,7 @@ class ClosedFile implements SnapshotFile {
     }
   }
 
-  async *pieces(): AsyncIterable<Uint8Array> {
+  async *chunks(): AsyncIterable<Uint8Array> {
     const end = await this.#checkedEnd();
     const reader = new ChunkReader(this.#file);
     for (let at = 0; at < end; ) {

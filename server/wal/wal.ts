@@ -153,7 +153,7 @@ export class Wal implements LogReader {
    * Bytes of entries that are guaranteed to fit. If the next segment cannot be preallocated, this is the rest of the
    * current one. Proposals must stay within it, and leave a reserve for commands that free space.
    */
-  get roomBytes(): number {
+  get freeBytes(): number {
     if (!this.#pool.isShort) return Number.MAX_SAFE_INTEGER;
     return Math.max(0, this.#pool.segmentBytes - this.#offset - this.#unwritten.bytes - overheadBytes);
   }

@@ -30,10 +30,10 @@ export interface CorruptionChecksOptions {
 }
 
 /** Time limit for a member to compute its hash, and the interval for polling it. */
-const answerMsMax = 30 * 60 * 1000;
-const askAgainMs = 500;
+const hashTimeoutMs = 30 * 60 * 1000;
+const pollMs = 500;
 /** Transient errors, which are retried. */
-const passingCodes: ReadonlySet<string> = new Set(["future-revision", "too-many-requests"]);
+const transientCodes: ReadonlySet<string> = new Set(["future-revision", "too-many-requests"]);
 
 type HashRequest = Extract<PeerRequest, { readonly revision: number }>;
 
@@ -99,7 +99,7 @@ export class CorruptionChecks {
   }
 
   /** Responds to a hash request from another member. */
-  answer({ kind, revision }: HashRequest): PeerResponse {
+  handle({ kind, revision }: HashRequest): PeerResponse {
     const { keyHashes } = this.#options;
     try {
       const hash = kind === "key-hash" ? keyHashes.prepare(revision) : keyHashes.ofCompaction(revision);
@@ -116,12 +116,12 @@ export class CorruptionChecks {
    * @throws ReplicaError `stopped`; CorruptRecordError
    */
   async examine(): Promise<Comparison> {
-    return (await this.#compareWith(await this.#ownHash(), "key-hash", answerMsMax)).comparison;
+    return (await this.#compareWith(await this.#ownHash(), "key-hash", hashTimeoutMs)).comparison;
   }
 
   /** Like {@link CorruptionChecks.examine}, but raises the alarm on a mismatch. */
   async compare(): Promise<void> {
-    await this.#judge(await this.#ownHash(), "key-hash", answerMsMax);
+    await this.#compareAndReport(await this.#ownHash(), "key-hash", hashTimeoutMs);
   }
 
   async #ownHash(): Promise<KeyHash> {
@@ -136,7 +136,7 @@ export class CorruptionChecks {
 
   #pause(): Promise<void> {
     if (this.#isClosed) throw new ReplicaError("stopped");
-    return new Promise((resolve) => this.#after(askAgainMs, resolve));
+    return new Promise((resolve) => this.#after(pollMs, resolve));
   }
 
   /** Compares the hashes of the compactions since the last check, newest first, until one check is conclusive. */
@@ -144,14 +144,14 @@ export class CorruptionChecks {
     const sums = this.#options.keyHashes.ofCompactions.filter(({ revision }) => revision > this.#checkedCompaction);
     for (const sum of sums.toReversed()) {
       // Members that have not reached this compaction yet are checked next time.
-      const { differing, unchecked } = await this.#judge(sum, "compaction-hash", 0);
+      const { differing, unchecked } = await this.#compareAndReport(sum, "compaction-hash", 0);
       if (unchecked.length > 0 && differing.length === 0) continue;
       this.#checkedCompaction = sum.revision;
       return;
     }
   }
 
-  async #judge(own: KeyHash, kind: HashRequest["kind"], withinMs: number): Promise<Comparison> {
+  async #compareAndReport(own: KeyHash, kind: HashRequest["kind"], withinMs: number): Promise<Comparison> {
     const { logger, raiseAlarm } = this.#options;
     const { comparison, hashes } = await this.#compareWith(own, kind, withinMs);
     const { differing, unchecked } = comparison;
@@ -192,29 +192,29 @@ export class CorruptionChecks {
     const unchecked: { id: bigint; reason: string }[] = [];
     await Promise.all(
       ids.map(async (id) => {
-        const answer = await this.#ask(id, { kind, revision: own.revision }, withinMs);
-        if (answer.kind === "failed") unchecked.push({ id, reason: answer.code });
-        else if (answer.kind !== "key-hash") unchecked.push({ id, reason: "hash not computed yet" });
-        else if (answer.compactRevision !== own.compactRevision)
+        const response = await this.#fetchHash(id, { kind, revision: own.revision }, withinMs);
+        if (response.kind === "failed") unchecked.push({ id, reason: response.code });
+        else if (response.kind !== "key-hash") unchecked.push({ id, reason: "hash not computed yet" });
+        else if (response.compactRevision !== own.compactRevision)
           unchecked.push({ id, reason: "compact revision differs" });
-        else hashes.push({ id, hash: answer.hash });
+        else hashes.push({ id, hash: response.hash });
       }),
     );
     const differing = differingOf(hashes, ids.length + 1);
     return { comparison: { revision: own.revision, differing, unchecked }, hashes };
   }
 
-  async #ask(id: bigint, request: HashRequest, withinMs: number): Promise<PeerResponse> {
+  async #fetchHash(id: bigint, request: HashRequest, withinMs: number): Promise<PeerResponse> {
     const { transport, clock } = this.#options;
     const endMs = clock.nowMs() + withinMs;
     for (;;) {
-      const answer = await transport.call(id, request).catch((error: unknown): PeerResponse => {
+      const response = await transport.call(id, request).catch((error: unknown): PeerResponse => {
         if (error instanceof ReplicaError) return { kind: "failed", code: error.code satisfies ReplicaErrorCode };
         throw error;
       });
-      const isPassing =
-        answer.kind === "key-hash-pending" || (answer.kind === "failed" && passingCodes.has(answer.code));
-      if (!isPassing || clock.nowMs() >= endMs) return answer;
+      const isTransient =
+        response.kind === "key-hash-pending" || (response.kind === "failed" && transientCodes.has(response.code));
+      if (!isTransient || clock.nowMs() >= endMs) return response;
       await this.#pause();
     }
   }

@@ -38,9 +38,9 @@ const rememberedMax = 10;
  * store.
  */
 const compactionWorkMsMax = 10_000;
-const compactionRestMs = 60 * 60 * 1000;
+const suspensionMs = 60 * 60 * 1000;
 /** Maximum number of concurrent hash requests. Requests for the same revision count as one. */
-const askedMax = 16;
+const requestedMax = 16;
 /** Number of hashes computed for peers that are kept until they poll again. */
 const preparedMax = 4;
 const stepRows = { min: 32, max: 512 } as const;
@@ -73,7 +73,7 @@ export class KeyHashes {
   #jobs: readonly Job[] = [];
   #compactRevision: number;
   /** Compaction hashes are suspended until this time. */
-  #restEndsMs = 0;
+  #suspendedUntilMs = 0;
   /** The corruption that made a hash fail. */
   #damage: CorruptRecordError | undefined;
   #timer: Timer | undefined;
@@ -101,7 +101,7 @@ export class KeyHashes {
     const known = this.#remembered.find((hash) => hash.revision === revision);
     if (known !== undefined) return known;
     for (;;) {
-      const job = this.#jobOfCompaction(revision) ?? this.#askedJobFor(revision);
+      const job = this.#jobOfCompaction(revision) ?? this.#jobFor(revision);
       try {
         return await this.#wait(job, signal);
       } catch (error) {
@@ -125,7 +125,7 @@ export class KeyHashes {
     if (preparing.length >= preparedMax && !preparing.some(({ point }) => point.revision === revision)) {
       throw new ReplicaError("too-many-requests");
     }
-    this.#askedJobFor(revision).isPrepared = true;
+    this.#jobFor(revision).isPrepared = true;
     return undefined;
   }
 
@@ -146,7 +146,7 @@ export class KeyHashes {
     return this.#jobs.find(({ point }) => point.isOfCompaction && point.revision === revision);
   }
 
-  #askedJobFor(revision: number): Job {
+  #jobFor(revision: number): Job {
     if (this.#isClosed) throw new ReplicaError("stopped");
     const { mvcc } = this.#options;
     const resolved = mvcc.resolveRevision(revision);
@@ -161,7 +161,7 @@ export class KeyHashes {
       (job) => job.point.revision === point.revision && job.point.compactRevision === point.compactRevision,
     );
     if (same !== undefined) return same;
-    if (asked.length >= askedMax) throw new ReplicaError("too-many-requests");
+    if (asked.length >= requestedMax) throw new ReplicaError("too-many-requests");
     return this.#begin(point);
   }
 
@@ -210,7 +210,7 @@ export class KeyHashes {
     this.#compactRevision = compactRevision;
     // Skip a compaction to revision 0, which removes nothing. (etcd keeps its hash and then returns it for every
     // request for revision 0.)
-    if (compactRevision === 0 || this.#options.clock.nowMs() < this.#restEndsMs) return;
+    if (compactRevision === 0 || this.#options.clock.nowMs() < this.#suspendedUntilMs) return;
     const waiting = this.#jobs.filter((job) => job.point.isOfCompaction);
     // Cancel the oldest job, whose result would be evicted as soon as it finished.
     if (waiting.length >= rememberedMax) this.#fail(waiting[0] as Job, new ReplicaError("too-many-requests"));
@@ -287,7 +287,7 @@ export class KeyHashes {
       this.#stepSize.note(nowMs - fromMs);
       job.workedMs += nowMs - fromMs;
       if (done !== true) {
-        if (point.isOfCompaction && job.workedMs > compactionWorkMsMax) this.#leaveCompactions();
+        if (point.isOfCompaction && job.workedMs > compactionWorkMsMax) this.#suspendCompactionHashes();
         return;
       }
       this.#seconds.observe((nowMs - job.startedMs) / 1000);
@@ -305,8 +305,8 @@ export class KeyHashes {
     }
   }
 
-  #leaveCompactions(): void {
-    this.#restEndsMs = this.#options.clock.nowMs() + compactionRestMs;
+  #suspendCompactionHashes(): void {
+    this.#suspendedUntilMs = this.#options.clock.nowMs() + suspensionMs;
     for (const job of this.#jobs) {
       if (job.point.isOfCompaction) this.#fail(job, new ReplicaError("too-many-requests"));
     }

@@ -115,22 +115,22 @@ export class Maintenance {
     const { machine, memberId, onFailed } = this.#options;
     if (this.#isReporting || machine.alarms.has({ memberId, type: "corrupt" })) return;
     this.#isReporting = true;
-    this.#dealWith(error)
+    this.#handleCorruption(error)
       .catch(onFailed)
       .finally(() => {
         this.#isReporting = false;
       });
   }
 
-  async #dealWith(error: CorruptRecordError): Promise<void> {
+  async #handleCorruption(error: CorruptRecordError): Promise<void> {
     const { logger, memberId, raiseAlarm, handOver, onFailed } = this.#options;
-    const canGoOnWithout = this.#canGoOnWithout();
+    const othersHaveQuorum = this.#othersHaveQuorum();
     logger.log("error", "found a corrupt record in the store", {
       "local-member-id": hex(memberId),
       error: error.message,
-      "others-can-go-on": canGoOnWithout,
+      "others-can-go-on": othersHaveQuorum,
     });
-    if (!canGoOnWithout) {
+    if (!othersHaveQuorum) {
       await raiseAlarm({ memberId, type: "corrupt" }).catch((cause: unknown) => {
         // The next scrub finds the row again and retries.
         logger.log("warn", "failed to raise the CORRUPT alarm", { error: String(cause) });
@@ -149,7 +149,7 @@ export class Maintenance {
   }
 
   /** Whether the other connected voters form a quorum. */
-  #canGoOnWithout(): boolean {
+  #othersHaveQuorum(): boolean {
     const { machine, memberId, transport } = this.#options;
     const voters = machine.members.list().filter(({ isLearner }) => !isLearner);
     const working = voters.filter(({ id }) => id !== memberId && transport.connectedMs(id) !== undefined);

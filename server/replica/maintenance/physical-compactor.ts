@@ -22,7 +22,7 @@ export class PhysicalCompactor {
   readonly #isPaused: () => boolean;
   #waiting: { readonly revision: number; resolve(): void; reject(error: unknown): void }[] = [];
   readonly #onSwept: (revision: number, tookMs: number) => void;
-  #toldRevision: number;
+  #reportedRevision: number;
   #beganMs: number | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -42,7 +42,7 @@ export class PhysicalCompactor {
     onSwept: (revision: number, tookMs: number) => void,
   ) {
     this.#onSwept = onSwept;
-    this.#toldRevision = mvcc.position.sweptRevision;
+    this.#reportedRevision = mvcc.position.sweptRevision;
     this.#isPaused = isPaused;
     this.#mvcc = mvcc;
     this.#clock = clock;
@@ -82,9 +82,9 @@ export class PhysicalCompactor {
     const ready = this.#waiting.filter(({ revision }) => revision <= swept);
     this.#waiting = this.#waiting.filter(({ revision }) => revision > swept);
     for (const waiter of ready) waiter.resolve();
-    if (isDone && swept > this.#toldRevision && swept >= this.#mvcc.compactRevision) {
+    if (isDone && swept > this.#reportedRevision && swept >= this.#mvcc.compactRevision) {
       this.#onSwept(swept, this.#clock.nowMs() - this.#beganMs);
-      this.#toldRevision = swept;
+      this.#reportedRevision = swept;
     }
     if (isDone) this.#beganMs = undefined;
     if (!isDone) this.start();

@@ -6,7 +6,7 @@ import type { RawNode } from "../../raft/raw-node.ts";
 import type { Wal } from "../../wal/wal.ts";
 
 export interface WalRetentionOptions {
-  readonly log: Pick<Wal, "release" | "firstIndex" | "isShort">;
+  readonly wal: Pick<Wal, "release" | "firstIndex" | "isShort">;
   readonly node: Pick<RawNode, "straggler">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -43,14 +43,14 @@ export class WalRetention {
 
   #release(): void {
     if (this.#isClosed) return;
-    const { log, node, clock, logger, catchUpEntries, storeBytes, isDiskFull, isLowOnSpace, onFailed } = this.#options;
+    const { wal, node, clock, logger, catchUpEntries, storeBytes, isDiskFull, isLowOnSpace, onFailed } = this.#options;
     const index = Math.max(0, this.#flushedIndex - (isLowOnSpace() ? 0 : catchUpEntries));
     const straggler = node.straggler;
     const neededAfter = Math.min(index, straggler?.after ?? index);
     // Once the retained WAL exceeds the store's size, sending a new snapshot is faster than sending the entries.
-    const heldBytesMax = log.isShort || isDiskFull() ? 0 : Math.max(heldBytesMin, storeBytes());
-    log.release(index, { neededAfter, heldBytesMax }).catch(onFailed);
-    if (straggler !== undefined && log.firstIndex() - 1 > straggler.after) {
+    const heldBytesMax = wal.isShort || isDiskFull() ? 0 : Math.max(heldBytesMin, storeBytes());
+    wal.release(index, { neededAfter, heldBytesMax }).catch(onFailed);
+    if (straggler !== undefined && wal.firstIndex() - 1 > straggler.after) {
       logger.log("warn", "follower lag exceeds WAL retention; snapshot required", {
         member: straggler.id.toString(16),
         neededAfter: straggler.after,

@@ -1,7 +1,9 @@
 // Proposes membership changes, and applies committed ones to the member list, Raft and the transport.
+
 import { assert } from "../../lib/assert.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { sleep } from "../../lib/sleep.ts";
 import { decodeConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import type { ProposeOutcome, RawNode } from "../../raft/raw-node.ts";
 import type { ConfState, Entry, RoleState } from "../../raft/types.ts";
@@ -78,10 +80,10 @@ export class MembershipChanges {
       this.#options.admit(command, encodeConfChange(change).length);
       const outcome = this.#options.node.proposeConfChange(change);
       const isBusy =
-        outcome.kind === "refused" &&
+        outcome.kind === "rejected" &&
         (outcome.reason === "conf-change-in-flight" || outcome.reason === "leader-not-ready");
       if (!isBusy || clock.nowMs() >= deadlineMs) return this.#options.awaitOutcome(id, command, outcome);
-      await new Promise<void>((resolve) => clock.setTimer(retryMs, resolve));
+      await sleep(clock, retryMs);
     }
   }
 

@@ -1,13 +1,15 @@
 // Leadership transfers, on request or before a shutdown.
+
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/logger.ts";
+import { sleep } from "../../lib/sleep.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import type { RoleState } from "../../raft/types.ts";
 import { ReplicaError } from "../errors.ts";
 
 export interface LeaderTransferOptions {
   readonly memberId: bigint;
-  readonly node: Pick<RawNode, "transferLeader" | "heir">;
+  readonly node: Pick<RawNode, "transferLeader" | "bestTransferee">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly electionTimeoutMs: number;
@@ -37,21 +39,21 @@ export class LeaderTransfer {
     if (roleState().role !== "leader") throw new ReplicaError("not-leader");
     if (target === memberId) return;
     if (!voters().includes(target)) throw new ReplicaError("bad-transferee");
-    if (node.transferLeader(target).kind === "refused") throw new ReplicaError("bad-transferee");
+    if (node.transferLeader(target).kind === "rejected") throw new ReplicaError("bad-transferee");
     schedule();
     const deadlineMs = clock.nowMs() + electionTimeoutMs;
     while (roleState().leader !== target) {
       if (clock.nowMs() >= deadlineMs) throw new ReplicaError("transfer-timed-out");
-      await new Promise<void>((resolve) => clock.setTimer(checkMs, resolve));
+      await sleep(clock, checkMs);
     }
   }
 
   /** Transfers leadership to the most up-to-date voter, so that stopping this member causes no election timeout. */
-  async handOver(): Promise<void> {
+  async transferToBest(): Promise<void> {
     const { node, logger } = this.#options;
-    const { heir } = node;
-    if (heir === undefined) return;
-    await this.moveTo(heir).catch((error: unknown) => {
+    const { bestTransferee: target } = node;
+    if (target === undefined) return;
+    await this.moveTo(target).catch((error: unknown) => {
       logger.log("warn", "failed to transfer leadership", { error: String(error) });
     });
   }

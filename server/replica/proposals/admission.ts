@@ -10,7 +10,7 @@ import type { MemberHealth } from "../member-health.ts";
 
 export interface AdmissionOptions {
   readonly memberId: bigint;
-  readonly log: Pick<Wal, "roomBytes">;
+  readonly wal: Pick<Wal, "freeBytes">;
   readonly alarms: AlarmTable;
   /** The cluster feature version that this member has applied. */
   readonly featureVersion: () => number;
@@ -46,7 +46,7 @@ export class Admission {
    * @throws ReplicaError `feature-unavailable`, `too-large`, `too-many-requests`, `stalled`, `disk-full`, `no-space`
    */
   check(command: Command, sizeBytes: number): void {
-    const { maxRequestBytes, backlog, log, isDiskFull, health } = this.#options;
+    const { maxRequestBytes, backlog, wal, isDiskFull, health } = this.#options;
     // The entry that raised the version is committed, so it precedes this command in the log.
     if (requiredFeatureVersions[command.kind] > this.#options.featureVersion())
       throw new ReplicaError("feature-unavailable");
@@ -55,7 +55,7 @@ export class Admission {
     if (command.kind === "alarm") return;
     if (health.isStalledFollower) throw new ReplicaError("stalled");
     if (backlog() > backlogMax) throw new ReplicaError("too-many-requests");
-    const room = log.roomBytes - sizeBytes;
+    const room = wal.freeBytes - sizeBytes;
     if (room < lastReserveBytes || ((room < reserveBytes || isDiskFull()) && addsToStore(command)))
       throw new ReplicaError(health.canOthersWrite ? "disk-full" : "no-space");
   }

@@ -50,13 +50,13 @@ export class ForwardedProposals {
    * Removes and returns `count` rejected proposals starting at sequence number `first`. They will never be appended.
    */
   onRefused(first: number, count: number): readonly ProposalId[] {
-    const refused: ProposalId[] = [];
+    const rejected: ProposalId[] = [];
     for (let number = first; number < first + count; number++) {
       const forwarded = this.#byNumber.get(number);
-      if (forwarded !== undefined) refused.push(forwarded.id);
+      if (forwarded !== undefined) rejected.push(forwarded.id);
       this.#byNumber.delete(number);
     }
-    return refused;
+    return rejected;
   }
 
   /**

@@ -8,7 +8,7 @@ import type { ForwardRejection } from "../../raft/ready.ts";
 import type { Entry, RoleState } from "../../raft/types.ts";
 import type { Command } from "../../state/command.ts";
 import type { ProposalId } from "../../state/command-codec.ts";
-import { ReplicaError, refusalError } from "../errors.ts";
+import { ReplicaError, rejectionError } from "../errors.ts";
 import type { Transport } from "../transport.ts";
 import { AcceptedProposals } from "./accepted.ts";
 import { ForwardedProposals } from "./forwarded.ts";
@@ -94,8 +94,8 @@ export class ProposalRoute {
       return;
     }
     const outcome = this.#tryToPropose(data);
-    const untilMs = outcome.kind === "refused" ? this.#holdUntilMs(outcome.reason, data.length) : undefined;
-    if (outcome.kind !== "refused" || untilMs === undefined) {
+    const untilMs = outcome.kind === "rejected" ? this.#holdUntilMs(outcome.reason, data.length) : undefined;
+    if (outcome.kind !== "rejected" || untilMs === undefined) {
       this.wait(id, command, outcome, waiter, data);
       return;
     }
@@ -108,7 +108,7 @@ export class ProposalRoute {
     const hasRoom = this.#isLeader || inFlightBytes <= 0 || inFlightBytes + data.length <= forwardedBytesMax;
     const hasTurn = !this.#isFull || data.length <= smallBytes;
     if (hasRoom && hasTurn) return this.#options.node.propose(data);
-    return { kind: "refused", reason: "uncommitted-full" };
+    return { kind: "rejected", reason: "uncommitted-full" };
   }
 
   /** Size of the proposals that were accepted or forwarded and have no outcome yet. */
@@ -118,15 +118,15 @@ export class ProposalRoute {
 
   /** Waits for the outcome of a proposal that was passed to Raft. Without `data`, it is never retried. */
   wait(id: ProposalId, command: Command, outcome: ProposeOutcome, waiter: OutcomeWaiter, data?: Uint8Array): void {
-    if (outcome.kind === "refused") {
-      waiter.onFailure(refusalError(outcome.reason));
+    if (outcome.kind === "rejected") {
+      waiter.onFailure(rejectionError(outcome.reason));
       return;
     }
     this.#follow(id, outcome);
     this.#options.table.wait(id, command, waiter, data);
   }
 
-  #follow(id: ProposalId, outcome: Exclude<ProposeOutcome, { kind: "refused" }>): void {
+  #follow(id: ProposalId, outcome: Exclude<ProposeOutcome, { kind: "rejected" }>): void {
     if (outcome.kind === "forwarded") this.#forwarded.add(outcome.sequence, id);
     else if (!this.#options.isLoneVoter()) {
       // The replaced entry may be in other members' logs and be committed by the next leader, so its outcome is
@@ -188,9 +188,9 @@ export class ProposalRoute {
       const outcome = table.isWaiting(waiting.id) ? this.#tryToPropose(waiting.data) : undefined;
       this.#heldBytes -= waiting.data.length;
       if (outcome === undefined) continue;
-      if (outcome.kind !== "refused") this.#follow(waiting.id, outcome);
+      if (outcome.kind !== "rejected") this.#follow(waiting.id, outcome);
       else if (waiting.untilMs > nowMs) this.#hold(waiting, outcome.reason);
-      else table.reject(waiting.id, refusalError(outcome.reason));
+      else table.reject(waiting.id, rejectionError(outcome.reason));
     }
   }
 
@@ -198,7 +198,7 @@ export class ProposalRoute {
   #lose(id: ProposalId, isCertain: boolean): void {
     const { table, clock } = this.#options;
     // The proposal is not lost: it is still being applied while later entries finish. A retry would apply it twice.
-    if (table.isUnderWay(id)) return;
+    if (table.isApplying(id)) return;
     const data = isCertain ? table.dataOf(id) : undefined;
     if (data === undefined || this.#heldBytes + data.length > heldBytesMax) {
       table.reject(id, new ReplicaError("leader-changed"));
@@ -229,13 +229,13 @@ export class ProposalRoute {
     this.#options.transport.send(messages);
   }
 
-  onRefusals(refusals: readonly ForwardRejection[]): void {
+  onRejections(rejections: readonly ForwardRejection[]): void {
     const { table } = this.#options;
-    for (const { sequence, count, reason } of refusals) {
+    for (const { sequence, count, reason } of rejections) {
       for (const id of this.#forwarded.onRefused(sequence, count)) {
         const data = table.dataOf(id);
         const untilMs = data === undefined ? undefined : this.#holdUntilMs(reason, data.length);
-        if (data === undefined || untilMs === undefined) table.reject(id, refusalError(reason));
+        if (data === undefined || untilMs === undefined) table.reject(id, rejectionError(reason));
         else this.#hold({ id, data, untilMs }, reason);
       }
     }

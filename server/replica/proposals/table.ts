@@ -27,7 +27,7 @@ interface Waiting {
   readonly waiter: OutcomeWaiter;
   readonly deadlineMs: number;
   /** Whether the entry is committed and is being applied incrementally. */
-  isUnderWay: boolean;
+  isApplying: boolean;
 }
 
 /** Adapts an `OutcomeWaiter` callback to a promise. */
@@ -96,7 +96,7 @@ export class ProposalTable {
     const { sequence } = id;
     while (this.#slots[this.#slotOf(sequence)] !== undefined) this.#grow();
     const deadlineMs = this.#clock.nowMs() + this.#timeoutMs;
-    this.#slots[this.#slotOf(sequence)] = { sequence, command, data, waiter, deadlineMs, isUnderWay: false };
+    this.#slots[this.#slotOf(sequence)] = { sequence, command, data, waiter, deadlineMs, isApplying: false };
     // An ID may be assigned long before it is registered here.
     if (((sequence - this.#oldest) | 0) < 0) this.#oldest = sequence;
     this.#size++;
@@ -154,11 +154,11 @@ export class ProposalTable {
   /** Marks a committed proposal as being applied incrementally. It no longer times out. */
   begin(id: ProposalId): void {
     const waiting = id.proposer === this.#proposer ? this.#get(id.sequence) : undefined;
-    if (waiting !== undefined) waiting.isUnderWay = true;
+    if (waiting !== undefined) waiting.isApplying = true;
   }
 
-  isUnderWay(id: ProposalId): boolean {
-    return id.proposer === this.#proposer && this.#get(id.sequence)?.isUnderWay === true;
+  isApplying(id: ProposalId): boolean {
+    return id.proposer === this.#proposer && this.#get(id.sequence)?.isApplying === true;
   }
 
   /** Delivers the outcome to the proposal's waiter, if there is one. */
@@ -181,7 +181,7 @@ export class ProposalTable {
       const waiting = this.#get(sequence);
       // A command that is being applied will have an outcome. Timing it out would only make the client retry and add
       // load.
-      if (waiting === undefined || waiting.isUnderWay) continue;
+      if (waiting === undefined || waiting.isApplying) continue;
       if (waiting.deadlineMs > nowMs) break;
       this.reject({ proposer: this.#proposer, sequence }, new ReplicaError("timed-out"));
     }

@@ -5,12 +5,12 @@ import type { SnapshotMeta } from "../../raft/types.ts";
 import type { Wal } from "../../wal/wal.ts";
 
 /** @param snapshot Returns the position of the current state, or undefined while it cannot be read. */
-export function withNewestSnapshot(log: Wal, snapshot: () => SnapshotMeta | undefined): LogReader {
+export function withNewestSnapshot(wal: Wal, snapshot: () => SnapshotMeta | undefined): LogReader {
   return {
-    firstIndex: () => log.firstIndex(),
-    lastIndex: () => log.lastIndex(),
-    term: (index) => log.term(index),
-    entries: (low, high, bytesMax) => log.entries(low, high, bytesMax),
+    firstIndex: () => wal.firstIndex(),
+    lastIndex: () => wal.lastIndex(),
+    term: (index) => wal.term(index),
+    entries: (low, high, bytesMax) => wal.entries(low, high, bytesMax),
     snapshot,
   };
 }

@@ -36,7 +36,7 @@ export interface ReceivedSnapshot {
 }
 
 /** Delay between attempts to install a snapshot on a full disk. */
-const roomRetryMs = 1000;
+const diskFullRetryMs = 1000;
 /** Delay before a failed transfer is retried. */
 const retryMs = 500;
 
@@ -130,7 +130,7 @@ export class Snapshotter {
     let file: SnapshotFile;
     try {
       writer = this.#options.snapshots.create();
-      for await (const piece of dump.chunks()) await writer.addChunk(piece);
+      for await (const chunk of dump.chunks()) await writer.addChunk(chunk);
       file = await writer.finish();
     } catch (error) {
       await writer?.abort();
@@ -151,7 +151,7 @@ export class Snapshotter {
   }
 
   /** Responds to a snapshot offer: `busy` while another snapshot is being received or installed. */
-  answerOffer(): PeerResponse {
+  handleOffer(): PeerResponse {
     return this.#isBusy ? { kind: "failed", code: "busy" } : { kind: "done" };
   }
 
@@ -172,7 +172,7 @@ export class Snapshotter {
       throw error;
     };
     return {
-      addChunk: (piece) => writer.addChunk(piece),
+      addChunk: (chunk) => writer.addChunk(chunk),
       addRaw: (bytes) => writer.addRaw(bytes),
       // On success, stay busy until `offer` is called, so that no other snapshot can start in between.
       finish: () => writer.finish().catch(failed),
@@ -222,7 +222,7 @@ export class Snapshotter {
   async #load({ file, meta }: ReceivedSnapshot, onLoaded: () => void): Promise<void> {
     for (let isWarned = false; ; isWarned = true) {
       try {
-        await this.#options.backend.load(file.pieces(), onLoaded);
+        await this.#options.backend.load(file.chunks(), onLoaded);
         return;
       } catch (error) {
         // A failed load leaves both the old state and the snapshot file intact.
@@ -242,7 +242,7 @@ export class Snapshotter {
 
   async #pause(): Promise<void> {
     const pause = createDeferred<void>();
-    const timer = this.#options.clock.setTimer(roomRetryMs, () => pause.resolve());
+    const timer = this.#options.clock.setTimer(diskFullRetryMs, () => pause.resolve());
     this.#endPause = () => {
       timer.cancel();
       pause.resolve();

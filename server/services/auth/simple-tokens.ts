@@ -3,7 +3,7 @@
 import { createHash, randomInt } from "node:crypto";
 import { type ByteString, byteStringFrom } from "../../lib/byte-string.ts";
 import type { Replica } from "../../replica/replica.ts";
-import type { Login } from "../../replica/simple-token-table.ts";
+import type { SimpleToken } from "../../replica/simple-token-table.ts";
 import { systemUser } from "../../state/auth/auth-command.ts";
 import type { User } from "../../state/auth/user-role-codec.ts";
 import { AccessError } from "./access-error.ts";
@@ -14,7 +14,7 @@ const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 const tokenPattern = /^([A-Za-z]{16})\.([0-9]{1,16})$/;
 
 interface KnownToken {
-  readonly login: Login;
+  readonly login: SimpleToken;
   readonly caller: Caller;
 }
 
@@ -34,8 +34,8 @@ export class SimpleTokens implements TokenProvider {
     throw new AccessError("invalid-token");
   }
 
-  #isValid(login: Login): boolean {
-    const { machine, logins } = this.#replica;
+  #isValid(login: SimpleToken): boolean {
+    const { machine, simpleTokens: logins } = this.#replica;
     return machine.auth.user(login.name)?.passwordHash === login.passwordHash && logins.use(login);
   }
 
@@ -44,7 +44,7 @@ export class SimpleTokens implements TokenProvider {
     if (secret === undefined) throw new AccessError("invalid-token");
     const index = Number(indexText);
     const digest = digestOf(secret);
-    const { machine, logins } = this.#replica;
+    const { machine, simpleTokens: logins } = this.#replica;
     const find = (): Caller => {
       const login = logins.find(digest);
       if (login?.index !== index || !this.#isValid(login)) throw new AccessError("invalid-token");

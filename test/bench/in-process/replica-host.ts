@@ -58,7 +58,7 @@ export async function openReplica(folder: string): Promise<ReplicaHost> {
     initialPeers: [],
     machine,
     backend,
-    log,
+    wal: log,
     disk: systemDisk,
     dir: folder,
     snapshots: new SnapshotStore(systemDisk, join(folder, "snapshots"), clock),

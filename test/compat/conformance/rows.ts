@@ -24,7 +24,7 @@ export const shownElsewhere: { readonly [row: string]: Elsewhere } = {
   L11: lessor("a new leader gives every lease its full time"),
   L12: lessor("checkpoints keep leader changes"),
   X4: learner,
-  X8: { file: "test/server/replica/read-index.test.ts", test: "without a leader a read waits for one, up to its time" },
+  X8: { file: "test/server/replica/read-index.test.ts", test: "without a leader, a read waits, up to its time" },
   X9: { file: "test/server/replica/admission.test.ts", test: "proposals are rejected when more than 5000" },
   X10: cluster("a partitioned leader serves no reads"),
   X11: { file: "test/server/transport/lifecycle.test.ts", test: "keepalive: pings no closer than five seconds" },

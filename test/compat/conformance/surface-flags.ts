@@ -70,7 +70,7 @@ export const shownFlags: readonly (readonly [names: string, ...shown: readonly S
     ),
   ],
   ["strict-reconfig-check", inFile("server/replica/cluster")("strict reconfiguration")],
-  ["pre-vote", inFile("server/raft/mutations", "stress-test")("the rules hold where nothing is planted")],
+  ["pre-vote", inFile("server/raft/mutations", "stress-test")("the rules hold without a mutant")],
   [
     "max-feature-version",
     inFile("robustness/upgrade/feature-versions", "stress-test")("rolling upgrade, rollback within the window"),

@@ -124,7 +124,7 @@ export const limitRows: readonly Row[] = [
     inFile("server/replica/cluster")("a follower that fell behind the log"),
   ),
   row("N7", "heartbeats and elections", flags("defaults are etcd's"), flags("timing follows etcd's bounds")),
-  row("N8", "the time of a request", inFile("server/replica/read-index")("without a leader a read waits for one")),
+  row("N8", "the time of a request", inFile("server/replica/read-index")("without a leader, a read waits")),
   row(
     "N9",
     "how long members are connected before others change",
@@ -143,13 +143,13 @@ export const limitRows: readonly Row[] = [
   row(
     "N12",
     "commits of the store",
-    inFile("server/replica/alone")("rows go to disk by themselves after some seconds"),
+    inFile("server/replica/single-member")("the store is flushed automatically"),
     otherwise("the log is what makes writes safe, so the store is written every few seconds, in large batches"),
   ),
   row(
     "N13",
     "steps of a compaction",
-    inFile("server/replica/alone")("a physical compaction resolves"),
+    inFile("server/replica/single-member")("a physical compaction resolves"),
     otherwise("steps go by the time they take, so that others get their turn on any machine"),
   ),
   row(
@@ -168,13 +168,13 @@ export const limitRows: readonly Row[] = [
   row(
     "N16",
     "times of leases, and how many end at once",
-    lessor("a hundred thousand leases that end together"),
+    lessor("100,000 leases that expire together"),
     lessor("checkpoints keep leader changes"),
   ),
   row(
     "N17",
     "raft's messages, and elections that ask before",
-    inFile("server/raft/mutations", "stress-test")("the rules hold where nothing is planted"),
+    inFile("server/raft/mutations", "stress-test")("the rules hold without a mutant"),
     flags("defaults are etcd's"),
   ),
   row(

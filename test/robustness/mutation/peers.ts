@@ -27,7 +27,7 @@ export const peersMutants: readonly Mutant[] = [
     name: "peers/second-history-joins",
     description: "Members whose states went different ways deal with each other.",
     file: "server/peers/peer-verifier.ts",
-    line: "if (historyId !== own && historyId !== 0n && own !== 0n) return this.#refusalFor(memberId, directoryId);",
+    line: "if (historyId !== own && historyId !== 0n && own !== 0n) return this.#rejectionFor(memberId, directoryId);",
     broken: "",
   },
   {

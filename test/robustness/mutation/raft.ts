@@ -98,7 +98,7 @@ export const raftMutants: readonly Mutant[] = [
     name: "raft/votes-under-live-leader",
     description: "A member that hears its leader follows whoever asks for votes.",
     file: "server/raft/raft.ts",
-    line: "if (asks && raft.leaderIsAlive) return false;",
+    line: "if (isVoteRequest && raft.leaderIsAlive) return false;",
     broken: "",
   },
   {
@@ -276,7 +276,7 @@ export const raftMutants: readonly Mutant[] = [
     name: "raft/removed-member-heard",
     description: "Requests of removed members are served.",
     file: "server/raft/raft.ts",
-    line: "if (raft.removed.has(message.from) && !isOfficial) {",
+    line: "if (raft.removed.has(message.from) && !isLeaderMessage) {",
     broken: "if (false) {",
   },
   {

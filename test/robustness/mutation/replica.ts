@@ -99,7 +99,7 @@ export const replicaMutants: readonly Mutant[] = [
     name: "replica/deletion-made-again",
     description: "A deletion that is carried out behind the entries of a newer term is taken for lost and made again.",
     file: "server/replica/apply-loop.ts",
-    line: "if (isUnderWay) proposals.begin(id);",
+    line: "if (isApplying) proposals.begin(id);",
     broken: "",
   },
   {

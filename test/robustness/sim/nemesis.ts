@@ -457,7 +457,7 @@ export class Nemesis {
 
   /** A new member does not count as intact either: it may depend on the member that is about to be lost. */
   #isSpoiled(id: bigint): boolean {
-    return this.#isLost(id) || this.#world.members.get(id)?.isIntroduced !== true;
+    return this.#isLost(id) || this.#world.members.get(id)?.isRegistered !== true;
   }
 
   /** Flips a bit in the WAL of a stopped member. */

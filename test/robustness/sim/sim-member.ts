@@ -97,7 +97,7 @@ export class SimMember {
   /** The member was removed or its disk is unrecoverable, so it is never restarted. */
   isGone = false;
   /** Whether its data directory is registered with the other members. */
-  isIntroduced = false;
+  isRegistered = false;
   /** Whether its disk has been replaced with an empty one. */
   isEmptied = false;
   /** The last index before its WAL was corrupted. If set, the member may detect the corruption and fail to start. */
@@ -258,7 +258,7 @@ export class SimMember {
         compactHashCheckIntervalMs: 1000,
         scrubPeriodMs: 5000,
       },
-      log: {
+      wal: {
         segmentBytes: profile.segmentBytes,
         frameBytes: profile.segmentBytes / 4,
         cacheBytes: profile.cacheBytes,
@@ -323,12 +323,12 @@ export class SimMember {
       );
     this.damagedAfter = undefined;
     await core.start();
-    this.isIntroduced = true;
+    this.isRegistered = true;
     if (this.isEmptied) observer.onViolation(this, "takes part, and has forgotten what it acknowledged", undefined);
     await ready.promise;
     await this.#untilCurrent(core, life.process);
     life.isServing = true;
-    const { directoryId } = core.peerVerifier.greeting;
+    const { directoryId } = core.peerVerifier.identity;
     const attributes = { id, name: `member ${id}`, clientUrls: [], directoryId };
     await publish(replica, attributes, {
       randomId: () => this.#randomId(),
@@ -440,7 +440,7 @@ export class SimMember {
     if (life?.core === undefined) return;
     const { replica } = life.core;
     life.isServing = false;
-    await replica.leaderTransfer.handOver();
+    await replica.leaderTransfer.transferToBest();
     for (let left = 100; left > 0 && life.underWay > 0; left--)
       await new Promise<void>((resolve) => life.process.clock.setTimer(20, resolve));
     for (const close of this.#closers.splice(0).reverse()) await close();

@@ -90,12 +90,12 @@ export class SimTransport implements Transport {
     this.#greeting.add(id);
     const asked = this.#ask(id, async (receiver) => {
       if (receiver.handler.isRemoved(this.#options.ownId)) return "removed";
-      const refusal = await receiver.peerVerifier.admit(peerVerifier.greeting);
-      return refusal ?? receiver.peerVerifier.greeting;
+      const refusal = await receiver.peerVerifier.admit(peerVerifier.identity);
+      return refusal ?? receiver.peerVerifier.identity;
     });
     const greeted = asked.then(async (answer) => {
       if (answer === "removed") handler().onRemoved();
-      else if (typeof answer === "string") peerVerifier.onRefusedBy(id, answer);
+      else if (typeof answer === "string") peerVerifier.onRejectedBy(id, answer);
       else if ((await peerVerifier.admit(answer)) === undefined) peerVerifier.onAdmittedBy(id);
     });
     const done = (): void => {
@@ -109,8 +109,8 @@ export class SimTransport implements Transport {
   #isWelcome(receiver: Endpoint): boolean {
     const { peerVerifier } = this.#options;
     if (!peerVerifier.isReady || !receiver.peerVerifier.isReady) return false;
-    const there = receiver.peerVerifier.judge(peerVerifier.greeting);
-    const here = peerVerifier.judge(receiver.peerVerifier.greeting);
+    const there = receiver.peerVerifier.verify(peerVerifier.identity);
+    const here = peerVerifier.verify(receiver.peerVerifier.identity);
     return there === "welcome" && here === "welcome";
   }
 

@@ -27,7 +27,7 @@ export async function openEnd(
 ) {
   const peerUrls: string[] = [];
   const disk = new MemoryDisk({ random: createRandom(1) });
-  const directories = await KnownDirectories.open(disk, "/", { randomId: () => ownId, isIntroduced: true });
+  const directories = await KnownDirectories.open(disk, "/", { randomId: () => ownId, isRegistered: true });
   const peerVerifier = new PeerVerifier({
     memberId: ownId,
     directories,

@@ -70,7 +70,7 @@ function createConfChangeRunner(): (command: TestCommand) => string {
       "leave-joint": () => leaveJoint(tracker.confState),
     };
     const result = results[command.name as keyof typeof results]();
-    if (result.kind === "refused") return refusalTexts[result.reason];
+    if (result.kind === "rejected") return refusalTexts[result.reason];
     tracker.reconfigure(result.confState, next, 0);
     return [
       drawConfState(tracker.confState),

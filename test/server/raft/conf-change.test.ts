@@ -39,7 +39,7 @@ test("every change keeps voters and learners disjoint, and majorities overlappin
         context: noBytes,
       };
       const result = changeConfiguration(confState, change);
-      if (result.kind === "refused") continue;
+      if (result.kind === "rejected") continue;
       changed++;
       const next = result.confState;
       const where = `seed ${seed}, story ${story}: ${inspect(confState)} -> ${inspect(next)}`;

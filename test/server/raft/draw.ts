@@ -60,13 +60,13 @@ function drawBody(message: Message): string {
       return ` last ${randomId(message.last)}`;
     case "vote-response":
     case "pre-vote-response":
-      return ` ${message.granted ? "granted" : "refused"}, committed ${randomId(message.committed)}`;
+      return ` ${message.granted ? "granted" : "rejected"}, committed ${randomId(message.committed)}`;
     case "timeout-now":
     case "newer-term":
       return "";
     case "propose":
       return ` number ${message.sequence}: ${message.proposals.map(({ data }) => new TextDecoder().decode(data)).join(", ")}`;
-    case "propose-refused":
+    case "propose-rejected":
       return ` number ${message.sequence}, ${message.count} of them: ${message.reason}`;
     case "read-request":
       return ` read ${message.id}`;

@@ -126,12 +126,12 @@ export const electionRules: readonly Rule[] = [
   }),
 
   rule("§5.2: a candidate becomes a follower if a majority rejects it or a leader of its term appears", () => {
-    const refused = alone({ raft: noPreVote });
-    refused.node.campaign();
-    refused.settle();
+    const rejected = alone({ raft: noPreVote });
+    rejected.node.campaign();
+    rejected.settle();
     for (const from of [2n, 3n])
-      refused.node.step(message("vote-response", from, 2, { granted: false, committed: id(0, 0) }));
-    assert.equal(refused.node.status().role, "follower");
+      rejected.node.step(message("vote-response", from, 2, { granted: false, committed: id(0, 0) }));
+    assert.equal(rejected.node.status().role, "follower");
     const late = alone({ raft: noPreVote });
     late.node.campaign();
     late.settle();
@@ -261,7 +261,7 @@ export const electionRules: readonly Rule[] = [
       host.settle();
       assert.deepEqual([host.node.status().role, host.node.status().term], ["follower", 2]);
       assert.equal(host.node.status().leader, undefined);
-      assert.deepEqual(host.node.campaign(), { kind: "refused", reason: "not-promotable" });
+      assert.deepEqual(host.node.campaign(), { kind: "rejected", reason: "not-promotable" });
     }
   }),
 
@@ -324,7 +324,7 @@ export const electionRules: readonly Rule[] = [
       host.toApply.map(({ index }) => index),
       [2],
     );
-    assert.deepEqual(host.node.campaign(), { kind: "refused", reason: "conf-change-pending" });
+    assert.deepEqual(host.node.campaign(), { kind: "rejected", reason: "conf-change-pending" });
     host.settle();
     assert.deepEqual(host.node.campaign(), { kind: "accepted" });
     host.settle();
@@ -338,7 +338,7 @@ export const electionRules: readonly Rule[] = [
     const log = [changeEntry(2, 2, change(addVoter(4n))), changeEntry(2, 3, change(addVoter(5n)))];
     const host = alone({ log });
     assert.equal(host.node.status().commit, 2);
-    assert.deepEqual(host.node.campaign(), { kind: "refused", reason: "conf-change-pending" });
+    assert.deepEqual(host.node.campaign(), { kind: "rejected", reason: "conf-change-pending" });
     host.settle();
     assert.deepEqual(host.applied.confState.voters, [1n, 2n, 3n, 4n]);
   }),

@@ -81,7 +81,7 @@ export class Group {
   /** Proposes a string at a member and settles. */
   propose(id: MemberId, text: string): void {
     const outcome = this.host(id).node.propose(new TextEncoder().encode(text));
-    assert.notEqual(outcome.kind, "refused", `${text} was refused`);
+    assert.notEqual(outcome.kind, "rejected", `${text} was rejected`);
     this.settle();
   }
 

@@ -58,7 +58,7 @@ export class Host {
   toApply: Entry[] = [];
   outgoing: Message[] = [];
   readStates: ReadState[] = [];
-  refusals: ForwardRejection[] = [];
+  rejections: ForwardRejection[] = [];
   roleStates: RoleState[] = [];
   /** All applied entries, across restarts. A snapshot leaves a gap. */
   readonly history: Entry[] = [];
@@ -121,7 +121,7 @@ export class Host {
     this.toApply = [];
     this.outgoing = [];
     this.readStates = [];
-    this.refusals = [];
+    this.rejections = [];
   }
 
   /** Takes every `Ready` and queues its parts. */
@@ -134,7 +134,7 @@ export class Host {
       if (ready.save !== undefined) this.saves.push(ready.save);
       this.toApply.push(...ready.committed);
       this.readStates.push(...ready.readStates);
-      this.refusals.push(...ready.refusals);
+      this.rejections.push(...ready.rejections);
     }
   }
 

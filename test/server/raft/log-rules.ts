@@ -156,25 +156,22 @@ export const logRules: readonly Rule[] = [
     assert.deepEqual(group.applied(1n), ["a", "b"]);
   }),
 
-  rule(
-    "a late save acknowledgement does not cover overwritten entries, even identical ones",
-    () => {
-      const host = alone();
-      const [old] = entriesOf(2);
-      assert(old !== undefined);
-      host.node.step(append(2n, 2, id(1, 1), [old]));
-      host.collect();
-      host.node.step(append(3n, 3, id(1, 1), [entry(3, 2)]));
-      host.collect();
-      host.node.step(append(2n, 4, id(1, 1), [old]));
-      host.collect();
-      assert.equal(host.saves.length, 3);
-      for (const durable of [1, 1, 2]) {
-        host.completeSaves(1);
-        assert.equal(host.node.status().durable, durable);
-      }
-    },
-  ),
+  rule("a late save acknowledgement does not cover overwritten entries, even identical ones", () => {
+    const host = alone();
+    const [old] = entriesOf(2);
+    assert(old !== undefined);
+    host.node.step(append(2n, 2, id(1, 1), [old]));
+    host.collect();
+    host.node.step(append(3n, 3, id(1, 1), [entry(3, 2)]));
+    host.collect();
+    host.node.step(append(2n, 4, id(1, 1), [old]));
+    host.collect();
+    assert.equal(host.saves.length, 3);
+    for (const durable of [1, 1, 2]) {
+      host.completeSaves(1);
+      assert.equal(host.node.status().durable, durable);
+    }
+  }),
 
   rule("a crash during a save does not commit the entries that it would have overwritten", () => {
     const host = alone({ log: entriesOf(2, 2) });
@@ -280,27 +277,24 @@ export const logRules: readonly Rule[] = [
     );
   }),
 
-  rule(
-    "without a quorum, a leader rejects proposals beyond the byte limit until entries commit",
-    () => {
-      const host = alone({ raft: { uncommittedBytesMax: 1000 } });
-      const term = lead(host);
-      host.settle();
-      let taken = 0;
-      while (host.node.propose(encode("x".repeat(76))).kind === "accepted" && taken < 100) taken++;
-      assert.equal(taken, 9);
-      assert.deepEqual(host.node.propose(encode("")), { kind: "accepted", index: 12, term });
-      assert.deepEqual(host.node.propose(encode("x".repeat(76))), { kind: "refused", reason: "uncommitted-full" });
-      assert.equal(host.node.status().uncommittedBytes, 24 + 9 * 100 + 24);
-      host.settle();
-      host.node.step(accepted(2n, term, 12));
-      host.settle();
-      assert.equal(host.node.status().uncommittedBytes, 0);
-      // A single proposal is accepted regardless of its size; otherwise it never could be.
-      assert.equal(host.node.propose(encode("x".repeat(5000))).kind, "accepted");
-      assert.deepEqual(host.node.propose(encode("y")), { kind: "refused", reason: "uncommitted-full" });
-    },
-  ),
+  rule("without a quorum, a leader rejects proposals beyond the byte limit until entries commit", () => {
+    const host = alone({ raft: { uncommittedBytesMax: 1000 } });
+    const term = lead(host);
+    host.settle();
+    let taken = 0;
+    while (host.node.propose(encode("x".repeat(76))).kind === "accepted" && taken < 100) taken++;
+    assert.equal(taken, 9);
+    assert.deepEqual(host.node.propose(encode("")), { kind: "accepted", index: 12, term });
+    assert.deepEqual(host.node.propose(encode("x".repeat(76))), { kind: "rejected", reason: "uncommitted-full" });
+    assert.equal(host.node.status().uncommittedBytes, 24 + 9 * 100 + 24);
+    host.settle();
+    host.node.step(accepted(2n, term, 12));
+    host.settle();
+    assert.equal(host.node.status().uncommittedBytes, 0);
+    // A single proposal is accepted regardless of its size; otherwise it never could be.
+    assert.equal(host.node.propose(encode("x".repeat(5000))).kind, "accepted");
+    assert.deepEqual(host.node.propose(encode("y")), { kind: "rejected", reason: "uncommitted-full" });
+  }),
 
   rule("entries being applied stay within their limit, and a snapshot frees it", () => {
     const host = alone({ raft: { applyBytesMax: 60, applyingBytesMax: 100 } });

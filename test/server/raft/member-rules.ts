@@ -38,10 +38,10 @@ export const memberRules: readonly Rule[] = [
     const term = lead(host);
     host.settle();
     const what = change(addVoter(4n));
-    assert.deepEqual(host.node.proposeConfChange(what), { kind: "refused", reason: "leader-not-ready" });
+    assert.deepEqual(host.node.proposeConfChange(what), { kind: "rejected", reason: "leader-not-ready" });
     host.node.step(accepted(2n, term, 2));
     host.collect();
-    assert.deepEqual(host.node.proposeConfChange(what), { kind: "refused", reason: "leader-not-ready" });
+    assert.deepEqual(host.node.proposeConfChange(what), { kind: "rejected", reason: "leader-not-ready" });
     host.settle();
     assert.equal(host.node.proposeConfChange(what).kind, "accepted");
   }),
@@ -54,11 +54,11 @@ export const memberRules: readonly Rule[] = [
     host.settle();
     assert.equal(host.node.proposeConfChange(change(addVoter(4n))).kind, "accepted");
     const second = change(addVoter(5n));
-    assert.deepEqual(host.node.proposeConfChange(second), { kind: "refused", reason: "conf-change-in-flight" });
+    assert.deepEqual(host.node.proposeConfChange(second), { kind: "rejected", reason: "conf-change-in-flight" });
     host.settle();
     host.node.step(accepted(2n, term, 3));
     host.collect();
-    assert.deepEqual(host.node.proposeConfChange(second), { kind: "refused", reason: "conf-change-in-flight" });
+    assert.deepEqual(host.node.proposeConfChange(second), { kind: "rejected", reason: "conf-change-in-flight" });
     host.settle();
     assert.equal(host.node.proposeConfChange(second).kind, "accepted");
   }),
@@ -69,7 +69,7 @@ export const memberRules: readonly Rule[] = [
     const { node } = group.host(1n);
     const last = node.status().lastIndex;
     for (const what of [change(remove(1n), remove(2n)), change()])
-      assert.deepEqual(node.proposeConfChange(what), { kind: "refused", reason: "conf-change-invalid" });
+      assert.deepEqual(node.proposeConfChange(what), { kind: "rejected", reason: "conf-change-invalid" });
     assert.equal(node.status().lastIndex, last);
   }),
 
@@ -123,7 +123,7 @@ export const memberRules: readonly Rule[] = [
     assert.deepEqual([confState.votersOutgoing, confState.learnersNext], [voters, [3n]]);
     group.tick(20);
     assert.deepEqual(group.host(1n).node.proposeConfChange(change(addVoter(4n))), {
-      kind: "refused",
+      kind: "rejected",
       reason: "conf-change-in-flight",
     });
     changeAndSettle(group, change());
@@ -173,7 +173,7 @@ export const memberRules: readonly Rule[] = [
     group.tick(3);
     assert.deepEqual(group.host(1n).applied.confState.voters, [2n]);
     assert.equal(group.host(1n).node.status().role, "leader");
-    assert.deepEqual(group.host(1n).node.propose(encode("late")), { kind: "refused", reason: "no-leader" });
+    assert.deepEqual(group.host(1n).node.propose(encode("late")), { kind: "rejected", reason: "no-leader" });
     group.intercept = (sent) => sent;
     group.tick(3);
     assert.equal(group.host(1n).node.status().role, "follower");
@@ -300,23 +300,20 @@ export const memberRules: readonly Rule[] = [
     assert.deepEqual(group.applied(3n), ["a"]);
   }),
 
-  rule(
-    "§3.10: proposals are rejected during a transfer and accepted again after an election timeout",
-    () => {
-      const group = new Group({ voters });
-      group.elect(1n);
-      group.isolate(3n);
-      const { node } = group.host(1n);
-      node.transferLeader(3n);
-      group.tick(9);
-      assert.equal(node.status().transferee, 3n);
-      assert.deepEqual(node.propose(encode("a")), { kind: "refused", reason: "leader-transfer" });
-      group.tick(1);
-      assert.equal(node.status().transferee, undefined);
-      group.propose(1n, "a");
-      assert.deepEqual(group.applied(2n), ["a"]);
-    },
-  ),
+  rule("§3.10: proposals are rejected during a transfer and accepted again after an election timeout", () => {
+    const group = new Group({ voters });
+    group.elect(1n);
+    group.isolate(3n);
+    const { node } = group.host(1n);
+    node.transferLeader(3n);
+    group.tick(9);
+    assert.equal(node.status().transferee, 3n);
+    assert.deepEqual(node.propose(encode("a")), { kind: "rejected", reason: "leader-transfer" });
+    group.tick(1);
+    assert.equal(node.status().transferee, undefined);
+    group.propose(1n, "a");
+    assert.deepEqual(group.applied(2n), ["a"]);
+  }),
 
   rule("a departing leader transfers to the most up-to-date responsive voter", () => {
     const group = new Group({ voters: [1n, 2n, 3n, 4n], learners: [5n] });
@@ -325,13 +322,13 @@ export const memberRules: readonly Rule[] = [
     // Both followers are up to date, but only one responds.
     group.isolate(2n);
     group.tick(4);
-    assert.equal(node.heir, 3n);
+    assert.equal(node.bestTransferee, 3n);
     group.isolate(3n);
     group.propose(1n, "a");
-    assert.equal(node.heir, 4n);
+    assert.equal(node.bestTransferee, 4n);
     group.tick(9);
-    assert.deepEqual(node.transferLeader(2n), { kind: "refused", reason: "not-ready" });
-    assert.equal(group.host(4n).node.heir, undefined);
+    assert.deepEqual(node.transferLeader(2n), { kind: "rejected", reason: "not-ready" });
+    assert.equal(group.host(4n).node.bestTransferee, undefined);
   }),
 
   rule("leadership is not handed to a member that waits for a snapshot", () => {
@@ -345,9 +342,9 @@ export const memberRules: readonly Rule[] = [
     const { node } = group.host(1n);
     group.intercept = (sent) => {
       if (sent.type === "snapshot") {
-        assert.deepEqual(node.transferLeader(3n), { kind: "refused", reason: "not-ready" });
+        assert.deepEqual(node.transferLeader(3n), { kind: "rejected", reason: "not-ready" });
         group.isolate(2n);
-        assert.equal(node.heir, 2n);
+        assert.equal(node.bestTransferee, 2n);
       }
       return sent;
     };
@@ -376,12 +373,12 @@ export const memberRules: readonly Rule[] = [
   rule("leadership is handed only to another voter, by the leader", () => {
     const group = new Group({ voters: [1n, 2n], learners: [3n] });
     group.elect(1n);
-    const refusal = (from: MemberId, target: MemberId) => {
+    const rejection = (from: MemberId, target: MemberId) => {
       const outcome = group.host(from).node.transferLeader(target);
-      return outcome.kind === "refused" ? outcome.reason : "accepted";
+      return outcome.kind === "rejected" ? outcome.reason : "accepted";
     };
     assert.deepEqual(
-      [refusal(1n, 1n), refusal(1n, 3n), refusal(1n, 9n), refusal(2n, 1n)],
+      [rejection(1n, 1n), rejection(1n, 3n), rejection(1n, 9n), rejection(2n, 1n)],
       ["already-leader", "not-voter", "unknown-member", "not-leader"],
     );
   }),

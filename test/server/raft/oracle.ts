@@ -53,8 +53,8 @@ export class Oracle implements HostObserver {
   }
 
   /** Records that a proposal was definitely rejected. */
-  refused(text: string): void {
-    assert(!this.#appliedTexts.has(text), `${text} was applied and then refused`);
+  rejected(text: string): void {
+    assert(!this.#appliedTexts.has(text), `${text} was applied and then rejected`);
     this.#refusedTexts.add(text);
   }
 
@@ -130,7 +130,7 @@ export class Oracle implements HostObserver {
     if (entry.kind !== "normal") return;
     const text = textOf(entry);
     assert(!this.#appliedTexts.has(text), `${text} was proposed once and applied twice`);
-    assert(!this.#refusedTexts.has(text), `${text} was refused and applied`);
+    assert(!this.#refusedTexts.has(text), `${text} was rejected and applied`);
     this.#appliedTexts.add(text);
   }
 

@@ -79,7 +79,7 @@ test("RaftLog matches an array model under random appends, overwrites, saves and
           model = [...model.slice(0, from + keep), ...fresh.slice(keep)];
         }
       } else if (draw === 2) log.commitTo(log.committed + random.below(model.length - log.committed + 1));
-      else if (draw === 3) saves.push({ save: log.handOutForSave(term, undefined, 0), model: model.slice() });
+      else if (draw === 3) saves.push({ save: log.nextSave(term, undefined, 0), model: model.slice() });
       else if (draw === 4 && saves.length > 0) {
         const done = saves.splice(0, 1 + random.below(saves.length));
         for (const { save } of done) {
@@ -97,7 +97,7 @@ test("RaftLog matches an array model under random appends, overwrites, saves and
         const bytesMax = 1 + random.below(300);
         const expected = model.slice(log.applying, Math.max(log.applying, Math.min(log.committed, log.durable)));
         const before = log.applying;
-        assert.deepEqual(log.handOutForApply(bytesMax), fitting(expected, bytesMax), where);
+        assert.deepEqual(log.nextCommittedEntries(bytesMax), fitting(expected, bytesMax), where);
         if (random.below(2) === 0) log.appliedTo(before);
       }
       assert.equal(log.lastIndex, model.length, where);

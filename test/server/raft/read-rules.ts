@@ -143,7 +143,7 @@ export const readRules: readonly Rule[] = [
 
   rule("a follower forwards reads with unique IDs and retries lost requests", () => {
     const group = new Group({ voters });
-    assert.deepEqual(group.host(2n).node.readIndex(), { kind: "refused", reason: "no-leader" });
+    assert.deepEqual(group.host(2n).node.readIndex(), { kind: "rejected", reason: "no-leader" });
     group.elect(1n);
     group.propose(1n, "a");
     const reads = [ask(group.host(2n)), ask(group.host(2n))];
@@ -227,6 +227,6 @@ export const readRules: readonly Rule[] = [
     const host = new Host({ id: 1n, bootstrap: bootstrapSnapshot(voters), raft: { readsMax: 3 } });
     lead(host);
     for (let i = 0; i < 3; i++) ask(host);
-    assert.deepEqual(host.node.readIndex(), { kind: "refused", reason: "too-many-reads" });
+    assert.deepEqual(host.node.readIndex(), { kind: "rejected", reason: "too-many-reads" });
   }),
 ];

@@ -10,7 +10,7 @@ import { Host } from "./host.ts";
 import { draw, Oracle } from "./oracle.ts";
 
 /** The fault probabilities of a seed, per step or per message. */
-type Weather = {
+type FaultProfile = {
   readonly dropChance: number;
   readonly duplicateChance: number;
   readonly delayMax: number;
@@ -64,7 +64,7 @@ export class Simulation {
   readonly #disks: Random;
   readonly #faults: Random;
   readonly #workload: Random;
-  readonly #weather: Weather;
+  readonly #faultProfile: FaultProfile;
   readonly #raft: Partial<RaftOptions>;
   readonly #hosts = new Map<MemberId, Host>();
   readonly #oracle: Oracle;
@@ -92,7 +92,7 @@ export class Simulation {
     this.#disks = random.fork("disks");
     this.#faults = random.fork("faults");
     this.#workload = random.fork("workload");
-    this.#weather = drawWeather(random.fork("weather"));
+    this.#faultProfile = drawWeather(random.fork("faultProfile"));
     this.#raft = drawOptions(random.fork("options"));
     const sizes = random.fork("sizes");
     const voters = Array.from({ length: one(sizes, [1, 1, 2, 3, 3, 3, 3, 4, 5, 5]) }, (_, i) => BigInt(i + 1));
@@ -171,7 +171,7 @@ export class Simulation {
 
   /** Runs one step of a host: ticks, saves, applies and outgoing messages. */
   #turn(host: Host): void {
-    const { saveChance, applyChance } = this.#weather;
+    const { saveChance, applyChance } = this.#faultProfile;
     if (this.#calm || this.#chance(this.#faults, 0.9)) host.node.tick();
     host.collect();
     if (this.#chance(this.#disks, 0.05)) host.install();
@@ -224,18 +224,18 @@ export class Simulation {
       this.counts.readsConfirmed++;
       this.#oracle.onRead(host, read.floor, state.index);
     }
-    for (const { sequence, count } of host.refusals.splice(0))
+    for (const { sequence, count } of host.rejections.splice(0))
       for (let i = 0; i < count; i++) {
         const text = this.#forwarded.get(`${host.id}/${host.life}/${sequence + i}`);
-        assert(text !== undefined, `proposal ${sequence + i} of member ${host.id} was refused, but never forwarded`);
-        this.#oracle.refused(text);
+        assert(text !== undefined, `proposal ${sequence + i} of member ${host.id} was rejected, but never forwarded`);
+        this.#oracle.rejected(text);
       }
   }
 
   #launch(host: Host, message: Message): void {
     this.counts.messages++;
     if (this.#traced) this.#trace(message);
-    const { dropChance, duplicateChance, delayMax, lateChance } = this.#weather;
+    const { dropChance, duplicateChance, delayMax, lateChance } = this.#faultProfile;
     let sent = message;
     // The application may send a newer snapshot than the one it offered.
     if (message.type === "snapshot" && host.applied.index >= message.snapshot.index)
@@ -284,7 +284,7 @@ export class Simulation {
 
   /** Injects faults. */
   #disturb(): void {
-    const { crashChance, partitionChance, compactChance, pauseChance } = this.#weather;
+    const { crashChance, partitionChance, compactChance, pauseChance } = this.#faultProfile;
     const random = this.#faults;
     const hosts = [...this.#hosts.values()];
     for (const host of hosts) {
@@ -331,7 +331,7 @@ export class Simulation {
     const random = this.#workload;
     const up = [...this.#hosts.values()].filter((host) => host.isUp && !this.#isPaused(host.id));
     if (up.length === 0) return;
-    const { proposeChance, readChance, confChangeChance, transferChance } = this.#weather;
+    const { proposeChance, readChance, confChangeChance, transferChance } = this.#faultProfile;
     if (this.#chance(random, proposeChance))
       for (let i = random.below(4); i >= 0; i--) this.#propose(one(random, up), random.below(40));
     if (this.#chance(random, readChance)) this.#read(one(random, up));
@@ -346,7 +346,7 @@ export class Simulation {
   #propose(host: Host, padding: number): string {
     const text = `p${++this.#texts}${"-".repeat(padding)}`;
     const outcome = host.node.propose(pattern.encode(text));
-    if (outcome.kind === "refused") this.#oracle.refused(text);
+    if (outcome.kind === "rejected") this.#oracle.rejected(text);
     if (outcome.kind === "forwarded") {
       this.counts.forwarded++;
       this.#forwarded.set(`${host.id}/${host.life}/${outcome.sequence}`, text);
@@ -356,7 +356,7 @@ export class Simulation {
 
   #read(host: Host): void {
     const outcome = host.node.readIndex();
-    if (outcome.kind === "refused") return;
+    if (outcome.kind === "rejected") return;
     const open = this.#reads.get(host) ?? [];
     open.push({ id: outcome.id, floor: this.#oracle.committedIndex });
     this.#reads.set(host, open);
@@ -382,7 +382,7 @@ export class Simulation {
       context: noBytes,
     };
     const outcome = host.node.proposeConfChange(change);
-    if (outcome.kind !== "refused") this.counts.confChanges++;
+    if (outcome.kind !== "rejected") this.counts.confChanges++;
     if (outcome.kind === "forwarded")
       this.#forwarded.set(`${host.id}/${host.life}/${outcome.sequence}`, `change ${this.#now}`);
   }
@@ -432,7 +432,7 @@ export class Simulation {
   }
 }
 
-function drawWeather(random: Random): Weather {
+function drawWeather(random: Random): FaultProfile {
   return {
     dropChance: one(random, [0, 0.01, 0.05, 0.2]),
     duplicateChance: one(random, [0, 0.05, 0.3]),

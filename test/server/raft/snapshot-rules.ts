@@ -109,7 +109,7 @@ export const snapshotRules: readonly Rule[] = [
     host.outgoing = [];
     host.node.step(append(2n, 5, id(5, 20), [entry(5, 21)], 21));
     for (let ticks = 0; ticks < 20; ticks++) host.node.tick();
-    assert.deepEqual(host.node.campaign(), { kind: "refused", reason: "not-promotable" });
+    assert.deepEqual(host.node.campaign(), { kind: "rejected", reason: "not-promotable" });
     host.node.step(message("vote-request", 3n, 6, { last: id(5, 20), transfer: false }));
     host.node.step(message("vote-request", 3n, 7, { last: id(5, 21), transfer: false }));
     host.settleSaves();
@@ -127,7 +127,7 @@ export const snapshotRules: readonly Rule[] = [
     host.start();
     const { vote, lastIndex, installing, applied } = host.node.status();
     assert.deepEqual([vote, lastIndex, installing, applied], [3n, 21, 20, 1]);
-    assert.deepEqual(host.node.campaign(), { kind: "refused", reason: "not-promotable" });
+    assert.deepEqual(host.node.campaign(), { kind: "rejected", reason: "not-promotable" });
     host.node.step(append(3n, 7, id(5, 21), [entry(7, 22)], 22));
     host.settle();
     assert.equal(host.applied.index, 22);
@@ -209,7 +209,7 @@ export const snapshotRules: readonly Rule[] = [
 
   rule("a follower forwards proposals and learns which were rejected", () => {
     const group = new Group({ voters, raft: { uncommittedBytesMax: 200 } });
-    assert.deepEqual(group.host(2n).node.propose(encode("early")), { kind: "refused", reason: "no-leader" });
+    assert.deepEqual(group.host(2n).node.propose(encode("early")), { kind: "rejected", reason: "no-leader" });
     group.elect(1n);
     assert.deepEqual(group.host(2n).node.propose(encode("a")), { kind: "forwarded", to: 1n, sequence: 1 });
     assert.deepEqual(group.host(2n).node.propose(encode("b")), { kind: "forwarded", to: 1n, sequence: 2 });
@@ -221,14 +221,14 @@ export const snapshotRules: readonly Rule[] = [
     group.host(1n).node.propose(encode("x".repeat(50)));
     for (const text of ["c", "d"]) group.host(2n).node.propose(encode(text.repeat(50)));
     assert.deepEqual(group.host(2n).node.propose(encode("f".repeat(50))), {
-      kind: "refused",
+      kind: "rejected",
       reason: "uncommitted-full",
     });
     group.settle();
-    assert.deepEqual(group.host(2n).refusals, [{ sequence: 4, count: 1, reason: "uncommitted-full" }]);
+    assert.deepEqual(group.host(2n).rejections, [{ sequence: 4, count: 1, reason: "uncommitted-full" }]);
     const strict = new Group({ voters, raft: { forwardProposals: false } });
     strict.elect(1n);
-    assert.deepEqual(strict.host(2n).node.propose(encode("a")), { kind: "refused", reason: "not-leader" });
+    assert.deepEqual(strict.host(2n).node.propose(encode("a")), { kind: "rejected", reason: "not-leader" });
   }),
 
   rule("a forwarded proposal enters the log once, however often and late its message comes", () => {
@@ -257,7 +257,7 @@ export const snapshotRules: readonly Rule[] = [
     forward(7, 4, "e");
     host.settle();
     assert.deepEqual(
-      take(host, "propose-refused").map(({ sequence, reason }) => [sequence, reason]),
+      take(host, "propose-rejected").map(({ sequence, reason }) => [sequence, reason]),
       [[4, "not-leader"]],
     );
     // After a restart, it has no record of what it appended.
@@ -265,7 +265,7 @@ export const snapshotRules: readonly Rule[] = [
     host.start();
     forward(7, 5, "f");
     host.settle();
-    assert.deepEqual(take(host, "propose-refused"), []);
+    assert.deepEqual(take(host, "propose-rejected"), []);
   }),
 
   rule("misaddressed and malformed messages are ignored", () => {

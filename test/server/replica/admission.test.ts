@@ -27,8 +27,8 @@ function scene() {
   const now = { roomBytes: Number.MAX_SAFE_INTEGER, storeBytes: 0, backlog: 0, isDiskFull: false, alarms: 0 };
   const admission = new Admission({
     memberId: 1n,
-    log: {
-      get roomBytes() {
+    wal: {
+      get freeBytes() {
         return now.roomBytes;
       },
     },

@@ -193,7 +193,7 @@ test("leadership is handed over when asked, and only to a voter, by the leader",
   await world.value(leader.replica.leaderTransfer.moveTo(first.id));
   await world.until(() => world.leader === first);
   // A stopping member transfers leadership automatically.
-  await world.value(first.replica.leaderTransfer.handOver());
+  await world.value(first.replica.leaderTransfer.transferToBest());
   await world.until(() => world.leader !== undefined && world.leader !== first);
   await world.close();
 });
@@ -203,7 +203,7 @@ test("a stopping leader transfers to a live member rather than an equally up-to-
   first.crash();
   await world.clock.advance(500);
   const startedMs = world.clock.nowMs();
-  await world.value(leader.replica.leaderTransfer.handOver());
+  await world.value(leader.replica.leaderTransfer.transferToBest());
   assert.equal(leader.replica.roleState.leader, second.id);
   assert(world.clock.nowMs() - startedMs < 500, "it waited for an election timeout");
   await first.open();
@@ -211,7 +211,7 @@ test("a stopping leader transfers to a live member rather than an equally up-to-
 });
 
 test("a follower that fell behind the log gets a snapshot: state, members, leases, alarms, and goes on from there", async () => {
-  const { world, leader, first, second } = await three({ catchUpEntries: 5, log: { segmentBytes: 8192 } });
+  const { world, leader, first, second } = await three({ catchUpEntries: 5, wal: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   await world.value(leader.replica.proposeInternal({ kind: "lease-grant", id: 5n, ttlSeconds: 1000 }));
   for (let i = 0; i < 60; i++)
@@ -241,7 +241,7 @@ test("a follower that fell behind the log gets a snapshot: state, members, lease
 });
 
 test("a failed snapshot installation stops the member, and succeeds after a restart", async () => {
-  const { world, leader, first, second } = await three({ catchUpEntries: 5, log: { segmentBytes: 8192 } });
+  const { world, leader, first, second } = await three({ catchUpEntries: 5, wal: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   for (let i = 0; i < 60; i++) await world.value(leader.put(`k${i}`, "x".repeat(400)));
   await world.clock.advance(12_000);
@@ -257,7 +257,7 @@ test("a failed snapshot installation stops the member, and succeeds after a rest
 });
 
 test("snapshot installation waits for free disk space", async () => {
-  const { world, leader, first, second } = await three({ catchUpEntries: 5, log: { segmentBytes: 8192 } });
+  const { world, leader, first, second } = await three({ catchUpEntries: 5, wal: { segmentBytes: 8192 } });
   world.cut(second, leader, first);
   for (let i = 0; i < 60; i++) await world.value(leader.put(`k${i}`, "x".repeat(400)));
   await world.clock.advance(12_000);

@@ -70,7 +70,7 @@ test("healthy members raise no alarm, even during writes and with one member dow
   await world.close();
 });
 
-test("a member with another value gets the alarm, and writes are refused until it is disarmed", async () => {
+test("a member with another value gets the alarm, and writes are rejected until it is disarmed", async () => {
   const { world, leader, follower } = await cluster({ ...quick, compactHashCheckIntervalMs: 0 });
   changeValue(follower, 5);
   await world.until(() => alarmsOf(leader).length > 0);

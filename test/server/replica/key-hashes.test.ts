@@ -75,9 +75,9 @@ test("a hash without waiters is canceled, and a closed member rejects requests",
   await world.value(compact(member, 101));
   await world.value(member.replica.maintenance.waitForSweep(101));
   const late = keyHashes.at(0);
-  const refused = assert.rejects(late, { code: "stopped" });
+  const rejected = assert.rejects(late, { code: "stopped" });
   await world.close();
-  await refused;
+  await rejected;
   await assert.rejects(keyHashes.at(0), { code: "stopped" });
 });
 

@@ -14,7 +14,7 @@ import { VirtualClock } from "../../support/virtual-clock.ts";
 const electionTimeoutMs = 1000;
 const minuteMs = 60_000;
 
-type Refusal = "timed-out" | "too-many-requests" | "leader-changed";
+type Rejection = "timed-out" | "too-many-requests" | "leader-changed";
 
 /** A proposal. The test controls when it is applied. */
 type Proposal =
@@ -35,7 +35,7 @@ class Scene {
   /** Pending proposals. They are applied immediately unless `isHolding` is set. */
   readonly waiting: Pending[] = [];
   isHolding = false;
-  refusal: Refusal | undefined;
+  rejection: Rejection | undefined;
   proposed = 0;
 
   constructor(clock = new VirtualClock(), leases?: LeaseStore) {
@@ -56,7 +56,7 @@ class Scene {
 
   async #propose(proposal: readonly Proposal[]): Promise<void> {
     this.proposed++;
-    if (this.refusal !== undefined) throw new ReplicaError(this.refusal);
+    if (this.rejection !== undefined) throw new ReplicaError(this.rejection);
     if (!this.isHolding) return this.#apply(proposal);
     await new Promise<void>((resolve) => this.waiting.push({ proposal, resolve }));
   }
@@ -241,11 +241,11 @@ test("after a revoke times out, the lease cannot be renewed until the leader cha
   const scene = new Scene();
   scene.lead(1);
   scene.grant(1n, 10);
-  scene.refusal = "timed-out";
+  scene.rejection = "timed-out";
   await scene.clock.advance(60_000);
   assert.equal(scene.proposed, 1);
   assert.equal(await scene.lessor.renew(1n), undefined);
-  scene.refusal = undefined;
+  scene.rejection = undefined;
   scene.follow(2);
   scene.lead(3);
   assert.deepEqual(await scene.lessor.renew(1n), { ttlSeconds: 10 });
@@ -253,21 +253,21 @@ test("after a revoke times out, the lease cannot be renewed until the leader cha
 
 test("a rejected revoke is retried, and the lease is renewable until then", async () => {
   // An aborted leadership transfer leaves the same leader.
-  for (const refusal of ["too-many-requests", "leader-changed"] as const) {
+  for (const rejection of ["too-many-requests", "leader-changed"] as const) {
     const scene = new Scene();
     scene.lead(1);
     scene.grant(1n, 10);
     scene.grant(2n, 10);
-    scene.refusal = refusal;
+    scene.rejection = rejection;
     await scene.clock.advance(14_000);
-    assert(scene.proposed > 2, `${refusal}: tried ${scene.proposed} times`);
+    assert(scene.proposed > 2, `${rejection}: tried ${scene.proposed} times`);
     assert.deepEqual(await scene.lessor.renew(1n), { ttlSeconds: 10 });
-    scene.refusal = undefined;
+    scene.rejection = undefined;
     await scene.clock.advance(2000);
     assert.deepEqual(
       scene.revoked.map(({ id }) => id),
       [2n],
-      refusal,
+      rejection,
     );
   }
 });
@@ -407,9 +407,9 @@ test("a renewal fails if its checkpoint fails", async () => {
   scene.leases.grant(1n, 1000);
   scene.leases.checkpoint(1n, 500);
   scene.lead(1);
-  scene.refusal = "timed-out";
+  scene.rejection = "timed-out";
   await assert.rejects(scene.lessor.renew(1n), { code: "timed-out" });
-  scene.refusal = undefined;
+  scene.rejection = undefined;
   scene.isHolding = true;
   const renewing = scene.lessor.renew(1n);
   await scene.clock.settle();

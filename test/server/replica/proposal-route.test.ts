@@ -27,7 +27,7 @@ function setUp() {
     node: {
       propose: (data) => {
         proposed.push(data);
-        return answers.shift() ?? { kind: "refused", reason: "no-leader" };
+        return answers.shift() ?? { kind: "rejected", reason: "no-leader" };
       },
     },
     table,
@@ -114,7 +114,7 @@ test("a proposal that is being applied is not retried when entries of a later te
 
 test("the lessor's own proposals are neither held nor retried", async () => {
   const { clock, route, answers, proposed, outcomes, propose } = setUp();
-  answers.push({ kind: "refused", reason: "leader-transfer" }, { kind: "accepted", index: 7, term: 1 });
+  answers.push({ kind: "rejected", reason: "leader-transfer" }, { kind: "accepted", index: 7, term: 1 });
   propose({ kind: "lease-checkpoint", checkpoints: [] });
   propose({ kind: "lease-revoke", id: 1n, expiry: { term: 1 } });
   route.onEntry(entry(7, 2), undefined);
@@ -166,7 +166,7 @@ test("held proposals go to the next leader in order", async () => {
     proposed.slice(3).map(([sequence]) => sequence),
     [1, 2, 3],
   );
-  route.onRefusals([{ sequence: 2, count: 1, reason: "leader-not-ready" }]);
+  route.onRejections([{ sequence: 2, count: 1, reason: "leader-not-ready" }]);
   await clock.advance(0);
   assert.deepEqual(outcomes, ["2 too-many-requests"]);
   route.close();
@@ -218,8 +218,8 @@ test("a proposal rejected by a full leader is retried until shortly before its t
   route.onRoleState(follower(2n));
   answers.push({ kind: "forwarded", to: 2n, sequence: 1 });
   propose();
-  for (let count = 0; count < 100; count++) answers.push({ kind: "refused", reason: "uncommitted-full" });
-  route.onRefusals([{ sequence: 1, count: 1, reason: "uncommitted-full" }]);
+  for (let count = 0; count < 100; count++) answers.push({ kind: "rejected", reason: "uncommitted-full" });
+  route.onRejections([{ sequence: 1, count: 1, reason: "uncommitted-full" }]);
   await clock.advance(5000);
   assert.deepEqual(outcomes, []);
   assert.ok(proposed.length > 10);

@@ -18,7 +18,7 @@ class Scene {
     this.reads = new ReadIndex({
       node: {
         readIndex: () => {
-          if (!this.hasLeader) return { kind: "refused", reason: "no-leader" };
+          if (!this.hasLeader) return { kind: "rejected", reason: "no-leader" };
           this.asked.push(this.asked.length + 1);
           return { kind: "accepted", id: this.asked.length };
         },

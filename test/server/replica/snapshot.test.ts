@@ -6,7 +6,7 @@ import { World, type WorldMember } from "./world.ts";
 
 /** Creates three members; the third is partitioned and misses more entries than the WAL retains. */
 async function withStraggler(write: (leader: WorldMember, i: number) => Promise<unknown>, worlds = World) {
-  const world = await worlds.start(3, { catchUpEntries: 5, log: { segmentBytes: 8192 } });
+  const world = await worlds.start(3, { catchUpEntries: 5, wal: { segmentBytes: 8192 } });
   const leader = world.leader as WorldMember;
   const [second, third] = world.followers as [WorldMember, WorldMember];
   await world.value(leader.put("watched", "x"));
@@ -22,7 +22,7 @@ const isInstalled = ({ snapshots }: World, { replica }: WorldMember): boolean =>
 
 test("a historical watch gets past and new events across a snapshot of the same revision", async () => {
   // Rejected writes add log entries without changing the revision.
-  const { world, leader, third } = await withStraggler((to) => to.put("refused", "x".repeat(400), 99n));
+  const { world, leader, third } = await withStraggler((to) => to.put("rejected", "x".repeat(400), 99n));
   const { currentRevision } = third.replica.machine.mvcc;
   third.storeFault = "no-space";
   world.healAll();
@@ -58,7 +58,7 @@ test("a historical watch gets past and new events across a snapshot of the same 
 async function catchUpWhileWritesGoOn(worlds: typeof World): Promise<void> {
   const { world, leader, third } = await withStraggler((to, i) => to.put(`k${i}`, "x".repeat(400)), worlds);
   // Sending 24 kB takes 20 seconds, during which the store is flushed four times.
-  world.snapshotPieceMs = 800;
+  world.snapshotChunkMs = 800;
   world.healAll();
   let written = 0;
   while (!isInstalled(world, third)) {

@@ -29,7 +29,7 @@ type Settings = Partial<
     | "catchUpEntries"
     | "strictReconfigCheck"
     | "maxRequestBytes"
-    | "log"
+    | "wal"
     | "commandSteps"
     | "maintenanceIntervals"
   >
@@ -39,9 +39,9 @@ const urlOf = (id: bigint): string => `http://10.0.0.${id}:2380`;
 
 /** Performs the peer handshake in memory. */
 async function greet(caller: PeerVerifier, listener: PeerVerifier): Promise<void> {
-  const refusal = await listener.admit(caller.greeting);
-  if (refusal !== undefined) caller.onRefusedBy(listener.greeting.memberId, refusal);
-  else caller.onAdmittedBy(listener.greeting.memberId);
+  const rejection = await listener.admit(caller.identity);
+  if (rejection !== undefined) caller.onRejectedBy(listener.identity.memberId, rejection);
+  else caller.onAdmittedBy(listener.identity.memberId);
 }
 
 /** A clock that stops for a member that crashed. */
@@ -80,7 +80,7 @@ export class World {
   /** Snapshots that were sent, oldest first. */
   readonly snapshots: SnapshotMessage[] = [];
   /** Transfer time per 1,000 bytes of a snapshot. */
-  snapshotPieceMs = 0;
+  snapshotChunkMs = 0;
   readonly #cut = new Set<string>();
 
   private constructor(ids: readonly bigint[], settings: Settings) {
@@ -333,7 +333,7 @@ export class WorldMember {
         const writer = handler.openSnapshot(message);
         if (writer === undefined) throw new Error("busy");
         for await (const piece of file.raw(1000)) {
-          await new Promise<void>((resolve) => clock.setTimer(this.#world.snapshotPieceMs, resolve));
+          await new Promise<void>((resolve) => clock.setTimer(this.#world.snapshotChunkMs, resolve));
           await writer.addRaw(piece);
         }
         handler.onSnapshot(message, await writer.finishRaw());

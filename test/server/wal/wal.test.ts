@@ -34,7 +34,7 @@ function textOfModel({ hardState: { term, vote, commit }, base, entries }: LogMo
 const segmentBytes = 4096;
 
 /** Runs random writes, slow disks, releases and crashes against the WAL, and compares it with a model. */
-class LogTrial {
+class WalModelTest {
   readonly #random: Random;
   readonly #frameBytes: number;
   #slow: SlowDisk;
@@ -263,7 +263,7 @@ test("the WAL matches an array model under random saves, slow disks, releases an
   const seed = seedFromEnvironment();
   t.diagnostic(`QUORATE_SEED=${seed}`);
   for (let round = 0; round < 25; round++) {
-    const trial = new LogTrial(createRandom(seed).fork(`round ${round}`));
+    const trial = new WalModelTest(createRandom(seed).fork(`round ${round}`));
     await trial.open();
     for (let step = 0; step < 200; step++) await trial.step();
     await trial.finish();
@@ -368,7 +368,7 @@ test("on a full disk the WAL reports its remaining space, waits, and then resume
   const slow = new SlowDisk(createRandom(1), undefined, capacityBytes);
   const opened = await openLog(slow.disk, { segmentBytes });
   await microtasks();
-  assert.equal(opened.log.roomBytes, Number.MAX_SAFE_INTEGER);
+  assert.equal(opened.log.freeBytes, Number.MAX_SAFE_INTEGER);
   let id = 0;
   const saveOne = (): void => {
     id++;
@@ -379,7 +379,7 @@ test("on a full disk the WAL reports its remaining space, waits, and then resume
     await microtasks();
     if (id > 100) assert.fail("the disk never got full");
   }
-  assert(opened.log.roomBytes < segmentBytes);
+  assert(opened.log.freeBytes < segmentBytes);
   assert.equal(opened.failures.length, 0);
   const stuck = id;
   saveOne();
@@ -389,7 +389,7 @@ test("on a full disk the WAL reports its remaining space, waits, and then resume
   await opened.log.release(stuck - 1);
   await opened.clock.advance(2000);
   assert.equal(opened.saved.at(-1), id);
-  assert.equal(opened.log.roomBytes, Number.MAX_SAFE_INTEGER);
+  assert.equal(opened.log.freeBytes, Number.MAX_SAFE_INTEGER);
   await opened.log.close();
   const again = await openLog(slow.disk.crash({ random: createRandom(1) }), { segmentBytes });
   assert.equal(again.log.lastIndex(), id);

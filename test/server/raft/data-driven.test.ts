@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { runDataDriven } from "../../support/datadriven.ts";
 import { repositoryRoot } from "../../support/paths.ts";
-import { Story } from "./story.ts";
+import { Story } from "./data-driven.ts";
 
 const folder = join(repositoryRoot, "test/server/raft/testdata");
 const files = readdirSync(folder).filter((file) => file.endsWith(".txt"));

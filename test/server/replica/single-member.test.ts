@@ -109,7 +109,7 @@ test("the store is flushed automatically after a few seconds", async () => {
   await world.close();
 });
 
-test("quota: what adds is refused and the alarm is raised once; deletes go on; a cleared alarm lets writes in", async () => {
+test("quota: what adds is rejected and the alarm is raised once; deletes go on; a cleared alarm lets writes in", async () => {
   const { world, member } = await alone({ quotaBytes: 20_000 });
   const { replica } = member;
   const put = { kind: "put", key: "k", value: Buffer.alloc(0), lease: 0n } as never;
@@ -120,8 +120,8 @@ test("quota: what adds is refused and the alarm is raised once; deletes go on; a
   assert.equal(replica.machine.alarms.isRaised("no-space"), true);
   assert.equal(replica.machine.appliedIndex, before + 1, "one alarm for fifty requests");
   // A proposal that bypassed the quota check is rejected at apply.
-  const refused = await world.value(member.put("late", "x"));
-  assert(refused.result.kind === "rejected" && refused.result.error.code === "no-space");
+  const rejected = await world.value(member.put("late", "x"));
+  assert(rejected.result.kind === "rejected" && rejected.result.error.code === "no-space");
   const { result } = await world.value(member.delete("k1"));
   assert(result.kind === "delete-range" && result.deleted === 1);
   const alarm = { memberId: member.id, type: "no-space" } as const;

@@ -38,7 +38,7 @@ class Group {
 
   async start(memberId: bigint): Promise<PeerVerifier> {
     const disk = this.#disks.get(memberId) as MemoryDisk;
-    const beginning = { randomId: () => ++this.#drawn, isIntroduced: false };
+    const beginning = { randomId: () => ++this.#drawn, isRegistered: false };
     return new PeerVerifier({
       memberId,
       directories: await KnownDirectories.open(disk, "/", beginning),
@@ -55,22 +55,22 @@ class Group {
 }
 
 async function greet(caller: PeerVerifier, listener: PeerVerifier): Promise<void> {
-  const refusal = await listener.admit(caller.greeting);
-  if (refusal === undefined) caller.onAdmittedBy(listener.greeting.memberId);
-  else caller.onRefusedBy(listener.greeting.memberId, refusal);
+  const refusal = await listener.admit(caller.identity);
+  if (refusal === undefined) caller.onAdmittedBy(listener.identity.memberId);
+  else caller.onRejectedBy(listener.identity.memberId, refusal);
 }
 
 /** Returns a member's registration state once pending work has finished. */
-async function stateOf(peerVerifier: PeerVerifier): Promise<"waits" | "introduced" | "emptied"> {
+async function stateOf(peerVerifier: PeerVerifier): Promise<"waits" | "registered" | "emptied"> {
   const waits = new Promise<"waits">((resolve) => setImmediate(() => resolve("waits")));
-  const introduced = peerVerifier.introduced.then(
-    () => "introduced" as const,
+  const registered = peerVerifier.registered.then(
+    () => "registered" as const,
     (error: unknown) => {
       assert(error instanceof DataDirMismatchError);
       return "emptied" as const;
     },
   );
-  return Promise.race([introduced, waits]);
+  return Promise.race([registered, waits]);
 }
 
 // The number of other members that must record a new one: a majority.
@@ -89,8 +89,8 @@ for (const [size, needed] of [
       assert.equal(await stateOf(fresh), "waits", `known to ${known}`);
       await greet(fresh, await group.start(BigInt(known + 2)));
     }
-    assert.equal(await stateOf(fresh), "introduced");
-    assert.equal(await stateOf(await group.start(1n)), "introduced", "it waits again after a start");
+    assert.equal(await stateOf(fresh), "registered");
+    assert.equal(await stateOf(await group.start(1n)), "registered", "it waits again after a start");
   });
 }
 
@@ -111,7 +111,7 @@ rule("only one of two concurrent directories with the same member ID is accepted
   group.empty(1n);
   const second = await group.start(1n);
   const listener = await group.start(2n);
-  const answers = await Promise.all([listener.admit(first.greeting), listener.admit(second.greeting)]);
+  const answers = await Promise.all([listener.admit(first.identity), listener.admit(second.identity)]);
   assert.deepEqual(answers, [undefined, "emptied"]);
 });
 
@@ -123,21 +123,21 @@ rule("the published directory ID takes precedence over an earlier recorded one",
   const second = await group.start(1n);
   await greet(second, await group.start(3n));
   await greet(second, await group.start(4n));
-  assert.equal(await stateOf(second), "introduced");
+  assert.equal(await stateOf(second), "registered");
   await greet(second, witness);
-  assert.equal(await witness.admit(second.greeting), "emptied");
-  group.published.set(1n, second.greeting.directoryId);
-  assert.equal(await witness.admit(second.greeting), undefined);
+  assert.equal(await witness.admit(second.identity), "emptied");
+  group.published.set(1n, second.identity.directoryId);
+  assert.equal(await witness.admit(second.identity), undefined);
 });
 
 rule("members with diverged histories reject each other; a member without a history may join either", async () => {
   const group = new Group(3);
   group.histories.set(1n, 5n).set(2n, 6n);
   const [first, second, third] = [await group.start(1n), await group.start(2n), await group.start(3n)];
-  assert.equal(await first.admit(third.greeting), undefined);
-  assert.equal(await second.admit(third.greeting), undefined);
+  assert.equal(await first.admit(third.identity), undefined);
+  assert.equal(await second.admit(third.identity), undefined);
   assert.equal(first.meetsOtherHistory, false);
-  assert.equal(await first.admit(second.greeting), "other-history");
+  assert.equal(await first.admit(second.identity), "other-history");
   assert.equal(first.meetsOtherHistory, true);
 });
 

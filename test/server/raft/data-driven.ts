@@ -149,7 +149,7 @@ export class Story {
       ...host.readStates
         .splice(0)
         .map((state) => `read ${state.id} ${state.kind === "confirmed" ? `is current at ${state.index}` : "dropped"}`),
-      ...host.refusals.splice(0).map(({ sequence, reason }) => `forwarded ${sequence} refused: ${reason}`),
+      ...host.rejections.splice(0).map(({ sequence, reason }) => `forwarded ${sequence} rejected: ${reason}`),
     ];
     return [...lines.map((line) => `${host.id} ${line}`), ...this.#send(host)];
   }

@@ -16,7 +16,7 @@ function warningsOf({ flushed, first, after }: { flushed: number; first: number;
     log: (level, _message, fields) => level === "warn" && warnings.push(fields),
   };
   const release = new WalRetention({
-    log: { release: async () => undefined, firstIndex: () => first, isShort: false },
+    wal: { release: async () => undefined, firstIndex: () => first, isShort: false },
     node: { straggler: { id: 2n, after } },
     clock: new VirtualClock(),
     logger,
