@@ -75,7 +75,7 @@ test("an entry that replaces one before the base becomes the new base", () => {
   index.addEntry(entryOf(9, 2));
   assert.equal(index.term(9), 2);
   assert.equal(index.term(10), undefined);
-  assert.throws(() => index.addEntry(entryOf(12, 2)), /entry 12 after/);
+  assert.throws(() => index.addEntry(entryOf(12, 2)), /entry 12 leaves a gap after/);
 });
 
 test("the cache holds the newest entries within its bytes", (t) => {
