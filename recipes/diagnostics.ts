@@ -1,11 +1,10 @@
-// Hooks for whoever wants to measure or trace, through node:diagnostics_channel: they cost nothing while nobody listens.
-// Sessions are leases; their keepalives, losses and stalls of the event loop are on the SDK's channel `quorate:lease`.
+// `node:diagnostics_channel` hooks for metrics and tracing. They cost nothing without subscribers. Sessions are leases,
+// so their keepalives, losses and event loop stalls are published on the SDK's channel `quorate:lease`.
 //
-// Channels and what they publish:
-// - `quorate:ownership`: locks and leaderships waited for, held, released and lost, {@link OwnershipDiagnostics};
-// - `quorate:registration`: a registration changed its state, {@link RegistrationDiagnostics};
-// - `quorate:resolution`: a resolver's list changed or a pick failed, {@link ResolutionDiagnostics};
-// - `quorate:config`: a configuration was applied, rejected, taken from disk or begun without the cluster, {@link ConfigDiagnostics}.
+// - `quorate:ownership`: a lock or leadership was acquired, released or lost, {@link OwnershipDiagnostics}.
+// - `quorate:registration`: a registration changed state, {@link RegistrationDiagnostics}.
+// - `quorate:resolution`: a resolver's list changed or a picked endpoint failed, {@link ResolutionDiagnostics}.
+// - `quorate:config`: a configuration was applied or rejected, or a fallback was used, {@link ConfigDiagnostics}.
 import { channel } from "node:diagnostics_channel";
 import type { OwnershipKind } from "./errors.ts";
 
@@ -13,9 +12,9 @@ export interface OwnershipDiagnostics {
   readonly kind: OwnershipKind;
   readonly event: "held" | "failed" | "released" | "lost";
   readonly name: string;
-  /** Fencing token; 0 where none was reached. */
+  /** Fencing token; `0n` if the key was never created. */
   readonly token: bigint;
-  /** `held`, `failed`: time waited; `released`, `lost`: time held. */
+  /** Milliseconds spent waiting (`held`, `failed`) or holding (`released`, `lost`). */
   readonly ms: number;
   readonly error: unknown;
 }
@@ -29,7 +28,9 @@ export interface RegistrationDiagnostics {
 }
 
 export interface ResolutionDiagnostics {
-  /** `last-good`: the list was taken from disk. */
+  /**
+   * `change`: the list changed. `failure`: a picked endpoint failed. `last-good`: the list was loaded from `cacheDir`.
+   */
   readonly event: "change" | "failure" | "last-good";
   readonly service: string;
   readonly endpoints: number;
@@ -39,7 +40,7 @@ export interface ResolutionDiagnostics {
 export interface ConfigDiagnostics {
   readonly event: "applied" | "rejected" | "last-good" | "incomplete";
   readonly revision: bigint;
-  /** Paths that changed; never their values. */
+  /** The affected paths. Values are never published. */
   readonly paths: readonly string[];
 }
 

@@ -1,9 +1,23 @@
-// What recipes reject with, beside the SDK's own errors: each says what it was (`code`), what became of the change that
-// was asked for (`outcome`), and keeps the failure behind it as `cause`.
+// Errors of the recipes. Like the SDK's errors, each has a stable `code`, the `outcome` of the requested change, and
+// the underlying failure as `cause`.
 import { inspect } from "node:util";
 import type { LeaseLostReason, Outcome } from "../sdk/index.ts";
 
-/** Stable names for what went wrong; unlike messages they do not change between releases. */
+/**
+ * Error codes of the recipes. Unlike messages, they are stable across releases.
+ * - `CONFIG_INVALID`: the configuration failed validation.
+ * - `CONFIG_UNAVAILABLE`: a configuration source could not be read.
+ * - `CONFLICT`: the operation conflicts with the stored state or with another operation.
+ * - `LEADERSHIP_LOST`: the leadership is no longer held.
+ * - `LOCK_LOST`: the lock, permit, barrier handle or queue item is no longer held.
+ * - `NO_ENDPOINTS`: the service has no instance to pick.
+ * - `REMOVED`: the waiter's key was deleted while it was waiting.
+ * - `REPLACED`: another process registered or joined with the same ID.
+ * - `SESSION_LOST`: the session expired or was closed.
+ * - `STALE`: the resolver's list is older than `maxStale`.
+ * - `UNCONFIRMED`: the outcome of a write or delete is unknown.
+ * - `WAIT_TIMEOUT`: the `timeout` elapsed.
+ */
 export type RecipeErrorCode =
   | "CONFIG_INVALID"
   | "CONFIG_UNAVAILABLE"
@@ -18,7 +32,7 @@ export type RecipeErrorCode =
   | "UNCONFIRMED"
   | "WAIT_TIMEOUT";
 
-/** The words of whatever was thrown. Programs may throw anything, also what has no text. */
+/** Returns the message of any thrown value, including values that are not errors. */
 export const reasonOf = (error: unknown): string =>
   error instanceof Error ? error.message : typeof error === "string" ? error : inspect(error);
 
@@ -27,7 +41,7 @@ export interface RecipeErrorDetails {
   readonly cause?: unknown;
 }
 
-/** What every recipe rejects with where the SDK has no error of its own for it. */
+/** Base class of the errors raised by recipes. Recipes also pass through the SDK's `ClientError`. */
 export class RecipeError extends Error {
   override readonly name: string = "RecipeError";
   readonly code: RecipeErrorCode;
@@ -40,7 +54,9 @@ export class RecipeError extends Error {
   }
 }
 
-/** The session is, or must be taken to be, gone, and with it everything that was built on it. Final. */
+/**
+ * The session has expired, may have expired, or was closed. Everything held under it is lost. Sessions never recover.
+ */
 export class SessionLostError extends RecipeError {
   override readonly name = "SessionLostError";
   readonly leaseId: bigint;
@@ -54,20 +70,21 @@ export class SessionLostError extends RecipeError {
 }
 
 /**
- * Why a lock or a leadership ended.
- * - `session`: its session was lost; the cause says why;
- * - `deleted`: its key is gone or was made anew: removed by hand, or with a lease whose end the session had not heard of;
- * - `released`: its holder gave it up.
+ * Why a lock or leadership ended.
+ * - `session`: its session was lost; see the error's `cause`.
+ * - `deleted`: its key was deleted or recreated, by another client or by a lease expiry that the session had not
+ *   detected.
+ * - `released`: the holder released it.
  */
 export type OwnershipLostReason = "session" | "deleted" | "released";
 
-/** What can be owned. */
+/** The kinds of resources that can be held. */
 export type OwnershipKind = "lock" | "read lock" | "write lock" | "permit" | "barrier" | "queue item" | "election";
 
-/** A lock or a leadership is not held any more. Reason of the abort of its `signal`. */
+/** A lock or leadership is no longer held. Also used as the abort reason of its `signal`. */
 export class OwnershipLostError extends RecipeError {
   override readonly name: string = "OwnershipLostError";
-  /** The name that was locked, or the election. */
+  /** Name of the lock or election. */
   readonly subject: string;
   readonly token: bigint;
   readonly reason: OwnershipLostReason;
@@ -91,19 +108,19 @@ const owned: { readonly [K in OwnershipKind]: string } = {
   lock: "lock",
   "read lock": "read lock",
   "write lock": "write lock",
-  permit: "permit of",
-  barrier: "place in barrier",
-  "queue item": "item of",
-  election: "leadership of",
+  permit: "permit of semaphore",
+  barrier: "handle of barrier",
+  "queue item": "queue item",
+  election: "leadership of election",
 };
 
 const endings: { readonly [R in OwnershipLostReason]: string } = {
-  session: "is lost: its session is lost",
-  deleted: "is lost: its key was removed",
+  session: "was lost: its session ended",
+  deleted: "was lost: its key was deleted",
   released: "was released",
 };
 
-/** A lock, a permit of a semaphore or a place in a barrier is not held any more. */
+/** A lock, semaphore permit, barrier handle or queue item is no longer held. Code `LOCK_LOST`. */
 export class LockLostError extends OwnershipLostError {
   override readonly name = "LockLostError";
 }
@@ -113,29 +130,23 @@ export class LeadershipLostError extends OwnershipLostError {
 }
 
 /**
- * The time that the caller was ready to wait has passed. Nothing is left behind in the queue. Where it passed because the
- * cluster did not answer, the message says so and `cause` has the last failure.
+ * The `timeout` elapsed. The caller's key has been removed from the wait queue. If the cluster was unavailable, `cause`
+ * holds the last error and the message includes it.
  */
 export class WaitTimeoutError extends RecipeError {
   override readonly name = "WaitTimeoutError";
-  /** `missing`: what did not come about. Without a `cause` it follows the subject. */
-  constructor(
-    subject: string,
-    waitMs: number,
-    cause?: unknown,
-    missing = cause === undefined ? "was not free" : "the cluster gave no answer",
-  ) {
-    const text =
-      cause === undefined
-        ? `${subject} ${missing} within ${waitMs} ms`
-        : `${subject}: ${missing} within ${waitMs} ms: ${reasonOf(cause)}`;
+  /** `subject` completes the phrase "waiting for ...". */
+  constructor(subject: string, timeoutMs: number, cause?: unknown) {
+    const text = `timed out after ${timeoutMs} ms waiting for ${subject}${cause === undefined ? "" : `: ${reasonOf(cause)}`}`;
     super("WAIT_TIMEOUT", text, { cause });
   }
 }
 
 /**
- * The call is over but the server could not be asked whether its entry in a queue is gone. It is being removed in the
- * background; at the latest it ends with the session. Until then it may still take its turn and hold others up.
+ * The outcome of a write or delete is unknown, because the cluster did not confirm it in time.
+ *
+ * If the call was leaving a wait queue, its key is still being deleted in the background and expires with the session
+ * at the latest. Until then it may reach the head of the queue and block other waiters.
  */
 export class UnconfirmedError extends RecipeError {
   override readonly name = "UnconfirmedError";

@@ -1,4 +1,4 @@
-// The recipes: what teams build on a coordination service, built once and carefully, on nothing but the public SDK.
+// Public API of the recipes: coordination primitives built on the public SDK.
 export { Barrier, type HoldOptions } from "./barrier/barrier.ts";
 export { BarrierHandle, DoubleBarrier, type DoubleBarrierOptions } from "./barrier/double-barrier.ts";
 export { Config, loadConfig } from "./config/config.ts";

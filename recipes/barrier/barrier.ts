@@ -1,15 +1,17 @@
-// A barrier: one key that holds everybody up until it is gone. The layout is that of etcd's Go recipes.
+// A barrier is a single key that blocks waiters until it is deleted. The layout matches etcd's Go recipes.
+
 import { randomUUID } from "node:crypto";
 import { type Client, compare, op } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkedName, lenientText } from "../internal/ownership/contenders.ts";
-import { untilDeparted } from "../internal/ownership/wait-delete.ts";
+import { waitDelete } from "../internal/ownership/wait-delete.ts";
 import {
-  disconnection,
-  type Patience,
-  silenceOf,
-  untilAnswered,
-  untilRead,
-  untilTold,
+  awaitWatch,
+  connectionError,
+  noResponseError,
+  retry,
+  retryRead,
+  type WaitDeadline,
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
@@ -17,17 +19,17 @@ import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 
 export interface HoldOptions extends WaitOptions {
   /**
-   * A session that the barrier lives with: it opens when that ends, because whoever closed it died for instance. Default: it
-   * stays closed until somebody opens it.
+   * Attaches the barrier to a session, so that it is released when the session ends, for example because the holder
+   * crashed. Default: none; the barrier stays held until it is released.
    */
   readonly session?: SessionInit;
 }
 
 /**
- * A barrier by name. While it is held, everybody who comes to it waits.
+ * A distributed barrier. While it is held, {@link Barrier.wait} blocks.
  *
- * It stands in nobody's way who does not ask, and it does not say who has passed: for "nobody begins before the import is
- * done", not for exclusion. Anybody may release it, `etcdctl del NAME` too.
+ * A barrier is advisory and does not record which waiters have passed. Use it for ordering ("do not start before the
+ * import finishes"), not for mutual exclusion. Any client can release it, including `etcdctl del NAME`.
  *
  * @example
  * const barrier = new Barrier(client, "barriers/import");
@@ -35,90 +37,108 @@ export interface HoldOptions extends WaitOptions {
  * await importEverything();
  * await barrier.release();
  *
- * @example Everywhere else
+ * @example In other processes
  * await new Barrier(client, "barriers/import").wait({ timeout: "10m" });
  */
 export class Barrier {
   readonly name: string;
   readonly #client: Client;
 
-  /** Nothing is sent before the first call. */
+  /** Sends no requests. `name` is the barrier's key and must not be empty. */
   constructor(client: Client, name: string) {
     this.name = checkedName(name);
     this.#client = client;
   }
 
-  /** Closes the barrier. `false`: it was closed already, and stays as it was. */
+  /**
+   * Holds the barrier.
+   *
+   * @returns `false` if it was already held; the existing key is left unchanged.
+   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
+   * @throws {UnconfirmedError} The outcome of the write is unknown.
+   */
   async hold(options: HoldOptions = {}): Promise<boolean> {
-    return this.#patiently(options, async (patience) => {
-      const { session } = options;
+    checkOptions(options, ["session", "signal", "timeout"], "hold");
+    const { session, ...waitOptions } = options;
+    return this.#withDeadline(waitOptions, async (deadline) => {
       const leaseId =
         session === undefined
           ? 0n
-          : (await sessionsOf(this.#client, session).get(patience.signal, patience.onError)).id;
-      // Tells our own key from another's when an answer was lost and the request is made again.
+          : (await sessionsOf(this.#client, session).get(deadline.signal, deadline.onError)).id;
+      // A unique value identifies our own key when the request is retried after a lost response.
       const mark = randomUUID();
       const closing = this.#client
         .txn()
         .if(compare(this.name).missing())
         .then(op.put(this.name, mark, { leaseId }))
         .else(op.get(this.name, { codec: lenientText }));
-      const result = await untilAnswered(patience, (signal) => closing.commit({ signal }));
+      const result = await retry(deadline, (signal) => closing.commit({ signal }));
       return result.succeeded || result.responses[0]?.value === mark;
     });
   }
 
-  /** Opens the barrier for all who wait. `false`: it was open. */
+  /**
+   * Releases the barrier and unblocks all waiters.
+   *
+   * @returns `false` if it was not held.
+   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
+   * @throws {UnconfirmedError} The outcome of the delete is unknown.
+   */
   async release(options: WaitOptions = {}): Promise<boolean> {
-    return this.#patiently(options, async (patience) => {
-      const held = await this.#look(patience);
+    return this.#withDeadline(options, async (deadline) => {
+      const held = await this.#look(deadline);
       if (held.createRevision === undefined) return false;
-      // Only the one that was seen: a request that is repeated must not open the next one.
+      // Delete only the key that was read, so that a retry cannot release a barrier that was held again since.
       const opening = this.#client
         .txn()
         .if(compare(this.name).createRevision("==", held.createRevision))
         .then(op.delete(this.name));
-      await untilAnswered(patience, (signal) => opening.commit({ signal }));
+      await retry(deadline, (signal) => opening.commit({ signal }));
       return true;
     });
   }
 
-  /** Whether whoever comes now would wait. */
+  /** Returns whether the barrier is currently held. Linearizable. */
   async isHeld(options: WaitOptions = {}): Promise<boolean> {
-    return this.#patiently(options, async (patience) => (await this.#look(patience)).createRevision !== undefined);
+    return this.#withDeadline(options, async (deadline) => (await this.#look(deadline)).createRevision !== undefined);
   }
 
   /**
-   * Waits until the barrier is open; one that nobody holds is. Whoever waited passes with its first opening, though it may be
-   * closed again by then.
+   * Waits until the barrier is released. Returns immediately if it is not held. Waiters pass on the first release, even
+   * if the barrier is held again right afterwards.
    *
-   * @throws {WaitTimeoutError} after `timeout`; `AbortError` after `signal`.
+   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
    */
   async wait(options: WaitOptions = {}): Promise<void> {
-    const untilOpen = async (patience: Patience): Promise<void> => {
-      const first = await this.#look(patience);
-      for (let now = first; now.createRevision !== undefined; now = await this.#look(patience)) {
+    const untilOpen = async (deadline: WaitDeadline): Promise<void> => {
+      const first = await this.#look(deadline);
+      for (let now = first; now.createRevision !== undefined; now = await this.#look(deadline)) {
         if (now.createRevision !== first.createRevision) return;
-        if (await this.#untilOpened(now.revision, patience)) return;
+        if (await this.#untilOpened(now.revision, deadline)) return;
       }
     };
-    await waitForCluster(this.name, options, () => disconnection(this.#client), untilOpen, "was not open");
+    await waitForCluster(
+      `barrier ${this.name} to be released`,
+      options,
+      () => connectionError(this.#client),
+      untilOpen,
+    );
   }
 
-  /** `false`: only looking can tell. */
-  async #untilOpened(revision: bigint, patience: Patience): Promise<boolean> {
-    const own = { range: this.name, ahead: new Set([this.name]), departures: 1 };
-    const opening = untilDeparted(this.#client, own, revision, { signal: patience.signal, ref: true });
-    return (await untilTold(opening, patience)) ?? false;
+  /** Returns `false` if the watch was inconclusive and the key must be read again. */
+  async #untilOpened(revision: bigint, deadline: WaitDeadline): Promise<boolean> {
+    const own = { range: this.name, ahead: new Set([this.name]), count: 1 };
+    const opening = waitDelete(this.#client, own, revision, { signal: deadline.signal, ref: true });
+    return (await awaitWatch(opening, deadline)) ?? false;
   }
 
-  async #look(patience: Patience) {
+  async #look(deadline: WaitDeadline) {
     const look = this.#client.txn().then(op.keys(this.name));
-    const { revision, responses } = await untilRead(patience, (signal) => look.commit({ signal }));
+    const { revision, responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
     return { revision, createRevision: responses[0]?.[0]?.createRevision };
   }
 
-  #patiently<T>(options: WaitOptions, work: (patience: Patience) => Promise<T>): Promise<T> {
-    return waitForCluster(this.name, options, silenceOf(this.#client), work);
+  #withDeadline<T>(options: WaitOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {
+    return waitForCluster(this.name, options, noResponseError(this.#client), work);
   }
 }

@@ -1,21 +1,23 @@
-// A double barrier: so many begin together, and nobody is done before all are. The layout is that of etcd's Go recipes:
-//   <name>/waiters/<lease>-<random>   one for each who has come and not left, leased
-//   <name>/ready                      put when the last one has come; what counts is a put newer than one's own key
+// A double barrier: `count` participants enter together and leave together. The layout matches etcd's Go recipes:
+//   <name>/waiters/<lease>-<random>   one leased key per participant that has entered and not left
+//   <name>/ready                      written when the round is full; only a write newer than a waiter's key admits it
+
 import { bytes, type Client, CompactedError, compare, type KeyInfo, op } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
 import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
 import { checkedName, describeHolder, isSessionKey, uniquePart } from "../internal/ownership/contenders.ts";
 import { Ownership } from "../internal/ownership/ownership.ts";
 import type { QueueEntry } from "../internal/ownership/queue-entry.ts";
-import { persist } from "../internal/ownership/session-retry.ts";
-import { untilDeparted } from "../internal/ownership/wait-delete.ts";
+import { retryInSession } from "../internal/ownership/session-retry.ts";
+import { waitDelete } from "../internal/ownership/wait-delete.ts";
 import {
-  disconnection,
-  followSignals,
-  type Patience,
-  untilAnswered,
-  untilRead,
-  untilTold,
+  anySignal,
+  awaitWatch,
+  connectionError,
+  retry,
+  retryRead,
+  type WaitDeadline,
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
@@ -23,27 +25,28 @@ import type { MutexOptions } from "../lock/mutex.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 
 export interface DoubleBarrierOptions extends MutexOptions {
-  /** How many have to come before all may begin, 100 at most. All who use the name have to say the same. */
+  /** Number of participants per round, from 1 to 100. Must be the same for all users of the barrier. */
   readonly count: number;
 }
 
-/** All of them are conditions of one transaction, and servers take 128 of these unless they are told otherwise. */
+/** Each participant is one compare in a transaction, and `--max-txn-ops` defaults to 128. */
 const countMax = 100;
 
 const waitersPrefix = (name: string): string => `${name}/waiters/`;
 const readyKey = (name: string): string => `${name}/ready`;
 
 /**
- * A double barrier by name: `enter` waits until `count` have entered, `leave` until all of them have left. For work in
- * rounds, where nobody may begin the next before the last one is through with this.
+ * A distributed double barrier. `enter` waits until `count` participants have entered, and `leave` waits until all of
+ * them have left. Use it for computations that run in rounds.
  *
- * Whoever dies inside counts as having left. Whoever dies before all have come is missed: the others wait for another.
+ * A participant that crashes after the round has started counts as having left. One that crashes earlier no longer
+ * counts towards `count`, so the others wait for a replacement.
  *
  * @example
  * const round = new DoubleBarrier(client, "barriers/round", { count: 3 });
- * const place = await round.enter({ timeout: "1m" });
- * await work({ signal: place.signal });
- * await place.leave();
+ * const handle = await round.enter({ timeout: "1m" });
+ * await work({ signal: handle.signal });
+ * await handle.leave();
  */
 export class DoubleBarrier {
   readonly name: string;
@@ -52,11 +55,16 @@ export class DoubleBarrier {
   readonly #sessions: Sessions;
   readonly #label: string | undefined;
 
-  /** Nothing is sent before the first call. */
+  /**
+   * Sends no requests.
+   *
+   * @throws {RangeError} `count` is not an integer from 1 to 100.
+   */
   constructor(client: Client, name: string, options: DoubleBarrierOptions) {
+    checkOptions(options, ["count", "session", "label"], "DoubleBarrier");
     this.name = checkedName(name);
     if (!Number.isInteger(options.count) || options.count < 1 || options.count > countMax) {
-      throw new RangeError(`count: expected a whole number from 1 to ${countMax}, found ${options.count}`);
+      throw new RangeError(`invalid count: expected an integer from 1 to ${countMax}, got ${options.count}`);
     }
     this.count = options.count;
     this.#client = client;
@@ -65,8 +73,10 @@ export class DoubleBarrier {
   }
 
   /**
-   * Waits until so many have come. Rejects as {@link Lockable.acquire} does, and with code `CONFLICT` when this round is
-   * complete without us, or a compaction prevents checking that.
+   * Enters the barrier and waits until `count` participants have entered.
+   *
+   * @throws {RecipeError} `CONFLICT` if the round is already full, or if a compaction prevents checking that. Otherwise
+   *   rejects like {@link Lockable.acquire}.
    */
   async enter(options: WaitOptions = {}): Promise<BarrierHandle> {
     const { name } = this;
@@ -77,47 +87,48 @@ export class DoubleBarrier {
       place: (leaseId) => ({
         name,
         key: waitersPrefix(name) + uniquePart(leaseId),
-        rivals: { prefix: waitersPrefix(name) },
-        isRival: isSessionKey,
-        // Nobody waits for others to go: the place is taken at once, and then all wait for one another.
+        waiters: { prefix: waitersPrefix(name) },
+        isWaiter: isSessionKey,
+        // Joining never blocks on earlier keys. The wait for the other participants happens in `complete`.
         capacity: Number.POSITIVE_INFINITY,
       }),
       value: () => describeHolder(this.#label),
-      complete: (entry, patience) => this.#untilReady(entry, patience),
+      complete: (entry, deadline) => this.#untilReady(entry, deadline),
     };
     return new BarrierHandle(await acquire(claim, options));
   }
 
-  /** Tells the revision at which all had come. */
-  async #untilReady(entry: QueueEntry, patience: Patience): Promise<bigint> {
-    await this.#checkRoom(entry, patience);
+  /** Waits until the round is full and returns the revision of the ready key. */
+  async #untilReady(entry: QueueEntry, deadline: WaitDeadline): Promise<bigint> {
+    await this.#checkRoom(entry, deadline);
     for (;;) {
-      const { revision, own, others, readyRevision } = await this.#look(entry, patience);
+      const { revision, own, others, readyRevision } = await this.#look(entry, deadline);
       if (own?.createRevision !== entry.token) {
         throw new RecipeError(
           "REMOVED",
-          `${entry.key}: the place in the barrier was removed while waiting for the others`,
+          `failed to enter barrier ${this.name}: key ${entry.key} was deleted while waiting`,
         );
       }
       if (readyRevision > entry.token) return readyRevision;
-      // Those of the round before may still be leaving.
+      // Ignore participants of the previous round that have not left yet.
       const round = others
         .filter(({ createRevision }) => createRevision > readyRevision)
         .sort((a, b) => (a.createRevision < b.createRevision ? -1 : 1))
         .slice(0, this.count);
-      if (round.length >= this.count) await this.#open(entry, round, readyRevision, patience);
-      else await this.#untilArrival(this.count - round.length, revision, entry, patience);
+      if (round.length >= this.count) await this.#open(entry, round, readyRevision, deadline);
+      else await this.#untilArrival(this.count - round.length, revision, entry, deadline);
     }
   }
 
-  /** Refuses whoever comes when as many as are expected are there: the round is about to begin without it. */
-  async #checkRoom(entry: QueueEntry, patience: Patience): Promise<void> {
-    // Until the round opens, the current state also shows the earlier arrivals.
-    const { others, readyRevision } = await this.#look(entry, patience, { revision: entry.token });
+  /** Rejects a participant that joined after `count` others: the round will start without it. */
+  async #checkRoom(entry: QueueEntry, deadline: WaitDeadline): Promise<void> {
+    // If the token's revision was compacted, the current state still shows the earlier participants until the round
+    // starts.
+    const { others, readyRevision } = await this.#look(entry, deadline, { revision: entry.token });
     if (readyRevision > entry.token) {
       throw new RecipeError(
         "CONFLICT",
-        `failed to enter ${this.name}: the round has opened and its history was compacted, so it may have been full. ` +
+        `failed to enter barrier ${this.name}: the round has started and its history was compacted, so it may have been full. ` +
           "Enter the next round",
       );
     }
@@ -125,17 +136,20 @@ export class DoubleBarrier {
       ({ createRevision }) => createRevision > readyRevision && createRevision <= entry.token,
     );
     if (round.length <= this.count) return;
-    throw new RecipeError("CONFLICT", `${this.name}: ${this.count} were expected, and as many have come already`);
+    throw new RecipeError(
+      "CONFLICT",
+      `failed to enter barrier ${this.name}: the round already has ${this.count} participants`,
+    );
   }
 
-  /** Reads the barrier at a revision; by default, or if that was compacted, at the current one. */
-  async #look(entry: QueueEntry, patience: Patience, preferred: { readonly revision?: bigint } = {}) {
+  /** Reads the barrier at `preferred.revision`, or at the current revision if that is unset or compacted. */
+  async #look(entry: QueueEntry, deadline: WaitDeadline, preferred: { readonly revision?: bigint } = {}) {
     const read = (at: typeof preferred, signal: AbortSignal) =>
       this.#client
         .txn()
         .then(op.list({ prefix: waitersPrefix(this.name) }, { ...at, codec: bytes }), op.keys(readyKey(this.name), at))
         .commit({ signal });
-    const { revision, responses } = await persist(entry.session, patience, (signal) =>
+    const { revision, responses } = await retryInSession(entry.session, deadline, (signal) =>
       read(preferred, signal).catch((error) => {
         if (!(error instanceof CompactedError)) throw error;
         return read({}, signal);
@@ -151,10 +165,15 @@ export class DoubleBarrier {
   }
 
   /**
-   * Tells all that the round is complete, provided that nobody of it has gone meanwhile. Of those who see it at the same time, one
-   * does.
+   * Starts the round by writing the ready key, provided that all its participants are still present. If several
+   * participants try concurrently, exactly one write succeeds.
    */
-  async #open(entry: QueueEntry, round: readonly KeyInfo[], readyRevision: bigint, patience: Patience): Promise<void> {
+  async #open(
+    entry: QueueEntry,
+    round: readonly KeyInfo[],
+    readyRevision: bigint,
+    deadline: WaitDeadline,
+  ): Promise<void> {
     const key = readyKey(this.name);
     const opening = this.#client
       .txn()
@@ -163,14 +182,14 @@ export class DoubleBarrier {
         ...round.map((info) => compare(info.keyBytes).createRevision("==", info.createRevision)),
       )
       .then(op.put(key, ""));
-    await persist(entry.session, patience, (signal) => opening.commit({ signal }));
+    await retryInSession(entry.session, deadline, (signal) => opening.commit({ signal }));
   }
 
-  /** Waits until as many have come as are missing, or somebody says that the round is complete. */
-  async #untilArrival(missing: number, revision: bigint, entry: QueueEntry, patience: Patience): Promise<void> {
-    const scope = followSignals(entry.session.signal, patience.signal);
+  /** Waits until `missing` more participants have joined or the ready key is written. */
+  async #untilArrival(missing: number, revision: bigint, entry: QueueEntry, deadline: WaitDeadline): Promise<void> {
+    const scope = anySignal(entry.session.signal, deadline.signal);
     try {
-      await untilTold(this.#arrival(missing, revision, scope.signal), patience, scope.signal);
+      await awaitWatch(this.#arrival(missing, revision, scope.signal), deadline, scope.signal);
     } finally {
       scope.stop();
     }
@@ -192,7 +211,7 @@ export class DoubleBarrier {
   }
 }
 
-/** A place in a barrier that all have entered, from {@link DoubleBarrier.enter}. */
+/** A participant's membership in a started round, returned by {@link DoubleBarrier.enter}. */
 export class BarrierHandle extends Ownership {
   readonly #readyRevision: bigint;
 
@@ -203,38 +222,38 @@ export class BarrierHandle extends Ownership {
   }
 
   /**
-   * Leaves, and waits until all who entered together have left or died. To leave without waiting for them is
-   * {@link release}, which is also what disposing of it does.
+   * Leaves the barrier and waits until all other participants of the round have left or crashed. To leave without
+   * waiting, call {@link release} or dispose of the handle.
    *
-   * @throws {WaitTimeoutError} after `timeout`; `AbortError` after `signal`. We have left by then, the others have not.
+   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. This participant has left in both
+   *   cases.
    */
   async leave(options: WaitOptions = {}): Promise<void> {
     await this.release();
     await waitForCluster(
-      `the end of ${this.name}`,
+      `all participants to leave barrier ${this.name}`,
       options,
-      () => disconnection(this.client),
-      (patience) => this.#untilAllLeft(patience),
-      "did not come",
+      () => connectionError(this.client),
+      (deadline) => this.#untilAllLeft(deadline),
     );
   }
 
-  async #untilAllLeft(patience: Patience): Promise<void> {
+  async #untilAllLeft(deadline: WaitDeadline): Promise<void> {
     const { client } = this;
     const ready = readyKey(this.name);
     const range = { prefix: waitersPrefix(this.name) };
-    // Whoever came after the round was complete waits for the next one.
+    // Keys created after the ready key belong to the next round.
     const look = client.txn().then(op.keys(range, { createRevision: { max: this.#readyRevision } }));
     for (;;) {
-      const { revision, responses } = await untilRead(patience, (signal) => look.commit({ signal }));
+      const { revision, responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
       const inside: readonly KeyInfo[] = responses[0] ?? [];
       if (inside.length === 0) break;
       const ahead = new Set(inside.map(({ key }) => key));
-      const others = { range, ahead, departures: ahead.size };
-      await untilTold(untilDeparted(client, others, revision, { signal: patience.signal, ref: true }), patience);
+      const others = { range, ahead, count: ahead.size };
+      await awaitWatch(waitDelete(client, others, revision, { signal: deadline.signal, ref: true }), deadline);
     }
-    // Go's clients take it away too; the next round may have begun meanwhile, and then it is not this one any more.
+    // Delete the ready key, as Go's client does, unless the next round has already rewritten it.
     const tidying = client.txn().if(compare(ready).modRevision("==", this.#readyRevision)).then(op.delete(ready));
-    await untilAnswered(patience, (signal) => tidying.commit({ signal }));
+    await retry(deadline, (signal) => tidying.commit({ signal }));
   }
 }

@@ -1,15 +1,15 @@
-// Why a configuration cannot be used, in a form that may be shown: values of secrets are not in it.
+// Configuration errors. They never contain secret values, so they are safe to log.
 import { RecipeError, type RecipeErrorDetails } from "../errors.ts";
 
 export interface ConfigIssue {
-  /** Where, with dots; empty for the whole. */
+  /** Dot-separated path of the value; empty for the root. */
   readonly path: string;
   readonly message: string;
-  /** Name of the source that says what is wrong; `undefined` where something is missing. */
+  /** Name of the source that supplied the invalid value; `undefined` if the value is missing. */
   readonly source?: string | undefined;
 }
 
-/** A configuration was refused (`CONFIG_INVALID`) or could not be read (`CONFIG_UNAVAILABLE`). */
+/** The configuration failed validation (`CONFIG_INVALID`) or could not be read (`CONFIG_UNAVAILABLE`). */
 export class ConfigError extends RecipeError {
   override readonly name = "ConfigError";
   readonly issues: readonly ConfigIssue[];
@@ -24,7 +24,7 @@ export class ConfigError extends RecipeError {
     this.issues = issues;
   }
 
-  /** An error that lists what is wrong. */
+  /** Creates a `CONFIG_INVALID` error whose message lists `issues`. */
   static of(issues: readonly ConfigIssue[], source?: string): ConfigError {
     const texts = issues.map(({ path, message, source: origin }) => {
       const from = origin === undefined ? "" : ` (in ${origin})`;

@@ -1,48 +1,53 @@
-// What a configuration is loaded with, and what it tells.
+// Options and events of `loadConfig`.
 import type { Duration, Logger, StandardSchema } from "../../sdk/index.ts";
 import type { ConfigError } from "./config-error.ts";
 import type { ConfigSource } from "./config-sources.ts";
 import type { DeepReadonly } from "./config-tree.ts";
 
 export interface ConfigOptions<S extends StandardSchema> {
-  /** Any Standard Schema (zod, valibot, arktype, ...), asynchronous ones too. What it returns is what is shown. */
+  /** Any Standard Schema (zod, valibot, arktype, ...), synchronous or asynchronous. Its output becomes `current`. */
   readonly schema: S;
-  /** Where values come from, later sources on top: {@link defaults}, {@link file}, {@link env}, {@link cluster}. */
+  /** Sources in ascending precedence: {@link defaults}, {@link file}, {@link env}, {@link cluster}. */
   readonly sources: readonly ConfigSource[];
-  /** File that keeps the last good state of the cluster, for starts without it. Default: none. */
+  /**
+   * Path of a file that caches the last valid values from the cluster, used to start during an outage. Default: none.
+   */
   readonly lastGood?: string;
-  /** Paths whose values are never shown in logs, events or JSON: `db.password`, `services.*.token`. */
+  /** Paths whose values are masked in logs, events and JSON, such as `db.password` or `services.*.token`. */
   readonly secrets?: readonly string[];
-  /** Paths that a running program does not take up: changes of them are marked. */
+  /**
+   * Paths that take effect only after a restart. Changes to them are listed in `restartRequired` and `pendingRestart`.
+   */
   readonly restartRequired?: readonly string[];
   /**
-   * Time that the cluster has to answer at the start. After that the program starts with what there is, or, if that is not
-   * enough, `loadConfig` rejects. Default: 5 s, and if there is nothing to start with then, as long as it takes.
+   * How long to wait for the cluster at startup. After that, `loadConfig` falls back to `lastGood` or to the other
+   * sources, and rejects if they do not yield a valid configuration. Default: fall back after 5 s, and keep waiting
+   * indefinitely if there is no valid fallback.
    */
   readonly timeout?: Duration | undefined;
-  /** Default: warnings of the process for what must not be overlooked. */
+  /** Receives change and warning messages. Default: warnings go to `process.emitWarning`. */
   readonly logger?: Logger;
-  /** Gives the waiting up. */
+  /** Cancels the initial load. */
   readonly signal?: AbortSignal | undefined;
 }
 
 export interface ConfigDifference {
   readonly path: string;
-  /** As they were and are; secrets are masked. */
+  /** The old value, with secrets masked. */
   readonly before: unknown;
   readonly after: unknown;
 }
 
 export interface ConfigChange {
-  /** Revision of the store that made the change; `0n` for a change of another source. */
+  /** Store revision of the change; `0n` if it came from a static source. */
   readonly revision: bigint;
   readonly source: string;
   readonly differences: readonly ConfigDifference[];
-  /** Those of the changed paths that need a restart to take effect. */
+  /** The changed paths that need a restart to take effect. */
   readonly restartRequired: readonly string[];
 }
 
-/** An update that was refused. */
+/** An update that failed validation and was not applied. */
 export interface ConfigRejection {
   readonly revision: bigint;
   readonly source: string;
@@ -50,12 +55,12 @@ export interface ConfigRejection {
 }
 
 /**
- * Where the state that is shown comes from.
- * - `live`: the sources as they are;
+ * Where the current configuration comes from.
+ * - `live`: all sources, up to date.
  * - `stale`: the last state received; the watch on `source` failed with `reason`, for example because the cluster was
- *   replaced or a permission was revoked. A lost connection alone only increases `staleForMs()`;
- * - `lastGood`: the disk, because they could not be used;
- * - `incomplete`: the sources except those in `missing`, which have not said anything yet.
+ *   replaced or a permission was revoked. A lost connection alone only increases `staleForMs()`.
+ * - `lastGood`: the `lastGood` file, because the cluster was unavailable or its values were invalid.
+ * - `incomplete`: all sources except those in `missing`, which have not responded yet.
  */
 export type ConfigOrigin =
   | { readonly kind: "live" }
@@ -66,6 +71,9 @@ export type ConfigOrigin =
 export interface ConfigEvents<T> {
   change: [next: DeepReadonly<T>, previous: DeepReadonly<T>, change: ConfigChange];
   rejected: [rejection: ConfigRejection];
-  /** Something that does not touch what is shown failed: the last good state could not be saved, a watch began anew. */
+  /**
+   * A background operation failed without affecting `current`: saving the `lastGood` file, or a watch that is being
+   * retried.
+   */
   warning: [error: unknown];
 }

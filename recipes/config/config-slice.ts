@@ -1,13 +1,16 @@
-// A part of a configuration that is followed by itself.
+// An observable part of a configuration.
 import { EventEmitter } from "node:events";
 import { isDeepStrictEqual } from "node:util";
-import { surface } from "../internal/safe-emit.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
 
 export interface ConfigSliceEvents<Part> {
   change: [next: Part, previous: Part];
 }
 
-/** From {@link Config.select}. `current` is always the newest value, so it can be handed to whatever lives long. */
+/**
+ * A live view of part of a configuration, returned by {@link Config.select}. `current` is always up to date, so the
+ * slice can be passed to long-lived components.
+ */
 export class ConfigSlice<Part> extends EventEmitter<ConfigSliceEvents<Part>> implements Disposable {
   readonly #onDispose: () => void;
   #current: Part;
@@ -23,15 +26,15 @@ export class ConfigSlice<Part> extends EventEmitter<ConfigSliceEvents<Part>> imp
     return this.#current;
   }
 
-  /** @internal Tells only what differs. */
+  /** @internal Updates the value and emits `change` if it differs. */
   offer(next: Part): void {
     if (isDeepStrictEqual(next, this.#current)) return;
     const previous = this.#current;
     this.#current = next;
-    surface(() => this.emit("change", next, previous));
+    safeEmit(() => this.emit("change", next, previous));
   }
 
-  /** Stops following. */
+  /** Stops updating the slice. */
   [Symbol.dispose](): void {
     this.#onDispose();
   }

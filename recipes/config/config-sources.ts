@@ -1,61 +1,64 @@
-// Where configuration comes from. Sources are given in a list; each may override those before it.
+// Configuration sources. Later sources in the list override earlier ones.
+
 import { readFile } from "node:fs/promises";
-import { bytes, type Client, InvalidArgumentError, type Key, type WatchBatch } from "../../sdk/index.ts";
-import { disconnection, pauseMs, sleep } from "../internal/waiting.ts";
+import { bytes, type Client, InvalidArgumentError, type WatchBatch } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { ListWatch } from "../internal/list-watch.ts";
+import { connectionError } from "../internal/waiting.ts";
 import { type ConfigTree, isTree, type Path, problemOf } from "./config-tree.ts";
 import { parseJson, parseValue } from "./config-value.ts";
 
-/** Something is wrong with a source's data itself, whatever a schema would say. */
+/** A structural error in a source's data, independent of the schema. */
 export interface SourceProblem {
   readonly path: Path;
   readonly message: string;
 }
 
-/** What a source says at one moment. */
+/** A snapshot of a source's values. */
 export interface SourceState {
   readonly tree: ConfigTree;
   readonly problems: readonly SourceProblem[];
-  /** Revision of the store, for sources that lie there. */
+  /** Store revision of the snapshot; `0n` for sources outside the cluster. */
   readonly revision: bigint;
 }
 
-/** A source that is read when it is asked for. */
+/** A source that is read on demand: at startup and on {@link Config.reload}. */
 export interface StaticSource {
   readonly kind: "static";
   readonly name: string;
   readonly read: () => SourceState | Promise<SourceState>;
 }
 
-/** A source that tells every change. */
+/** A source that pushes every change. */
 export interface LiveSource {
   readonly kind: "live";
   readonly name: string;
-  /** The cluster it lies in; undefined until a member has answered. */
+  /** Returns the ID of the source's cluster; `undefined` until a member has responded. */
   readonly clusterId: () => bigint | undefined;
-  /** Why it has not said anything yet, as far as that is known. */
+  /** Returns the reason why the source has not delivered a state yet, if known. */
   readonly lastError?: () => Error | undefined;
-  /** States in the order in which they came about: one per revision, except where the store has forgotten some. */
+  /** Starts delivering states in order: one per revision, except for revisions that were compacted. */
   readonly watch: (options: FollowOptions) => LiveFeed;
 }
 
 export type ConfigSource = StaticSource | LiveSource;
 
 export interface FollowOptions {
-  /** Called with each state; the next is not read before it has returned. */
+  /** Called with each state. The next state is not read until the returned promise resolves. */
   readonly onState: (state: SourceState) => Promise<void>;
-  /** Following failed and is begun anew. */
+  /** Called when the watch fails. The watch is then retried. */
   readonly onError: (error: unknown) => void;
 }
 
 export interface LiveFeed {
-  /** Milliseconds since the feed was last connected; 0 while it is. */
+  /** Milliseconds since the feed was last connected; 0 while it is connected. */
   staleForMs(): number;
   close(): Promise<void>;
 }
 
 const noRevision = 0n;
 
-/** Values to use where no other source says anything. */
+/** A source of default values. List it first, so that all other sources override it. */
 export const defaults = (tree: ConfigTree): StaticSource => ({
   kind: "static",
   name: "defaults",
@@ -63,13 +66,13 @@ export const defaults = (tree: ConfigTree): StaticSource => ({
 });
 
 export interface FileOptions {
-  /** `true`: a file that does not exist says nothing. Default: it is an error. */
+  /** If `true`, a missing file is treated as empty. Default: `false`; a missing file is an error. */
   readonly optional?: boolean;
-  /** How to read it. Default: JSON. */
+  /** Parses the file's content into an object, for example a YAML parser. Default: JSON. */
   readonly parse?: (text: string) => unknown;
 }
 
-/** A file with an object in it. It is read at the start and with `reload()`. */
+/** A source that reads an object from a UTF-8 file, at startup and on {@link Config.reload}. */
 export const file = (path: string, options: FileOptions = {}): StaticSource => ({
   kind: "static",
   name: `file ${path}`,
@@ -81,9 +84,9 @@ export const file = (path: string, options: FileOptions = {}): StaticSource => (
       if (options.optional && (error as NodeJS.ErrnoException).code === "ENOENT") return emptyState;
       throw error;
     }
-    // A byte order mark, which some editors write, is no part of the text.
+    // Strip the byte order mark that some editors write.
     const parsed = (options.parse ?? parseJson)(text.replace(/^\uFEFF/, ""));
-    if (!isTree(parsed)) throw new TypeError(`${path}: expected an object`);
+    if (!isTree(parsed)) throw new TypeError(`invalid config file ${path}: expected an object`);
     return { tree: parsed, problems: [], revision: noRevision };
   },
 });
@@ -91,16 +94,18 @@ export const file = (path: string, options: FileOptions = {}): StaticSource => (
 const emptyState: SourceState = { tree: {}, problems: [], revision: noRevision };
 
 export interface EnvOptions {
-  /** Only variables that start with it are read; it is taken off. */
+  /** Only variables with this prefix are read. The prefix is removed from the path. */
   readonly prefix: string;
-  /** Where they are. Default: `process.env`. */
+  /** The variables to read. Default: `process.env`. */
   readonly variables?: { readonly [name: string]: string | undefined };
 }
 
 /**
- * Environment variables: `APP_HTTP__MAX_CONNECTIONS=5` with the prefix `APP_` is `{ http: { maxConnections: 5 } }`. Two
- * underscores go one level down, one makes a capital. Values are JSON where they can be, text where not; so is a number
- * that would be written differently, such as the version `1.10`.
+ * A source that reads environment variables. With the prefix `APP_`, `APP_HTTP__MAX_CONNECTIONS=5` becomes `{ http: {
+ * maxConnections: 5 } }`: a double underscore separates path segments, and each segment is converted to camel case.
+ *
+ * Values are parsed as JSON if possible and kept as strings otherwise. Numbers that would not round-trip, such as the
+ * version `1.10`, stay strings.
  */
 export const env = (options: EnvOptions): StaticSource => ({
   kind: "static",
@@ -119,12 +124,12 @@ export const env = (options: EnvOptions): StaticSource => ({
 const toCamelCase = (name: string): string =>
   name.toLowerCase().replace(/_+([^_])/g, (_, letter: string) => letter.toUpperCase());
 
-/** Builds a tree from paths and values. A path that leads through a value, or two values in one place, is a problem. */
+/** Builds a tree from paths and values. Reports duplicate paths and paths that pass through another value. */
 function treeOf(entries: readonly (readonly [Path, unknown])[]): Omit<SourceState, "revision"> {
   const tree: Record<string, unknown> = {};
   const problems: SourceProblem[] = [];
   for (const [path, value] of entries) {
-    const problem = problemOf(path) ?? (place(tree, path, value) ? undefined : "it lies above or below another key");
+    const problem = problemOf(path) ?? (place(tree, path, value) ? undefined : "conflicts with a parent or child key");
     if (problem !== undefined) problems.push({ path, message: problem });
   }
   return { tree, problems };
@@ -144,97 +149,80 @@ function place(tree: Record<string, unknown>, path: Path, value: unknown): boole
   return true;
 }
 
-/** Where in the store: one key with a JSON object, or a prefix that ends in a slash, with one key for each value. */
+/** Location in the store: one key that holds a JSON object, or a prefix ending in a slash with one key per value. */
 export type ClusterKeys = { readonly key: string } | { readonly prefix: string };
 
 /**
- * The store, followed live.
- * - `{ prefix: "config/app/" }`: the key `config/app/http/port` is `{ http: { port } }`; values are JSON where they can
- *   be, text where not; so is a number that would be written differently, such as the version `1.10`. Keys that are
- *   changed by one transaction arrive as one change. Empty keys that end in a slash, the folders of key browsers, are
- *   passed over.
- * - `{ key: "config/app" }`: one JSON object.
+ * A source that watches the store.
+ * - `{ prefix: "config/app/" }`: the key `config/app/http/port` becomes `{ http: { port } }`. Values are parsed like
+ *   those of {@link env}. Keys written by one transaction arrive as one change. Empty keys that end in a slash, which
+ *   key browsers create as directories, are ignored.
+ * - `{ key: "config/app" }`: the key holds one JSON object.
+ *
+ * @throws {InvalidArgumentError} A non-empty `prefix` does not end in a slash.
  */
 export function cluster(client: Client, keys: ClusterKeys): LiveSource {
   const isOpen = "prefix" in keys && keys.prefix !== "" && !keys.prefix.endsWith("/");
-  // `config/app` would take `config/apple` with it.
-  if (isOpen) throw new InvalidArgumentError(`prefix: expected a slash at the end: "${keys.prefix}/"`);
+  // Without the slash, `config/app` would also match `config/apple`.
+  if (isOpen) throw new InvalidArgumentError(`invalid prefix: expected a trailing slash, as in "${keys.prefix}/"`);
   return {
     kind: "live",
     name: "key" in keys ? `cluster ${keys.key}` : `cluster ${keys.prefix}*`,
     clusterId: () => client.clusterId,
-    lastError: () => disconnection(client),
+    lastError: () => connectionError(client),
     watch: (options) => new ClusterFeed(client, keys, options),
   };
 }
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-/** Follows keys of the store and turns each revision of them into a state. */
+/** Watches keys in the store and delivers one state per revision. */
 class ClusterFeed implements LiveFeed {
-  readonly #client: Client;
   readonly #keys: ClusterKeys;
   readonly #options: FollowOptions;
-  readonly #ending = new AbortController();
   readonly #values = new Map<string, Uint8Array>();
-  readonly #running: Promise<void>;
-  #watch: ReturnType<Client["watch"]> | undefined;
-  #brokenSinceMs: number | undefined = performance.now();
+  readonly #watch: ListWatch<Uint8Array>;
+  readonly #startMs = monotonicMs();
+  #hasState = false;
+  #isClosed = false;
 
   constructor(client: Client, keys: ClusterKeys, options: FollowOptions) {
-    this.#client = client;
     this.#keys = keys;
     this.#options = options;
-    this.#running = this.#run();
+    this.#watch = new ListWatch(client, {
+      range: "key" in keys ? keys.key : { prefix: keys.prefix },
+      codec: bytes,
+      onBatch: (batch) => this.#apply(batch),
+      onError: options.onError,
+      onEnd: () => undefined,
+    });
   }
 
   staleForMs(): number {
-    const brokenMs = this.#brokenSinceMs === undefined ? 0 : performance.now() - this.#brokenSinceMs;
-    return Math.max(brokenMs, this.#watch?.staleForMs() ?? 0);
+    return this.#hasState ? this.#watch.staleForMs() : monotonicMs() - this.#startMs;
   }
 
   async close(): Promise<void> {
-    this.#ending.abort();
-    await this.#watch?.close();
-    await this.#running;
-  }
-
-  async #run(): Promise<void> {
-    const { signal } = this.#ending;
-    const range: Key | { prefix: Key } = "key" in this.#keys ? this.#keys.key : { prefix: this.#keys.prefix };
-    for (let attempt = 1; !signal.aborted; attempt++) {
-      const watch = this.#client.watch(range, { snapshot: true, codec: bytes, ref: false });
-      this.#watch = watch as ReturnType<Client["watch"]>;
-      try {
-        for await (const batch of watch) {
-          attempt = 1;
-          this.#brokenSinceMs = undefined;
-          await this.#apply(batch);
-        }
-        return; // Closed, or its client was.
-      } catch (error) {
-        this.#brokenSinceMs ??= performance.now();
-        if (signal.aborted) return;
-        this.#options.onError(error);
-        await sleep(pauseMs(attempt + 3), signal, false);
-      }
-    }
+    this.#isClosed = true;
+    await this.#watch.close();
+    await this.#watch.done;
   }
 
   async #apply(batch: WatchBatch<Uint8Array>): Promise<void> {
+    this.#hasState = true;
     if (batch.isFullState) this.#values.clear();
     const isOneState = batch.kind !== "delta";
     for (const [index, event] of batch.events.entries()) {
       if (event.type === "delete") this.#values.delete(event.key);
       else this.#values.set(event.key, event.kv.value);
       const next = batch.events[index + 1];
-      if (!isOneState && next?.modRevision !== event.modRevision) await this.#tell(event.modRevision);
+      if (!isOneState && next?.modRevision !== event.modRevision) await this.#notify(event.modRevision);
     }
-    if (isOneState) await this.#tell(batch.revision);
+    if (isOneState) await this.#notify(batch.revision);
   }
 
-  async #tell(revision: bigint): Promise<void> {
-    if (this.#ending.signal.aborted) return;
+  async #notify(revision: bigint): Promise<void> {
+    if (this.#isClosed) return;
     const state = "key" in this.#keys ? this.#document() : this.#tree(this.#keys.prefix);
     await this.#options.onState({ ...state, revision });
   }
@@ -244,21 +232,21 @@ class ClusterFeed implements LiveFeed {
     if (value === undefined) return { tree: {}, problems: [] };
     const parsed = parseValue(textOf(value) ?? "");
     if (isTree(parsed)) return { tree: parsed, problems: [] };
-    return { tree: {}, problems: [{ path: [], message: "it is not a JSON object" }] };
+    return { tree: {}, problems: [{ path: [], message: "expected a JSON object" }] };
   }
 
   #tree(prefix: string): Omit<SourceState, "revision"> {
     const entries: [Path, unknown][] = [];
     const problems: SourceProblem[] = [];
     for (const [key, value] of this.#values) {
-      // A folder, as browsers of keys make them: it says nothing.
+      // Skip the directory markers that key browsers create.
       if (value.length === 0 && key.endsWith("/")) continue;
       const path = key.slice(prefix.length).split("/");
       const text = textOf(value);
-      if (text === undefined) problems.push({ path, message: "it is not text" });
+      if (text === undefined) problems.push({ path, message: "expected UTF-8 text" });
       else entries.push([path, parseValue(text)]);
     }
-    // By key, so that which of two colliding ones is reported does not depend on the order in which they were written.
+    // Sort by key, so that the reported conflict does not depend on the write order.
     entries.sort(([a], [b]) => (a.join("/") < b.join("/") ? -1 : 1));
     const built = treeOf(entries);
     return { tree: built.tree, problems: [...problems, ...built.problems] };

@@ -1,8 +1,8 @@
-// Configuration as plain data before a schema has seen it: trees of objects, merged, compared and frozen. Paths are lists
-// of names; for people they are joined with dots.
+// Merging, comparing, masking and freezing of unvalidated configuration trees. A path is an array of property names and
+// is displayed with dots.
 import { isDeepStrictEqual } from "node:util";
 
-/** Objects of values; the values may be objects again, or anything else that JSON can say. */
+/** Unvalidated configuration: an object whose values are nested objects or other JSON values. */
 export interface ConfigTree {
   readonly [name: string]: unknown;
 }
@@ -11,13 +11,13 @@ export type Path = readonly string[];
 
 export const pathText = (path: Path): string => path.join(".");
 
-/** Names that reach into every object of the language. */
+/** Property names that would allow prototype pollution. */
 const forbidden: ReadonlySet<string> = new Set(["__proto__", "constructor", "prototype"]);
 
-/** What is wrong with a name of a path; `undefined` when nothing is. */
+/** Returns why a path is invalid, or `undefined` if it is valid. */
 export function problemOf(path: Path): string | undefined {
-  if (path.some((name) => name === "")) return "a name is empty";
-  return path.some((name) => forbidden.has(name)) ? "a name is not allowed" : undefined;
+  if (path.some((name) => name === "")) return "empty path segment";
+  return path.some((name) => forbidden.has(name)) ? "reserved property name" : undefined;
 }
 
 export function isTree(value: unknown): value is ConfigTree {
@@ -27,8 +27,8 @@ export function isTree(value: unknown): value is ConfigTree {
 }
 
 /**
- * Lays trees over each other, later ones on top: objects are joined, all else is replaced as a whole. What is `undefined`
- * says nothing. The result shares no object with what went in.
+ * Deep-merges trees; later trees win. Objects are merged, all other values are replaced, and `undefined` is skipped.
+ * The result shares no plain objects or arrays with the inputs.
  */
 export function mergeTrees(trees: readonly ConfigTree[]): ConfigTree {
   const merged: Record<string, unknown> = {};
@@ -47,7 +47,7 @@ function copyOf(value: unknown): unknown {
   return isTree(value) ? mergeTrees([value]) : value;
 }
 
-/** Freezes objects and arrays all the way down. Others (dates, maps, instances of classes) are left as they are. */
+/** Recursively freezes plain objects and arrays. Dates, maps and class instances are left unchanged. */
 export function freezeDeep<T>(value: T): DeepReadonly<T> {
   if (Array.isArray(value) || isTree(value)) {
     for (const inner of Object.values(value)) freezeDeep(inner);
@@ -56,7 +56,7 @@ export function freezeDeep<T>(value: T): DeepReadonly<T> {
   return value as DeepReadonly<T>;
 }
 
-/** `T` with everything in it read-only, as {@link freezeDeep} makes it. */
+/** `T` with all nested objects and arrays read-only. */
 export type DeepReadonly<T> = T extends (...args: never[]) => unknown
   ? T
   : T extends readonly (infer Item)[]
@@ -67,7 +67,7 @@ export type DeepReadonly<T> = T extends (...args: never[]) => unknown
         ? { readonly [Name in keyof T]: DeepReadonly<T[Name]> }
         : T;
 
-/** The places where two values differ, as deep as both are objects. */
+/** Returns the paths at which two values differ, descending while both sides are plain objects. */
 export function differingPaths(before: unknown, after: unknown, at: Path = []): readonly Path[] {
   if (isTree(before) && isTree(after)) {
     const names = new Set([...Object.keys(before), ...Object.keys(after)]);
@@ -76,7 +76,7 @@ export function differingPaths(before: unknown, after: unknown, at: Path = []): 
   return isDeepStrictEqual(before, after) ? [] : [at];
 }
 
-/** What lies at a path; `undefined` when there is nothing. */
+/** Returns the value at `path`, or `undefined` if there is none. */
 export function valueAt(value: unknown, path: Path): unknown {
   let current = value;
   for (const name of path)
@@ -87,7 +87,9 @@ export function valueAt(value: unknown, path: Path): unknown {
   return current;
 }
 
-/** Paths such as `db.password` or `services.*.token`. A pattern also means everything below it. */
+/**
+ * Matches paths against patterns such as `db.password` or `services.*.token`. A pattern also matches all descendants.
+ */
 export class PathPatterns {
   readonly #patterns: readonly Path[];
 
@@ -95,7 +97,7 @@ export class PathPatterns {
     this.#patterns = patterns.map((pattern) => pattern.split("."));
   }
 
-  /** True for a path that a pattern means, or that lies below one. */
+  /** Returns whether a pattern matches the path or one of its ancestors. */
   has(path: Path): boolean {
     return this.#patterns.some(
       (pattern) =>
@@ -103,7 +105,7 @@ export class PathPatterns {
     );
   }
 
-  /** True where a pattern means something at, above or below the path. */
+  /** Returns whether a pattern matches the path, one of its ancestors or one of its descendants. */
   touches(path: Path): boolean {
     return this.#patterns.some((pattern) =>
       pattern.every((name, index) => index >= path.length || name === "*" || name === path[index]),
@@ -111,10 +113,10 @@ export class PathPatterns {
   }
 }
 
-/** What stands in the place of a secret. */
+/** Placeholder for secret values. */
 export const masked = "***";
 
-/** A copy in which secrets are not to be seen. */
+/** Returns a copy of `value` with secrets masked. */
 export function maskSecrets(value: unknown, secrets: PathPatterns, at: Path = []): unknown {
   if (at.length > 0 && secrets.has(at)) return value === undefined ? undefined : masked;
   if (Array.isArray(value)) return value.map((item, index) => maskSecrets(item, secrets, [...at, String(index)]));

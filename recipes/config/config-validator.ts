@@ -1,5 +1,4 @@
-// Decides whether what the sources of a configuration say together can be used, and says why not in words that may be
-// shown. It changes nothing.
+// Validates the merged sources of a configuration. It has no side effects, and its errors contain no secrets.
 import { SchemaError, type StandardSchema, validate } from "../../sdk/index.ts";
 import { reasonOf } from "../errors.ts";
 import { ConfigError, type ConfigIssue } from "./config-error.ts";
@@ -7,18 +6,21 @@ import type { ConfigSource, SourceState } from "./config-sources.ts";
 import { type ConfigTree, mergeTrees, type Path, type PathPatterns, pathText, valueAt } from "./config-tree.ts";
 import type { SavedSource } from "./last-good.ts";
 
-/** One source of a configuration and where it stands. */
+/** A configuration source and its current status. */
 export interface Slot {
   readonly source: ConfigSource;
-  /** What it said last; `undefined` until it has said something. */
+  /** The latest state received; `undefined` before the first. */
   state: SourceState | undefined;
   /** The error that ended its watch; cleared when it delivers a state again. */
-  trouble: unknown;
-  /** What of it was applied last, also by an earlier run: the same store must not show less. */
+  lastError: unknown;
+  /**
+   * The last revision applied from this source, in this or an earlier run. The same cluster must not report an older
+   * one.
+   */
   applied: Omit<SavedSource, "tree"> | undefined;
 }
 
-export class ConfigJudge<T> {
+export class ConfigValidator<T> {
   readonly #schema: StandardSchema;
   readonly #secrets: PathPatterns;
 
@@ -27,7 +29,7 @@ export class ConfigJudge<T> {
     this.#secrets = secrets;
   }
 
-  /** What the schema makes of all states together, later ones on top, or why they cannot be used. */
+  /** Merges the states, later ones winning, and returns the schema's output or the reason for rejecting them. */
   async judge(
     slots: readonly Slot[],
     states: readonly (SourceState | undefined)[],
@@ -41,8 +43,8 @@ export class ConfigJudge<T> {
   }
 
   #problemOf(slots: readonly Slot[], states: readonly (SourceState | undefined)[]): ConfigError | undefined {
-    const silent = slots.filter((_, index) => states[index] === undefined).map(silenceOf);
-    if (silent.length > 0) return new ConfigError("CONFIG_UNAVAILABLE", `no answer from ${silent.join(", ")}`, []);
+    const silent = slots.filter((_, index) => states[index] === undefined).map(describeUnavailable);
+    if (silent.length > 0) return new ConfigError("CONFIG_UNAVAILABLE", `no response from ${silent.join(", ")}`, []);
     for (const [index, slot] of slots.entries()) {
       const state = states[index]!;
       if (state.problems.length > 0) {
@@ -65,8 +67,9 @@ export class ConfigJudge<T> {
       return { value: (await validate(this.#schema, merged)) as T };
     } catch (error) {
       if (!(error instanceof SchemaError)) {
-        // A schema that throws instead of reporting. Its words may repeat a value, so they are not passed on.
-        const text = `the schema failed: ${error instanceof Error ? error.name : typeof error}`;
+        // The schema threw instead of reporting issues. Its message may contain a secret, so only the error name is
+        // used.
+        const text = `failed to validate configuration: the schema threw ${error instanceof Error ? error.name : typeof error}`;
         return new ConfigError("CONFIG_INVALID", text, []);
       }
       const issues = error.issues.map(({ path = [], message }) => ({
@@ -77,22 +80,25 @@ export class ConfigJudge<T> {
     }
   }
 
-  /** What is said about a secret may repeat it. */
+  /** Replaces the message of an issue about a secret, because it may quote the value. */
   #hidden({ path, message }: { readonly path: readonly string[]; readonly message: string }): ConfigIssue {
-    return { path: pathText(path), message: this.#secrets.touches(path) && path.length > 0 ? "is refused" : message };
+    return {
+      path: pathText(path),
+      message: this.#secrets.touches(path) && path.length > 0 ? "invalid value" : message,
+    };
   }
 }
 
-function silenceOf({ source, trouble }: Slot): string {
-  const cause = trouble ?? (source.kind === "live" ? source.lastError?.() : undefined);
+function describeUnavailable({ source, lastError }: Slot): string {
+  const cause = lastError ?? (source.kind === "live" ? source.lastError?.() : undefined);
   return cause === undefined ? source.name : `${source.name} (${reasonOf(cause)})`;
 }
 
-/** A store that shows less than was applied before has lost something; what it says now is not believed. */
+/** Rejects a state older than the one already applied from the same cluster: the store has lost data. */
 function olderThanApplied({ source, applied }: Slot, { revision }: SourceState): ConfigError | undefined {
   if (source.kind !== "live" || applied === undefined) return undefined;
   const clusterId = source.clusterId() ?? applied.clusterId;
   if (clusterId !== applied.clusterId || revision >= applied.revision) return undefined;
-  const text = `${source.name} is at revision ${revision}, but revision ${applied.revision} had been applied before`;
+  const text = `${source.name} is at revision ${revision}, but revision ${applied.revision} was already applied`;
   return new ConfigError("CONFIG_INVALID", text, []);
 }

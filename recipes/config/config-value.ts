@@ -1,12 +1,12 @@
-// What text means as a value. Nothing may be lost by taking it for something else than text.
+// Lossless parsing of configuration values: a string is converted only if no information is lost.
 
-/** A run of digits that may be longer than a number holds, or an exponent that may be greater. */
+/** Matches digit runs that may exceed double precision, and exponents that may overflow. */
 const suspicious = /\d{16}|\d[eE]/;
 const stringOrNumber = /"(?:[^"\\]+|\\.)*"|-?\d[\d.eE+-]*/g;
 
 /**
- * Reads JSON. Whole numbers with more digits than a number holds, and numbers that are too great for one, stay as they are
- * written, as text: a schema can take them for what they are (`z.coerce.bigint()`), or refuse them.
+ * Parses JSON. Integers that a `number` cannot represent exactly, and numbers that overflow, are kept as strings, so
+ * that a schema can convert them (`z.coerce.bigint()`) or reject them.
  */
 export function parseJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
@@ -21,15 +21,15 @@ function isKept(token: string): boolean {
 }
 
 /**
- * JSON where it is JSON, else the text itself. `"8080"` in quotes is text, `8080` is a number. Only what a number would be
- * written as is one: `1.10` may be a version, `007` a name, `1e5` the start of a hash.
+ * Parses `text` as JSON, or returns it unchanged if that fails. `8080` is a number and `"8080"` is a string. Numbers
+ * that do not round-trip stay strings: `1.10` may be a version, `007` a name and `1e5` part of a hash.
  */
 export function parseValue(text: string): unknown {
   let value: unknown;
   try {
     value = parseJson(text);
   } catch {
-    // Not JSON: then it means itself.
+    // Not JSON: treat it as a plain string.
     return text;
   }
   const isNumber = /^\s*-?\d/.test(text);

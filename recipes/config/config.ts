@@ -1,14 +1,16 @@
-// Typed configuration that reloads while the program runs. What is shown is always one whole state that the schema has
-// accepted: a change is judged before it is shown, all keys of a transaction at once, and what is refused is told while
-// the old stays.
+// Typed configuration with hot reload. `current` is always a complete state that passed the schema. Each update,
+// including all keys of one transaction, is validated before it is applied. An invalid update is reported and the
+// previous state is kept.
+
 import { EventEmitter } from "node:events";
 import { inspect } from "node:util";
 import type { Duration, Logger, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { type ConfigDiagnostics, configChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
-import { surface } from "../internal/safe-emit.ts";
-import { mayPass, Patience, untilAborted, type WaitOptions, whileWaiting } from "../internal/waiting.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
+import { isRetryable, keepProcessAlive, raceAbort, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
 import { ConfigError } from "./config-error.ts";
 import type { ConfigChange, ConfigEvents, ConfigOptions, ConfigOrigin, ConfigRejection } from "./config-options.ts";
 import { ConfigSlice } from "./config-slice.ts";
@@ -23,23 +25,23 @@ import {
   pathText,
   valueAt,
 } from "./config-tree.ts";
-import { ConfigJudge, type Slot } from "./config-validator.ts";
+import { ConfigValidator, type Slot } from "./config-validator.ts";
 import { loadLastGood, type SavedConfig, saveLastGood } from "./last-good.ts";
 
-/** Time that the cluster has to answer before a program starts with something else. */
+/** How long to wait for the cluster at startup before falling back. */
 const waitDefault: Duration = "5s";
 
-const isRefusal = (trouble: unknown): boolean => trouble !== undefined && !mayPass(trouble);
+const isPermanent = (lastError: unknown): boolean => lastError !== undefined && !isRetryable(lastError);
 
-/** Stands for a source that has not said anything. */
+/** Placeholder state of a source that has not responded. */
 const silence: SourceState = { tree: {}, problems: [], revision: 0n };
 
 /**
- * The configuration, from {@link loadConfig}. Read `current` where a value is needed instead of keeping it: it is
- * replaced as a whole by each change.
+ * A live configuration, returned by {@link loadConfig}. Read `current` at the point of use instead of caching it: each
+ * change replaces the whole object.
  */
 export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDisposable {
-  readonly #judge: ConfigJudge<T>;
+  readonly #judge: ConfigValidator<T>;
   readonly #slots: readonly Slot[];
   readonly #feeds: LiveFeed[] = [];
   readonly #secrets: PathPatterns;
@@ -47,7 +49,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   readonly #lastGoodPath: string | undefined;
   readonly #logger: Logger | undefined;
   readonly #followers = new Set<LatestQueue<DeepReadonly<T>>>();
-  /** What the program started with: whoever does not take up a change still works with that. */
+  /** The configuration at startup, which is still in effect for paths that need a restart. */
   #first: DeepReadonly<T> | undefined;
   #current: DeepReadonly<T> | undefined;
   #revision = 0n;
@@ -55,7 +57,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   #rejected: ConfigRejection | undefined;
   #isStarted = false;
   #isClosed = false;
-  /** Judges one state after the other, in the order of their arrival. */
+  /** Serializes validation, so that states are applied in arrival order. */
   #work: Promise<void> = Promise.resolve();
 
   /** @internal Use {@link loadConfig}. */
@@ -64,49 +66,51 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     this.#slots = options.sources.map((source) => ({
       source,
       state: undefined,
-      trouble: undefined,
+      lastError: undefined,
       applied: undefined,
     }));
     this.#secrets = new PathPatterns(options.secrets ?? []);
-    this.#judge = new ConfigJudge(options.schema, this.#secrets);
+    this.#judge = new ConfigValidator(options.schema, this.#secrets);
     this.#restartRequired = new PathPatterns(options.restartRequired ?? []);
     this.#lastGoodPath = options.lastGood;
     this.#logger = options.logger;
   }
 
-  /** The state as the schema returned it, frozen. */
+  /** The current configuration: the schema's output, deeply frozen. */
   get current(): DeepReadonly<T> {
     return this.#current as DeepReadonly<T>;
   }
 
-  /** Revision of the store up to which it was applied; `0n` before anything came from there. */
+  /** The store revision that `current` reflects; `0n` if no values came from the cluster. */
   get revision(): bigint {
     return this.#revision;
   }
 
   /** Where `current` comes from, and whether it still receives updates. */
   get origin(): ConfigOrigin {
-    const failed = this.#slots.find(({ trouble }) => trouble !== undefined);
+    const failed = this.#slots.find(({ lastError }) => lastError !== undefined);
     if (failed === undefined || this.#origin.kind !== "live") return this.#origin;
-    return { kind: "stale", source: failed.source.name, reason: failed.trouble };
+    return { kind: "stale", source: failed.source.name, reason: failed.lastError };
   }
 
-  /** The newest update, if it was refused; `undefined` once a later one is good. */
+  /** The latest update if it was rejected; `undefined` once a later update is applied. */
   get rejected(): ConfigRejection | undefined {
     return this.#rejected;
   }
 
-  /** Paths that differ from what they were at the start and need a restart to take effect. */
+  /** Paths matching `restartRequired` whose values have changed since startup. */
   get pendingRestart(): readonly string[] {
     return this.#thatNeedRestart(differingPaths(this.#first, this.#current));
   }
 
-  /** Milliseconds since all live sources were last connected; 0 while they are. */
+  /** Milliseconds since all live sources were last connected; 0 while they are connected. */
   staleForMs(): number {
     return Math.max(0, ...this.#feeds.map((feed) => feed.staleForMs()));
   }
 
-  /** The state now and after every change. A slow reader gets the newest state, not every one. Ends with `close()`. */
+  /**
+   * Yields the current configuration and then each new one. A slow reader skips to the latest. Ends on {@link close}.
+   */
   changes(): AsyncIterableIterator<DeepReadonly<T>> {
     const queue = new LatestQueue<DeepReadonly<T>>(() => this.#followers.delete(queue));
     if (this.#isClosed) queue.end();
@@ -118,7 +122,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
   }
 
   /**
-   * A part of the state that is followed by itself: it tells only changes that concern it.
+   * Returns a live view of part of the configuration, which emits `change` only when that part changes.
    *
    * @example
    * const timeout = config.select((c) => c.http.timeoutMs);
@@ -131,7 +135,11 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return selection;
   }
 
-  /** Reads files and environment again. What they say now is judged like any other update. */
+  /**
+   * Reads the static sources (files and environment) again and validates them like any other update.
+   *
+   * @throws {ConfigError} `CONFIG_UNAVAILABLE` if a source cannot be read.
+   */
   async reload(): Promise<void> {
     for (const slot of this.#slots) {
       if (slot.source.kind !== "static") continue;
@@ -140,7 +148,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     }
   }
 
-  /** Stops following. `current` stays. Closing twice is fine. */
+  /** Stops watching for changes. `current` keeps its value. Idempotent. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.all(this.#feeds.map((feed) => feed.close()));
@@ -151,7 +159,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     await this.close();
   }
 
-  /** The state for logs and screens: secrets are masked. */
+  /** Returns the current configuration with secrets masked, for logging and display. */
   toJSON(): unknown {
     return maskSecrets(this.#current, this.#secrets);
   }
@@ -160,7 +168,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     return this.toJSON();
   }
 
-  // --- the start ---
+  // --- startup ---
 
   /** @internal */
   async start(options: Pick<ConfigOptions<StandardSchema>, "timeout" | "signal">): Promise<void> {
@@ -176,32 +184,33 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     try {
       await this.#arrived(arrivals, { timeout, signal });
     } catch (error) {
-      // Time is up; what has arrived by now decides.
+      // On timeout, continue with the sources that have responded.
       if (!(error instanceof WaitTimeoutError)) throw error;
     }
     const failure = await this.#enqueue(() => this.#begin(saved));
     if (failure === undefined) return;
-    // Nothing to start with. Who did not say how long to wait waits for the cluster, unless it will never say anything.
-    const isRefused = this.#slots.some(({ state, trouble }) => state === undefined && isRefusal(trouble));
-    if (failure.code !== "CONFIG_UNAVAILABLE" || options.timeout !== undefined || isRefused) throw failure;
-    this.#warn(`configuration: waiting for the cluster: ${failure.message}`);
+    // No valid configuration yet. Without an explicit timeout, keep waiting for the cluster unless it failed
+    // permanently.
+    const isRejected = this.#slots.some(({ state, lastError }) => state === undefined && isPermanent(lastError));
+    if (failure.code !== "CONFIG_UNAVAILABLE" || options.timeout !== undefined || isRejected) throw failure;
+    this.#warn(`waiting for the cluster to load the configuration: ${failure.message}`);
     await this.#arrived(arrivals, { signal });
     const refusal = await this.#enqueue(() => this.#begin(saved));
     if (refusal !== undefined) throw refusal;
   }
 
   async #arrived(arrivals: Promise<unknown>, options: WaitOptions): Promise<void> {
-    const patience = new Patience("configuration", options);
+    const deadline = new WaitDeadline("configuration", options);
     try {
-      await whileWaiting(untilAborted(arrivals, patience.signal));
+      await keepProcessAlive(raceAbort(arrivals, deadline.signal));
     } finally {
-      patience.dispose();
+      deadline.dispose();
     }
   }
 
   /**
-   * Takes what the sources say. Where that cannot be used: the last good state, or what there is without the cluster if that
-   * is enough. Returns why there is nothing to begin with.
+   * Applies the initial state. If the sources are unusable, falls back to the last good state or, if there is none, to
+   * the sources that have responded. Returns an error if no valid configuration results.
    */
   async #begin(saved: SavedConfig | undefined): Promise<ConfigError | undefined> {
     this.#isStarted = true;
@@ -222,17 +231,20 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     });
     const failure = await this.#apply(states, undefined);
     if (failure !== undefined) {
-      const text = `${reason.message}; and the last good state does not fit any more: ${failure.message}`;
+      const text = `${reason.message}; the last good configuration is also invalid: ${failure.message}`;
       return new ConfigError("CONFIG_INVALID", text, failure.issues, { cause: reason });
     }
     this.#origin = { kind: "lastGood", savedAt: saved.savedAt, reason };
     if (reason.code === "CONFIG_INVALID") this.#rejected = { revision: 0n, source: "", error: reason };
-    this.#warn(`configuration: using the last good state, saved at ${saved.savedAt}: ${reason.message}`);
+    this.#warn(`using the last good configuration, saved at ${saved.savedAt}: ${reason.message}`);
     this.#publish("last-good", this.#revision, []);
     return undefined;
   }
 
-  /** Only silence can be done without: what the cluster says and is refused may have been meant to change the rest. */
+  /**
+   * Starts without the sources that have not responded. A source with invalid values is never skipped, because it may
+   * be meant to override the others.
+   */
   async #beginWithout(
     states: readonly (SourceState | undefined)[],
     reason: ConfigError,
@@ -243,12 +255,12 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       undefined,
     );
     if (failure !== undefined) {
-      const text = `${reason.message}; and what there is without it is not enough: ${failure.message}`;
+      const text = `${reason.message}; the remaining sources are not sufficient: ${failure.message}`;
       return new ConfigError("CONFIG_UNAVAILABLE", text, failure.issues, { cause: reason });
     }
     const missing = this.#slots.filter((_, index) => states[index] === undefined).map(({ source }) => source.name);
     this.#origin = { kind: "incomplete", missing, reason };
-    this.#warn(`configuration: starting without the values of the cluster: ${reason.message}`);
+    this.#warn(`starting without the configuration from the cluster: ${reason.message}`);
     this.#publish("incomplete", this.#revision, []);
     return undefined;
   }
@@ -258,32 +270,35 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     try {
       return await loadLastGood(this.#lastGoodPath);
     } catch (error) {
-      // A file that cannot be read is as good as none, but nobody should learn that in the next outage.
-      this.#warn(`configuration: the last good state cannot be used: ${String(error)}`);
+      // Treat an unreadable file as missing, but warn now rather than during the next outage.
+      this.#warn(`failed to read the last good configuration: ${String(error)}`);
       return undefined;
     }
   }
 
-  /** Resolves with the first state of a live source, or its refusal; the later ones are judged as they come. */
+  /**
+   * Watches a live source. Resolves on its first state or on a permanent error; later states are validated as they
+   * arrive.
+   */
   #follow(slot: Slot, source: LiveSource): Promise<void> {
     return new Promise((resolve) => {
       const onState = async (state: SourceState): Promise<void> => {
         if (this.#isStarted) await this.#enqueue(() => this.#consider(slot, state));
         else slot.state = state;
-        slot.trouble = undefined;
+        slot.lastError = undefined;
         resolve();
       };
       const onError = (error: unknown): void => {
-        slot.trouble = error;
-        // Such as a missing permission: nothing to wait for.
-        if (isRefusal(error)) resolve();
-        surface(() => this.emit("warning", error));
+        slot.lastError = error;
+        // Do not keep waiting after a permanent error, such as permission denied.
+        if (isPermanent(error)) resolve();
+        safeEmit(() => this.emit("warning", error));
       };
       this.#feeds.push(source.watch({ onState, onError }));
     });
   }
 
-  // --- judging ---
+  // --- validation ---
 
   #enqueue<R>(work: () => Promise<R>): Promise<R> {
     const done = this.#work.then(work);
@@ -296,10 +311,11 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
 
   async #consider(slot: Slot, state: SourceState): Promise<void> {
     if (this.#isClosed) return;
-    // A running source only goes back when its client has accepted another store (`onStoreReplaced: "follow"`).
+    // A running source's revision only decreases when its client has accepted another store (`onStoreReplaced:
+    // "follow"`).
     if (state.revision < (slot.state?.revision ?? 0n)) slot.applied = undefined;
     slot.state = state;
-    // Until all have answered, what it started with is shown, if it has started at all.
+    // Keep the startup state, if any, until every source has responded.
     if (this.#current === undefined || this.#slots.some((other) => other.state === undefined)) return;
     const failure = await this.#apply(
       this.#slots.map((other) => other.state),
@@ -308,7 +324,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     if (failure !== undefined) this.#reject(failure, slot.source.name, state.revision);
   }
 
-  /** Judges what the sources say together, and shows it if it is good. Returns why it is not. */
+  /** Validates the merged states and applies them. Returns the error if they are invalid. */
   async #apply(
     states: readonly (SourceState | undefined)[],
     cause: Slot | undefined,
@@ -329,25 +345,25 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
       this.#slots[index]!.applied = { name: source.name, clusterId, revision };
     }
     const differences = previous === undefined ? [] : differingPaths(previous, next);
-    if (previous !== undefined && differences.length > 0) this.#tell(next, previous, differences, cause);
-    // What the cluster has not said is no good state of it.
+    if (previous !== undefined && differences.length > 0) this.#notify(next, previous, differences, cause);
+    // Do not save a state that lacks the cluster's values.
     if (!states.includes(silence)) await this.#save(states);
     return undefined;
   }
 
   #reject(error: ConfigError, source: string, revision: bigint): void {
     this.#rejected = { revision, source, error };
-    this.#warn(`configuration: an update is refused, the old state stays: ${error.message}`);
+    this.#warn(`rejected a configuration update, keeping the previous configuration: ${error.message}`);
     this.#publish(
       "rejected",
       revision,
       error.issues.map(({ path }) => path),
     );
     const rejection = this.#rejected;
-    surface(() => this.emit("rejected", rejection));
+    safeEmit(() => this.emit("rejected", rejection));
   }
 
-  #tell(next: DeepReadonly<T>, previous: DeepReadonly<T>, paths: readonly Path[], cause: Slot | undefined): void {
+  #notify(next: DeepReadonly<T>, previous: DeepReadonly<T>, paths: readonly Path[], cause: Slot | undefined): void {
     const differences = paths.map((path) => ({
       path: pathText(path),
       before: maskSecrets(valueAt(previous, path), this.#secrets, path),
@@ -366,7 +382,7 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     );
     const change: ConfigChange = { revision, source: cause?.source.name ?? "", differences, restartRequired };
     for (const follower of this.#followers) follower.offer(next);
-    surface(() => this.emit("change", next, previous, change));
+    safeEmit(() => this.emit("change", next, previous, change));
   }
 
   #thatNeedRestart(paths: readonly Path[]): readonly string[] {
@@ -382,8 +398,8 @@ export class Config<T> extends EventEmitter<ConfigEvents<T>> implements AsyncDis
     try {
       await saveLastGood(this.#lastGoodPath, sources);
     } catch (error) {
-      this.#warn(`configuration: the last good state could not be saved: ${String(error)}`);
-      surface(() => this.emit("warning", error));
+      this.#warn(`failed to save the last good configuration: ${String(error)}`);
+      safeEmit(() => this.emit("warning", error));
     }
   }
 
@@ -401,25 +417,29 @@ async function readStatic(source: StaticSource): Promise<SourceState> {
   try {
     return await source.read();
   } catch (cause) {
-    const text = `${source.name} cannot be read: ${reasonOf(cause)}`;
+    const text = `failed to read ${source.name}: ${reasonOf(cause)}`;
     throw new ConfigError("CONFIG_UNAVAILABLE", text, [], { cause });
   }
 }
 
 /**
- * Loads the configuration and follows it from then on.
+ * Loads a configuration and keeps it up to date.
  *
- * When the cluster does not answer in time, or what it says is refused, the last good state is taken from disk, loudly,
- * and replaced as soon as the cluster says something good. Without such a state a silent cluster is done without, loudly
- * too, if the schema is content with what the other sources say; {@link Config.origin} tells.
+ * If the cluster does not respond in time or its values are invalid, the `lastGood` file is used until the cluster
+ * delivers a valid state. Without that file, an unresponsive cluster is skipped if the other sources satisfy the
+ * schema. Both fallbacks log a warning and are visible in {@link Config.origin}.
  *
- * @throws {ConfigError} `CONFIG_INVALID`: there is nothing good to start with. `CONFIG_UNAVAILABLE`: a source cannot be
- *   read, or the cluster was silent for as long as `timeout` says and is needed.
+ * @throws {ConfigError} `CONFIG_INVALID` if there is no valid configuration to start with. `CONFIG_UNAVAILABLE` if a
+ *   source cannot be read, or if the cluster is needed and did not respond within `timeout`.
  *
  * @example
  * const config = await loadConfig({
  *   schema: z.object({ http: z.object({ port: z.number(), timeoutMs: z.number() }) }),
- *   sources: [defaults({ http: { port: 8080, timeoutMs: 1000 } }), env({ prefix: "APP_" }), cluster(client, { prefix: "config/app/" })],
+ *   sources: [
+ *     defaults({ http: { port: 8080, timeoutMs: 1000 } }),
+ *     env({ prefix: "APP_" }),
+ *     cluster(client, { prefix: "config/app/" }),
+ *   ],
  *   lastGood: "/var/lib/app/config.json",
  * });
  * config.on("change", (next) => console.log("timeout is now", next.http.timeoutMs));
@@ -427,6 +447,11 @@ async function readStatic(source: StaticSource): Promise<SourceState> {
 export async function loadConfig<S extends StandardSchema>(
   options: ConfigOptions<S>,
 ): Promise<Config<SchemaOutput<S>>> {
+  checkOptions(
+    options,
+    ["schema", "sources", "lastGood", "secrets", "restartRequired", "logger", "signal", "timeout"],
+    "loadConfig",
+  );
   const config = new Config<SchemaOutput<S>>(options);
   try {
     await config.start(options);

@@ -1,9 +1,9 @@
-// The last good configuration on disk, for starts while the cluster cannot be reached or says something unusable. Only
-// what came from the cluster is kept: the other sources are there when the program starts.
-import { readOwnFile, writeOwnFile } from "../internal/atomic-file.ts";
+// On-disk cache of the last valid configuration, used at startup when the cluster is unavailable or its values are
+// invalid. Only values from the cluster are saved; the other sources are always available.
+import { readFileIfExists, writeFileAtomic } from "../internal/atomic-file.ts";
 import { type ConfigTree, isTree } from "./config-tree.ts";
 
-/** What one live source said. */
+/** The saved state of one live source. */
 export interface SavedSource {
   readonly name: string;
   readonly clusterId: bigint;
@@ -29,20 +29,21 @@ export async function saveLastGood(path: string, sources: readonly SavedSource[]
       tree,
     })),
   };
-  await writeOwnFile(path, `${JSON.stringify(stored, null, 2)}\n`);
+  await writeFileAtomic(path, `${JSON.stringify(stored, null, 2)}\n`);
 }
 
-/** Reads it; `undefined` when there is none. Throws for a file that is not one of these. */
+/** Reads the file. Returns `undefined` if it does not exist and throws if it is malformed. */
 export async function loadLastGood(path: string): Promise<SavedConfig | undefined> {
-  const text = await readOwnFile(path);
+  const text = await readFileIfExists(path);
   if (text === undefined) return undefined;
   const stored: unknown = JSON.parse(text);
   if (!isTree(stored) || stored["version"] !== formatVersion || !Array.isArray(stored["sources"])) {
-    throw new TypeError(`${path}: expected a configuration of format ${formatVersion}`);
+    throw new TypeError(`invalid file ${path}: expected a saved configuration in format version ${formatVersion}`);
   }
   const sources = (stored["sources"] as readonly unknown[]).map((source) => {
     const { name, clusterId, revision, tree } = isTree(source) ? source : {};
-    if (typeof name !== "string" || !isTree(tree)) throw new TypeError(`${path}: expected a source with a name`);
+    if (typeof name !== "string" || !isTree(tree))
+      throw new TypeError(`invalid file ${path}: expected each source to have a name and a tree`);
     return { name, clusterId: BigInt(String(clusterId)), revision: BigInt(String(revision)), tree };
   });
   return { savedAt: String(stored["savedAt"]), sources };

@@ -1,37 +1,39 @@
-// An election: one leader at a time in the whole cluster, with a value of its own that others can read and follow.
-// Interoperates with etcdctl elect and with Go's and Java's clients, whose layout it uses.
+// Leader election. The key layout matches `etcdctl elect` and etcd's Go and Java clients, so they can take part.
+
 import { type CallOptions, type Client, compare, op } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { type Acquired, acquire, type Claim } from "../internal/ownership/acquire.ts";
-import { type Contender, checkedName, listContenders, placeOf } from "../internal/ownership/contenders.ts";
+import { type Contender, checkedName, listContenders, waiterSpecOf } from "../internal/ownership/contenders.ts";
 import { Ownership, type ReleaseResult } from "../internal/ownership/ownership.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
-import { mayPass, pauseMs, sleep, type WaitOptions } from "../internal/waiting.ts";
+import { isRetryable, retryDelayMs, type WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { LeaderWatch } from "./leader-watch.ts";
 
 export interface ElectionOptions {
-  /** The session to campaign under. Default: the one that the recipes of the client share. */
+  /** The session to campaign with. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
 }
 
-/** Who leads. */
+/** The leader of an election, or a candidate. */
 export interface Leader {
   readonly key: string;
   readonly leaseId: bigint;
-  /** Grows with every change of leader. With the key it is the leader's identity. */
+  /** Create revision of the key. Increases with every new leader; together with `key` it identifies the leader. */
   readonly epoch: bigint;
-  /** What it proclaimed last. */
+  /** The most recently proclaimed value. */
   readonly value: string;
 }
 
 /**
- * A leadership, from {@link Election.campaign}. What only the leader may write goes through `commit` or `guard`; what
- * takes time listens to `signal`.
+ * A won election, returned by {@link Election.campaign}. Use `commit` or `guard` for leader-only writes, and pass
+ * `signal` to long-running work.
  */
 export class Leadership extends Ownership {
   #value: string;
-  /** Revision of the last put of the key that is known. Each proclamation demands it, so that none can land late. */
+  /** Last known mod revision of the key. Each proclamation compares against it, so a delayed one cannot be applied. */
   #modRevision: bigint;
   #proclaiming: Promise<unknown> = Promise.resolve();
 
@@ -42,29 +44,29 @@ export class Leadership extends Ownership {
     this.#modRevision = this.token;
   }
 
-  /** The number of this leadership: greater than those of all leaders before. The same as {@link token}. */
+  /** The epoch of this leadership, greater than that of every previous leader. Same as {@link token}. */
   get epoch(): bigint {
     return this.token;
   }
 
-  /** What was proclaimed last. */
+  /** The most recently proclaimed value. */
   get value(): string {
     return this.#value;
   }
 
   /**
-   * True until the validity deadline has passed or the loss is known. A hint for deciding whether to begin with
-   * something; by the time it is read it may have changed. What must not happen without it goes through {@link commit}.
+   * Returns `true` until the session's deadline passes or the loss is detected. This is only a hint and may be outdated
+   * when it is read. Use {@link commit} for writes that require leadership.
    */
   isLeader(): boolean {
     return this.lost === undefined;
   }
 
   /**
-   * Announces a new value. Proclamations of one leader take effect in the order of the calls; when an answer is lost it
-   * finds out what became of its request before it returns.
+   * Updates the leader's value without a new election. Proclamations take effect in call order. If a response is lost,
+   * the call determines the outcome before it returns.
    *
-   * @throws {LeadershipLostError} Somebody else leads, or may.
+   * @throws {LeadershipLostError} The leadership is lost or may have been.
    */
   proclaim(value: string, options: Pick<CallOptions, "signal"> = {}): Promise<void> {
     const proclaiming = this.#proclaiming.then(() => this.#proclaim(value, options.signal));
@@ -72,7 +74,7 @@ export class Leadership extends Ownership {
     return proclaiming;
   }
 
-  /** Steps down. The next in the queue leads at once. The same as {@link release}. */
+  /** Resigns, so that the next candidate is elected immediately. Same as {@link release}. */
   resign(options: Pick<CallOptions, "signal"> = {}): Promise<ReleaseResult> {
     return this.release(options);
   }
@@ -94,12 +96,12 @@ export class Leadership extends Ownership {
         }
         const now = result.responses[0];
         if (now?.createRevision !== this.token) throw this.markLost("deleted");
-        // Written since: by an earlier try whose answer was lost, or by a hand from outside. Ours goes on top.
+        // The key was modified by an earlier attempt whose response was lost, or by another client. Overwrite it.
         this.#modRevision = now.modRevision;
       } catch (error) {
         throwIfNoLease(this.session, error);
-        if (signal?.aborted || !mayPass(error)) throw error;
-        await sleep(pauseMs(attempt), this.signal);
+        if (signal?.aborted || !isRetryable(error)) throw error;
+        await sleep(retryDelayMs(attempt), this.signal);
       }
     }
   }
@@ -114,18 +116,18 @@ const anyValue = {
 export interface ElectionInspection {
   readonly revision: bigint;
   readonly leader: Leader | undefined;
-  /** Those who would lead next, in order. */
+  /** The other candidates, in the order in which they would be elected. */
   readonly candidates: readonly Leader[];
 }
 
 /**
- * An election by name.
+ * A leader election.
  *
- * A leader that is cut off or paused stops believing in itself one margin before another can be elected, as far as its
- * clock runs; a request that it had sent by then may still arrive. Only what goes through {@link Leadership.commit} or
- * {@link Leadership.guard} is certain to come from the leader.
+ * A partitioned or paused leader considers itself deposed one session margin before another candidate can be elected,
+ * provided that its clock keeps running. Requests it has already sent may still arrive later. Only writes through
+ * {@link Leadership.commit} or {@link Leadership.guard} are guaranteed to come from the current leader.
  *
- * The candidates lie below `<name>/`. Keep data elsewhere: etcdctl and clients in Go would wait behind it for ever.
+ * Candidates are stored under `<name>/`. Do not store data there: etcdctl and Go clients would wait on it forever.
  *
  * @example
  * import { setTimeout } from "node:timers/promises";
@@ -137,40 +139,45 @@ export interface ElectionInspection {
  *   }
  * });
  *
- * @example Following the leader from anywhere
- * for await (const { leader } of new Election(client, "elections/scheduler").observe()) console.log(leader?.value ?? "nobody");
+ * @example Observing the leader from any process
+ * for await (const { leader } of new Election(client, "elections/scheduler").observe()) {
+ *   console.log(leader?.value ?? "no leader");
+ * }
  */
 export class Election {
   readonly name: string;
   readonly #client: Client;
   readonly #sessions: Sessions;
 
-  /** Nothing is sent before the first call. */
+  /** Sends no requests. `name` must not be empty. */
   constructor(client: Client, name: string, options: ElectionOptions = {}) {
+    checkOptions(options, ["session"], "Election");
     this.name = checkedName(name);
     this.#client = client;
     this.#sessions = sessionsOf(client, options.session);
   }
 
   /**
-   * Stands for election with `value`, for others to read, and waits until it is won. Rejects as {@link Mutex.acquire}
-   * does.
+   * Campaigns with `value`, which observers can read, and resolves once elected. Candidates are elected in FIFO order.
+   *
+   * @throws Like {@link Lockable.acquire}.
    */
   async campaign(value: string, options: WaitOptions = {}): Promise<Leadership> {
     const claim: Claim = {
       kind: "election",
       name: this.name,
       sessions: this.#sessions,
-      place: (leaseId) => placeOf(this.name, leaseId),
+      place: (leaseId) => waiterSpecOf(this.name, leaseId),
       value: () => value,
     };
     return new Leadership(await acquire(claim, options), value);
   }
 
   /**
-   * Campaigns, runs `body` while leading, steps down, and returns what `body` returned. When the leadership is lost, the
-   * signal that `body` was given aborts, `body` is waited for, and the call rejects. It does not campaign again by
-   * itself: whoever lost has to decide what its work was worth.
+   * Campaigns, runs `body` as the leader, resigns, and returns the result of `body`. It does not campaign again.
+   *
+   * @throws {LeadershipLostError} The leadership was lost while `body` was running. Its `signal` aborts, and the call
+   *   rejects after `body` has settled.
    */
   async lead<T>(
     value: string,
@@ -180,12 +187,12 @@ export class Election {
     return runOwning(await this.campaign(value, options), body);
   }
 
-  /** Who leads now; `undefined` when nobody does. */
+  /** Returns the current leader, or `undefined` if there is none. */
   async leader(options: Pick<CallOptions, "signal"> = {}): Promise<Leader | undefined> {
     return (await this.inspect(options)).leader;
   }
 
-  /** Who leads and who would be next, without taking part. */
+  /** Returns the leader and the waiting candidates without campaigning. */
   async inspect(options: Pick<CallOptions, "signal"> = {}): Promise<ElectionInspection> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
     const [leader, ...candidates] = contenders.map(toLeader);
@@ -193,9 +200,9 @@ export class Election {
   }
 
   /**
-   * Follows the leader: first who leads now, then every change of leader or of what it proclaims, in the order of the
-   * store and without gaps. It survives broken connections; when it was cut off for so long that the server has forgotten
-   * what happened, leaders in between are skipped, but it never goes back.
+   * Yields the current leader and then every change of the leader or its value, in revision order. The watch resumes
+   * after connection failures. If the missed revisions were compacted, intermediate leaders are skipped, but the order
+   * is preserved.
    */
   observe(options: { readonly signal?: AbortSignal | undefined } = {}): LeaderWatch {
     return new LeaderWatch(this.#client, this.name, options.signal);
@@ -204,7 +211,10 @@ export class Election {
 
 export const toLeader = ({ key, leaseId, token, value }: Contender): Leader => ({ key, leaseId, epoch: token, value });
 
-/** Elections by name, for programs that stand in many. Each call is that of {@link Election}, with the name first. */
+/**
+ * A factory for elections under a common prefix. Each method is that of {@link Election} with the name as first
+ * argument.
+ */
 export class Elections {
   readonly #client: Client;
   readonly #options: ElectionOptions & { readonly prefix?: string };
@@ -215,7 +225,7 @@ export class Elections {
   }
 
   election(name: string): Election {
-    return new Election(this.#client, (this.#options.prefix ?? "") + name, this.#options);
+    return new Election(this.#client, (this.#options.prefix ?? "") + name, { session: this.#options.session });
   }
 
   campaign(name: string, value: string, options: WaitOptions = {}): Promise<Leadership> {

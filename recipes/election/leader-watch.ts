@@ -1,5 +1,5 @@
-// Follows who leads. It keeps the contenders as the watch shows them and compares, revision by revision, who is first;
-// so a change is told once, in the store's order, and none is missed as long as the server remembers.
+// Watches an election. It tracks the candidates and determines the leader after each revision, so that every change is
+// reported once and in order unless it was compacted.
 import type { Client, Watch, WatchBatch, WatchEvent } from "../../sdk/index.ts";
 import { isContender, lenientText, queuePrefix } from "../internal/ownership/contenders.ts";
 
@@ -10,15 +10,15 @@ interface Candidate {
   readonly value: string;
 }
 
-/** A change of leader, or of what it proclaims. */
+/** A change of the leader or of its value. */
 export interface LeaderChange {
-  /** Revision of the store from which on this holds. Never goes back. */
+  /** Store revision of the change. Never decreases. */
   readonly revision: bigint;
-  /** `undefined`: nobody leads. */
+  /** The new leader; `undefined` if there is none. */
   readonly leader: Candidate | undefined;
 }
 
-/** A running observation, read with `for await`. Made by {@link Election.observe}. */
+/** An async iterator of leader changes, returned by {@link Election.observe}. */
 export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDisposable {
   readonly #name: string;
   readonly #watch: Watch<string>;
@@ -33,12 +33,12 @@ export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDi
     this.#watch = client.watch({ prefix: queuePrefix(name) }, { snapshot: true, codec: lenientText, signal });
   }
 
-  /** Milliseconds since the observation was last connected to a member; 0 while it is. */
+  /** Milliseconds since the watch was last connected; 0 while it is connected. */
   staleForMs(): number {
     return this.#watch.staleForMs();
   }
 
-  /** The next change; `done` once it was closed. Calls must not overlap. */
+  /** Returns the next change, or `done` after {@link close}. Calls must not overlap. */
   async next(): Promise<IteratorResult<LeaderChange, undefined>> {
     while (this.#changes.length === 0) {
       const { done, value: batch } = await this.#watch.next();
@@ -53,7 +53,7 @@ export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDi
     return { done: true, value: undefined };
   }
 
-  /** Ends the observation. Closing twice is fine. */
+  /** Stops watching. Idempotent. */
   async close(): Promise<void> {
     await this.#watch.close();
   }
@@ -68,7 +68,7 @@ export class LeaderWatch implements AsyncIterableIterator<LeaderChange>, AsyncDi
 
   #apply(batch: WatchBatch<string>): void {
     if (batch.isFullState) this.#candidates.clear();
-    // A batch of deltas may hold several revisions, each a state of its own; a snapshot or a resync is one state.
+    // A delta batch may span several revisions, each a separate state. A snapshot or resync is a single state.
     const isOneState = batch.kind !== "delta";
     for (const [index, event] of batch.events.entries()) {
       this.#follow(event);

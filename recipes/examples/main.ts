@@ -1,5 +1,5 @@
-// Starts the whole shop: a server in memory, unless SHOP_ENDPOINT names one, and two processes of each program. They need not be
-// started in any order: each waits for what it needs.
+// Runs the example shop: an in-memory server (unless SHOP_ENDPOINT is set) and two processes of each program. Start
+// order does not matter, because each program waits for its dependencies.
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { extname } from "node:path";
@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 const given = process.env["SHOP_ENDPOINT"];
 const server = given === undefined ? await (await import("quorate/testing")).startTestServer() : undefined;
 const endpoint = given ?? server?.endpoint;
-console.log(`the store is at ${endpoint}`);
+console.log(`connecting to ${endpoint}`);
 
 const isCompiled = extname(fileURLToPath(import.meta.url)) === ".js";
 const start = (program: string): ChildProcess =>
@@ -20,10 +20,10 @@ const programs = ["shop", "prices", "worker", "shop", "prices", "worker"].map(st
 async function end(signal: NodeJS.Signals): Promise<void> {
   const running = programs.filter(({ exitCode, signalCode }) => exitCode === null && signalCode === null);
   const ended = running.map((program) => once(program, "exit"));
-  // Ctrl-C reaches all programs of a terminal by itself, and a second signal would cut their requests off.
+  // The terminal sends SIGINT to the whole process group. A second signal would skip the graceful shutdown.
   if (signal !== "SIGINT") for (const program of running) program.kill(signal);
   await Promise.all(ended);
   await server?.close();
-  console.log("everything has ended");
+  console.log("shutdown complete");
 }
 for (const signal of ["SIGTERM", "SIGINT"] as const) process.once(signal, () => void end(signal));

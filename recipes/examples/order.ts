@@ -1,4 +1,4 @@
-// An order, on its way from the shop to a worker.
+// Schema of the orders that the shop queues for the workers.
 import { z } from "zod";
 
 export const order = z.object({ number: z.number().int(), article: z.string(), price: z.number() });

@@ -1,4 +1,4 @@
-// GET /prices/ARTICLE: what an article costs now. The more of it was sold, the dearer it is; the shop knows that.
+// The prices service. GET /prices/ARTICLE returns the current price, which rises with the sales reported by the shop.
 import { Registry } from "quorate/recipes";
 import { connect } from "quorate/sdk";
 import { read, serve } from "./service.ts";
@@ -14,7 +14,7 @@ await serve(client, "prices", async (route) => {
   const article = /^GET \/prices\/(\w+)$/.exec(route)?.[1];
   if (article === undefined) return undefined;
   const { sold } = await read<{ sold: number }>(shop, `/sold/${article}`);
-  // Asked for each time: it may have changed since the last request.
+  // Read on every request, because the configuration can change at any time.
   const { discountPercent } = settings.current;
   return { article, price: ((basePrice + sold) * (100 - discountPercent)) / 100 };
 });

@@ -1,11 +1,11 @@
-// What every HTTP service of the shop does alike: serve, be found, call others, end in order.
+// Helpers shared by the HTTP services: serving, registration, load-balanced calls and graceful shutdown.
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { gracefulShutdown, Registry, type Resolver } from "quorate/recipes";
 import type { Client } from "quorate/sdk";
 
-/** Answers `METHOD /path` with JSON, and lists this process as an instance of `name` until it is told to end. */
+/** Serves JSON for `METHOD /path` routes and registers this process as an instance of `name` until shutdown. */
 export async function serve(client: Client, name: string, answer: (route: string) => Promise<unknown>): Promise<void> {
   const server = createServer(async (request, response) => {
     try {
@@ -21,15 +21,18 @@ export async function serve(client: Client, name: string, answer: (route: string
   const { port } = server.address() as AddressInfo;
   const registration = await new Registry(client).register({ service: name, address: "127.0.0.1", port });
   gracefulShutdown({ registrations: [registration], drainDelay: "500ms", servers: [server], resources: [client] });
-  console.log(`${name} serves at http://127.0.0.1:${port} (process ${process.pid})`);
+  console.log(`${name} is listening on http://127.0.0.1:${port} (process ${process.pid})`);
 }
 
-/** Reads from any instance of a service. Reading twice does no harm, so a failure is tried once more, on another instance. */
+/**
+ * Sends a GET request to an instance of a service. The request is idempotent, so it is retried once on another
+ * instance.
+ */
 export async function read<T>(instances: Resolver, path: string): Promise<T> {
   const once = () =>
     instances.run(async ({ address }) => {
       const response = await fetch(`http://${address}${path}`, { signal: AbortSignal.timeout(2000) });
-      if (!response.ok) throw new Error(`${address} answered ${response.status}`);
+      if (!response.ok) throw new Error(`${address} responded with status ${response.status}`);
       return (await response.json()) as T;
     });
   return once().catch(once);

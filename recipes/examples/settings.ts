@@ -1,4 +1,4 @@
-// Live configuration, the same for every program of the shop. Change it while they run:
+// Live configuration shared by all programs of the shop. Change it at runtime with:
 //   quorate put config/shop/discountPercent 20
 import { cluster, defaults, env, loadConfig } from "quorate/recipes";
 import type { Client } from "quorate/sdk";

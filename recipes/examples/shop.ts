@@ -1,4 +1,4 @@
-// POST /orders/ARTICLE: sells an article. GET /sold/ARTICLE: how many were sold.
+// The shop service. POST /orders/ARTICLE places an order; GET /sold/ARTICLE returns the number sold.
 import { Counter, Queue, Registry } from "quorate/recipes";
 import { connect, json } from "quorate/sdk";
 import { order } from "./order.ts";
@@ -16,7 +16,7 @@ await serve(client, "shop", async (route) => {
   if (action === "GET /sold") return { sold: Number(await soldOf(article).get()) };
   const { price } = await read<{ price: number }>(prices, `/prices/${article}`);
   const number = Number(await numbers.add());
-  // From here on the order cannot be lost: some worker will ship it.
+  // Once queued, the order is durable and a worker will ship it.
   await orders.add({ number, article, price });
   await soldOf(article).add();
   return { number, price };

@@ -1,4 +1,5 @@
-// Processes that know of one another: who is there, and what each has to say of itself.
+// Group membership: a set of processes that can list each other and publish data about themselves.
+
 import {
   type Client,
   type Codec,
@@ -7,6 +8,7 @@ import {
   type StandardSchema,
   validate,
 } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
@@ -15,21 +17,17 @@ import { type MemberRecord, memberCodec } from "./member-record.ts";
 import { type JoinOptions, Membership } from "./membership.ts";
 
 export interface GroupOptions<S extends StandardSchema = StandardSchema> {
-  /** What the members' data must fit. Any Standard Schema (zod, valibot, arktype, ...). Default: any JSON. */
+  /** Standard Schema (zod, valibot, arktype, ...) that validates member data. Default: any JSON value. */
   readonly schema?: S;
-  /**
-   * The session to join under: when it ends, the others see the member go. Default: the one that the recipes of the client
-   * share.
-   */
+  /** The session that memberships are attached to. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
 }
 
 /**
- * A group by name, such as the workers that share some work. Its members are the keys `<name>/<id>`, each under a lease: who
- * dies is gone for the others within the TTL of its session.
+ * A group of processes, such as workers that partition some work. Each member is a leased key `<name>/<id>`, so a
+ * crashed member disappears within its session TTL.
  *
- * Members see one another come and go at slightly different times. What only one may do at a time takes a {@link Mutex} or an
- * {@link Election}.
+ * Members observe changes at slightly different times. Use a {@link Mutex} or an {@link Election} for mutual exclusion.
  *
  * @example
  * const workers = new Group(client, "workers", { schema: z.object({ slots: z.number() }) });
@@ -44,8 +42,9 @@ export class Group<S extends StandardSchema = StandardSchema> {
   readonly #sessions: Sessions;
   readonly #schema: S | undefined;
 
-  /** Nothing is sent before the first call. */
+  /** Sends no requests. `name` must not be empty. */
   constructor(client: Client, name: string, options: GroupOptions<S> = {}) {
+    checkOptions(options, ["schema", "session"], "Group");
     this.name = checkedName(name);
     this.#client = client;
     this.#schema = options.schema;
@@ -53,12 +52,13 @@ export class Group<S extends StandardSchema = StandardSchema> {
   }
 
   /**
-   * Joins the group. Resolves once the others can see it.
+   * Joins the group. Resolves once the membership is stored.
    *
-   * @throws {WaitTimeoutError} after `timeout`, with what was in the way; without it, it waits as long as it takes.
-   *   `SchemaError` for data that the schema refuses.
+   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
+   * @throws {SchemaError} `data` does not match the schema.
    */
   async join(options: JoinOptions<SchemaInput<S>> & WaitOptions = {}): Promise<Membership<SchemaInput<S>>> {
+    checkOptions(options, ["id", "data", "signal", "timeout"], "join");
     const { signal, timeout, ...rest } = options;
     const schema = this.#schema;
     const check = (data: unknown): unknown => (schema === undefined ? undefined : validate(schema, data));
@@ -68,9 +68,10 @@ export class Group<S extends StandardSchema = StandardSchema> {
   }
 
   /**
-   * A live list of the members. Resolves with the first list, be it empty. It takes no membership to see it.
+   * Returns a live list of the members once it has loaded, even if it is empty. The caller does not have to be a
+   * member.
    *
-   * @throws {WaitTimeoutError} as {@link join}.
+   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
    */
   async members(options: WaitOptions = {}): Promise<GroupMemberList<SchemaOutput<S>>> {
     const codec = memberCodec(this.#schema) as Codec<MemberRecord<SchemaOutput<S>>, never>;

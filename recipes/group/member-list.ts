@@ -1,20 +1,20 @@
-// Who is in a group, kept up to date.
+// A live list of the members of a group.
 import { EventEmitter } from "node:events";
 import type { Client, ClientError, Codec, KeyValue, WatchBatch } from "../../sdk/index.ts";
-import { FollowedRange } from "../internal/list-watch.ts";
+import { ListWatch } from "../internal/list-watch.ts";
 import { LiveValue } from "../internal/live-value.ts";
-import { surface } from "../internal/safe-emit.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import type { MemberRecord } from "./member-record.ts";
 
 export interface GroupMember<T = unknown> {
   readonly id: string;
   readonly data: T;
-  /** When it joined, by the clock of its machine. `undefined` for programs in other languages. */
+  /** Join time according to the member's clock; `undefined` if another client library wrote the key. */
   readonly since: Date | undefined;
-  /** Tells it from an earlier member of the same id: it changes whenever it had to join anew. */
+  /** Distinguishes this member from earlier ones with the same ID. Changes whenever the member rejoins. */
   readonly incarnation: string;
-  /** Revision at which it joined: the member that has been there the longest has the lowest. */
+  /** Revision at which the member joined. The oldest member has the lowest. */
   readonly joinRevision: bigint;
 }
 
@@ -22,29 +22,29 @@ export interface MembersChange<T = unknown> {
   readonly revision: bigint;
   readonly members: readonly GroupMember<T>[];
   readonly joined: readonly GroupMember<T>[];
-  /** They said farewell. */
+  /** Members that left gracefully. */
   readonly left: readonly GroupMember<T>[];
-  /** They went without a word: they died, or are cut off and may come back. */
+  /** Members whose key disappeared without a graceful leave. They crashed, or are partitioned and may rejoin. */
   readonly lost: readonly GroupMember<T>[];
-  /** Their data changed, or they were made anew between two looks. */
+  /** Members whose data changed, or that left and rejoined within this change. */
   readonly updated: readonly GroupMember<T>[];
 }
 
 export interface GroupEvents<T> {
   change: [change: MembersChange<T>];
-  /** Something that is no member, or whose data do not fit, was stored. The last good version stays. */
+  /** A key holds malformed JSON or data that fails the schema. The member's last valid version is kept. */
   invalid: [key: string, error: Error];
-  /** Following the group failed; it is begun anew. */
+  /** The watch failed and is being retried. */
   warning: [error: ClientError];
 }
 
 /**
- * A live list of a group's members, from {@link Group.members}. It shows what the cluster knows: while that cannot be reached
- * the list stays as it was, and {@link staleForMs} says for how long.
+ * A live list of a group's members, returned by {@link Group.members}. While the cluster is unreachable the list keeps
+ * its last state, and {@link staleForMs} reports its age.
  */
 export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> implements AsyncDisposable {
   readonly group: string;
-  readonly #range: FollowedRange<MemberRecord<T>>;
+  readonly #range: ListWatch<MemberRecord<T>>;
   readonly #live = new LiveValue<readonly GroupMember<T>[]>([]);
   #members: ReadonlyMap<string, GroupMember<T>> = new Map();
   #revision = 0n;
@@ -53,16 +53,16 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
   constructor(client: Client, group: string, codec: Codec<MemberRecord<T>, never>) {
     super();
     this.group = group;
-    this.#range = new FollowedRange(client, {
-      prefix: `${group}/`,
+    this.#range = new ListWatch(client, {
+      range: { prefix: `${group}/` },
       codec,
       onBatch: (batch) => this.#apply(batch),
-      onError: (error) => surface(() => this.emit("warning", error)),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
     });
   }
 
-  /** In the order of their ids. */
+  /** The members, sorted by ID. */
   get members(): readonly GroupMember<T>[] {
     return this.#live.current;
   }
@@ -71,24 +71,24 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
     return this.#members.get(id);
   }
 
-  /** Revision of the store that the list shows. */
+  /** The store revision that the list reflects. */
   get revision(): bigint {
     return this.#revision;
   }
 
-  /** Milliseconds since the list was last known to be true; 0 while it is. */
+  /** Milliseconds since the list was last known to be up to date; 0 while it is. */
   staleForMs(): number {
     return this.#range.staleForMs();
   }
 
-  /** The members now and after every change. A slow reader gets the newest list, not every one. Ends with the list. */
+  /** Yields the current members and then each new list. A slow reader skips to the latest. Ends on {@link close}. */
   changes(): AsyncIterableIterator<readonly GroupMember<T>[]> {
     return this.#live.changes();
   }
 
-  /** Stops following. The list stays as it is. Closing twice is fine. */
+  /** Stops watching. The list keeps its last state. Idempotent. */
   async close(): Promise<void> {
-    this.#live.end("the list of members");
+    this.#live.end("member list");
     await this.#range.close();
   }
 
@@ -96,15 +96,15 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
     await this.close();
   }
 
-  /** @internal Waits for the cluster's first word. */
+  /** @internal Waits for the initial list. */
   async start(options: WaitOptions): Promise<void> {
-    await this.#range.untilFirst(`members of ${this.group}`, options);
+    await this.#range.untilFirst(`the members of group ${this.group}`, options);
   }
 
   #apply(batch: WatchBatch<MemberRecord<T>>): void {
     const before = this.#members;
     const members = new Map(before);
-    const farewells = new Set<string>();
+    const leftIds = new Set<string>();
     const idOf = (key: string): string => key.slice(this.group.length + 1);
     if (batch.isFullState) {
       const kept = new Set(batch.events.map(({ key }) => idOf(key)));
@@ -113,42 +113,42 @@ export class GroupMemberList<T = unknown> extends EventEmitter<GroupEvents<T>> i
     const refused: (readonly [string, Error])[] = [];
     for (const event of batch.events) {
       const id = idOf(event.key);
-      // The group's own key, and what lies further down, are no members.
+      // Skip the prefix itself and keys of nested groups.
       if (id === "" || id.includes("/")) continue;
       if (event.type === "invalid") refused.push([event.key, event.error]);
       else if (event.type === "put" && event.kv.value.author?.isLeaving !== true)
         members.set(id, toMember(id, event.kv));
       else {
         members.delete(id);
-        if (event.type === "put") farewells.add(id);
+        if (event.type === "put") leftIds.add(id);
       }
     }
     this.#revision = batch.revision;
-    this.#show(before, members, farewells);
-    for (const [key, error] of refused) surface(() => this.emit("invalid", key, error));
+    this.#show(before, members, leftIds);
+    for (const [key, error] of refused) safeEmit(() => this.emit("invalid", key, error));
   }
 
   #show(
     before: ReadonlyMap<string, GroupMember<T>>,
     after: ReadonlyMap<string, GroupMember<T>>,
-    farewells: ReadonlySet<string>,
+    leftIds: ReadonlySet<string>,
   ): void {
     const gone = [...before.values()].filter(({ id }) => !after.has(id));
     const touched = [...after.values()].filter((member) => before.get(member.id) !== member);
     this.#members = after;
     const members = [...after.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
-    const isNews = gone.length + touched.length > 0;
-    this.#live.show(members, isNews);
-    if (!isNews) return;
+    const isChanged = gone.length + touched.length > 0;
+    this.#live.show(members, isChanged);
+    if (!isChanged) return;
     const change: MembersChange<T> = {
       revision: this.#revision,
       members,
       joined: touched.filter(({ id }) => !before.has(id)),
-      left: gone.filter(({ id }) => farewells.has(id)),
-      lost: gone.filter(({ id }) => !farewells.has(id)),
+      left: gone.filter(({ id }) => leftIds.has(id)),
+      lost: gone.filter(({ id }) => !leftIds.has(id)),
       updated: touched.filter(({ id }) => before.has(id)),
     };
-    surface(() => this.emit("change", change));
+    safeEmit(() => this.emit("change", change));
   }
 }
 

@@ -1,20 +1,20 @@
-// What is stored for a member of a group: one key under a lease.
+// Stored format of a group member, one leased key each:
 //   key    <group>/<id>
 //   value  {"data":...,"member":{"id":"...","epoch":1,"version":1,"since":"2030-01-31T12:00:00.000Z"}}
-// A value without `member` was written by a program in another language: it is that member's data, whatever JSON it is.
+// A value without `member` was written by another client library; the whole JSON value is then the member's data.
 import { type Codec, InvalidArgumentError, type StandardSchema, validate } from "../../sdk/index.ts";
 
-/** Which process wrote it. */
+/** Identifies the process that wrote a record. */
 export interface Author {
-  /** Drawn anew for each membership. */
+  /** Random ID, generated per membership. */
   readonly id: string;
-  /** Counts how often that had to be made anew. */
+  /** Incremented each time the key is recreated. */
   readonly epoch: number;
-  /** Counts its writes. */
+  /** Incremented with each write. */
   readonly version: number;
-  /** When it joined, by the clock of its machine. */
+  /** Join time according to the member's clock, in ISO 8601. */
   readonly since: string;
-  /** Written right before the key is deleted, so that a farewell can be told from a lease that ran out. */
+  /** Written just before the key is deleted, to distinguish a graceful leave from a lease expiry. */
   readonly isLeaving?: true;
 }
 
@@ -27,7 +27,7 @@ export const encodeMember = (data: unknown, author: Author): string => JSON.stri
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-/** Reads a member; throws for what is no JSON. */
+/** Parses a stored member. Throws if the value is not JSON. */
 export function readMember(stored: Uint8Array): MemberRecord<unknown> {
   const parsed: unknown = JSON.parse(decoder.decode(stored));
   if (typeof parsed === "object" && parsed !== null && "member" in parsed && isAuthor(parsed.member)) {
@@ -46,23 +46,23 @@ const isAuthor = (value: unknown): value is Author =>
   "since" in value &&
   typeof value.since === "string";
 
-/** With a schema, the data must fit it. */
+/** Returns a decode-only codec that validates member data against `schema`, if given. */
 export function memberCodec(schema: StandardSchema | undefined): Codec<MemberRecord<unknown>, never> {
   return {
     name: "member",
     encode: () => {
-      throw new TypeError("members are written by themselves");
+      throw new TypeError("the member codec is decode-only");
     },
     decode: async (stored) => {
       const record = readMember(stored);
-      // Who leaves has nothing to say any more.
-      const isJudged = schema !== undefined && record.author?.isLeaving !== true;
-      return isJudged ? { ...record, data: await validate(schema, record.data) } : record;
+      // A leaving member's record carries no data to validate.
+      const isValidated = schema !== undefined && record.author?.isLeaving !== true;
+      return isValidated ? { ...record, data: await validate(schema, record.data) } : record;
     },
   };
 }
 
 export function checkedMemberId(id: string): string {
   if (id !== "" && !id.includes("/")) return id;
-  throw new InvalidArgumentError(`id: expected at least one character and no slash, found ${JSON.stringify(id)}`);
+  throw new InvalidArgumentError(`invalid id: expected a non-empty string without slashes, got ${JSON.stringify(id)}`);
 }

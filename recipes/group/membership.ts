@@ -1,9 +1,8 @@
-// This process as a member of a group. It stays one as long as it lives and can reach the cluster, and comes back by itself
-// after an outage, as registrations do.
+// This process's membership in a group. Like a registration, it is restored automatically after an outage.
 import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import type { Client } from "../../sdk/index.ts";
-import { surface } from "../internal/safe-emit.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
 import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import type { Authorship } from "../registry/leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "../registry/presence.ts";
@@ -13,35 +12,36 @@ import { type Author, checkedMemberId, encodeMember, readMember } from "./member
 
 export interface JoinOptions<T = unknown> {
   /**
-   * Its name in the group, without slashes. Whoever joins with it later takes the place over, and the earlier one is
-   * `replaced`. Default: one of its own.
+   * Member ID, without slashes. If another process later joins with the same ID, this membership becomes `replaced`.
+   * Default: a random UUID.
    */
   readonly id?: string | undefined;
-  /** What the others should know of it; anything that JSON can say. */
+  /** Data to publish to the other members. Must be JSON-serializable. */
   readonly data?: T;
 }
 
 /**
- * - `joining`: not in the group yet, or not any more after an outage, and about to be;
- * - `joined`: a member;
- * - `suspended`: a member, but the cluster does not answer; if that lasts, the others will see it go;
- * - `replaced`: another process has joined with the same id. Final;
- * - `failed`: refused for good, for want of a permission for instance. Final;
- * - `left`: final.
+ * State of a {@link Membership}.
+ * - `joining`: not yet a member, or rejoining after an outage.
+ * - `joined`: a member.
+ * - `suspended`: a member, but keepalives are failing. The membership expires if this continues.
+ * - `replaced`: another process joined with the same ID. Final.
+ * - `failed`: a permanent error occurred, such as permission denied. Final.
+ * - `left`: {@link Membership.leave} was called. Final.
  */
 export type MembershipState = "joining" | "joined" | "suspended" | "replaced" | "failed" | "left";
 
 export interface MembershipEvents {
   state: [state: MembershipState, previous: MembershipState];
-  /** Something failed and will be tried again. */
+  /** An operation failed and is being retried, or an update was rejected. */
   warning: [error: unknown];
 }
 
 const states = { absent: "joining", present: "joined", suspended: "suspended" } as const;
 
 /**
- * A place in a group, from {@link Group.join}. It is no lock: after an outage of this process the others may have seen it go
- * and shared its work among them before it knows.
+ * A membership in a group, returned by {@link Group.join}. It is not a lock: during a partition, the other members may
+ * see this one expire and redistribute its work before this process notices.
  */
 export class Membership<T = unknown> extends EventEmitter<MembershipEvents> implements AsyncDisposable {
   readonly group: string;
@@ -72,10 +72,10 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
       others: [],
       content: data,
       value: (content, epoch, version) => encodeMember(content, this.#authorAt(epoch, version)),
-      farewell: (epoch, version) => encodeMember(undefined, { ...this.#authorAt(epoch, version), isLeaving: true }),
+      tombstone: (epoch, version) => encodeMember(undefined, { ...this.#authorAt(epoch, version), isLeaving: true }),
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
       onChange: () => this.#report(),
-      onError: (error) => surface(() => this.emit("warning", error)),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
     });
   }
 
@@ -84,30 +84,32 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     return end === "closed" ? "left" : (end ?? states[state]);
   }
 
-  /** Counts how often it had to join; 1 at first. */
+  /** Starts at 1 and is incremented each time the member rejoins. */
   get epoch(): number {
-    return this.#presence.kept.epoch;
+    return this.#presence.reconciler.epoch;
   }
 
-  /** The session that it is under now. */
+  /** The session that the key is attached to; `undefined` before the first write. */
   get session(): Session | undefined {
     return this.#presence.session;
   }
 
   get data(): T | undefined {
-    return this.#presence.kept.content;
-  }
-
-  /** Changes what the others know of it. Resolves once that is stored; if it is refused, what they knew stays. */
-  async update(data: T, options: WaitOptions = {}): Promise<void> {
-    await this.#check(data);
-    await this.#waitFor(options, (signal) => this.#presence.kept.say(() => data, signal));
+    return this.#presence.reconciler.content;
   }
 
   /**
-   * Leaves the group. Resolves once the cluster has confirmed it, or has not done so for 3 s. It never rejects. Leaving twice
-   * is fine.
+   * Replaces the member's data and resolves once it is stored. If the server rejects it, the previous data is kept.
+   *
+   * @throws {SchemaError} `data` does not match the group's schema.
+   * @throws {WaitTimeoutError} `timeout` elapsed. The update is still applied later.
    */
+  async update(data: T, options: WaitOptions = {}): Promise<void> {
+    await this.#check(data);
+    await this.#waitFor(options, (signal) => this.#presence.reconciler.setValue(() => data, signal));
+  }
+
+  /** Leaves the group. Resolves once the cluster confirms the removal, or after 3 s. Never rejects. Idempotent. */
   async leave(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<RemovalResult> {
     return this.#presence.close(options.signal);
   }
@@ -116,11 +118,11 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     await this.leave();
   }
 
-  /** @internal Resolves once it is a member. */
+  /** @internal Resolves once the membership is stored. */
   async start(options: WaitOptions): Promise<void> {
     try {
       await this.#check(this.data);
-      await this.#waitFor(options, (signal) => this.#presence.kept.want(signal));
+      await this.#waitFor(options, (signal) => this.#presence.reconciler.publish(signal));
     } catch (error) {
       await this.leave();
       throw error;
@@ -128,8 +130,8 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
   }
 
   async #waitFor(options: WaitOptions, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
-    const obstacle = (): unknown => this.#presence.trouble ?? new Error("it has not answered yet");
-    const subject = `membership ${this.id} of ${this.group}`;
+    const obstacle = (): unknown => this.#presence.lastError ?? new Error("no response from the cluster");
+    const subject = `membership ${this.id} in group ${this.group}`;
     await waitForCluster(subject, options, obstacle, ({ signal }) => work(signal));
   }
 
@@ -153,6 +155,6 @@ export class Membership<T = unknown> extends EventEmitter<MembershipEvents> impl
     const previous = this.#reported;
     if (state === previous) return;
     this.#reported = state;
-    surface(() => this.emit("state", state, previous));
+    safeEmit(() => this.emit("state", state, previous));
   }
 }

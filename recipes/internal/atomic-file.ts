@@ -1,11 +1,11 @@
-// Files that keep what the cluster said last, for starts without it. A crash leaves either the old one or the new one, and
-// only their owner may read them: there may be secrets in them.
+// Cache files for starting while the cluster is unavailable. Writes are atomic, and the files are readable only by
+// their owner because they may contain secrets.
 import { randomUUID } from "node:crypto";
 import { mkdir, open, readFile, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 
-/** Puts a file in the place of the one before. Folders that are missing are made. */
-export async function writeOwnFile(path: string, text: string): Promise<void> {
+/** Atomically replaces a file, creating missing parent directories. */
+export async function writeFileAtomic(path: string, text: string): Promise<void> {
   await mkdir(dirname(path), { recursive: true });
   const scratch = `${path}.${randomUUID()}`;
   try {
@@ -23,8 +23,8 @@ export async function writeOwnFile(path: string, text: string): Promise<void> {
   }
 }
 
-/** `undefined` when there is none. */
-export async function readOwnFile(path: string): Promise<string | undefined> {
+/** Reads a UTF-8 file. Returns `undefined` if it does not exist. */
+export async function readFileIfExists(path: string): Promise<string | undefined> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {

@@ -1,32 +1,32 @@
-// Lets callers wait for a state that somebody else brings about. Whoever changes it calls `look`.
+// A condition variable: callers wait for a predicate, and code that changes the state calls `notifyAll`.
 
-export class AwaitedState {
+export class Condition {
   readonly #waiting = new Set<() => void>();
 
-  /** Something has changed: whoever waits for that is told. */
-  look(): void {
-    for (const look of [...this.#waiting]) look();
+  /** Re-evaluates the predicates of all waiters. */
+  notifyAll(): void {
+    for (const notifyAll of [...this.#waiting]) notifyAll();
   }
 
   /**
-   * Resolves when `isReached` says so. Rejects with the reason of `signal` when that aborts first, and with what `failure` returns
-   * when it cannot be reached any more.
+   * Resolves when `isReached` returns `true`. Rejects with the reason of `signal` if it aborts first, or with the
+   * result of `failure` once that is not `undefined`.
    */
   async until(isReached: () => boolean, signal: AbortSignal | undefined, failure: () => unknown): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       const settle = (end: () => void): void => {
-        this.#waiting.delete(look);
-        signal?.removeEventListener("abort", look);
+        this.#waiting.delete(notifyAll);
+        signal?.removeEventListener("abort", notifyAll);
         end();
       };
-      const look = (): void => {
+      const notifyAll = (): void => {
         if (isReached()) settle(resolve);
         else if (signal?.aborted) settle(() => reject(signal.reason));
         else if (failure() !== undefined) settle(() => reject(failure()));
       };
-      this.#waiting.add(look);
-      signal?.addEventListener("abort", look, { once: true });
-      look();
+      this.#waiting.add(notifyAll);
+      signal?.addEventListener("abort", notifyAll, { once: true });
+      notifyAll();
     });
   }
 }

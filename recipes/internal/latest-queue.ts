@@ -1,8 +1,7 @@
-// A queue with room for one: whoever reads slowly gets the newest value and none of those in between. For state, of which
-// only the latest matters, never for events.
-import { whileWaiting } from "./waiting.ts";
+// A queue of capacity one that keeps only the latest value. Suitable for state, not for events.
+import { keepProcessAlive } from "./waiting.ts";
 
-/** Read with `for await`, by one reader. Waiting for the next value keeps the process alive. */
+/** An async iterator for a single reader. A pending `next()` keeps the process alive. */
 export class LatestQueue<T> implements AsyncIterableIterator<T> {
   readonly #onEnd: () => void;
   #latest: { readonly value: T } | undefined;
@@ -14,14 +13,14 @@ export class LatestQueue<T> implements AsyncIterableIterator<T> {
     this.#onEnd = onEnd;
   }
 
-  /** Puts a value in the place of the one that was not read yet, if there is one. */
+  /** Stores a value, replacing any unread one. */
   offer(value: T): void {
     if (this.#isEnded) return;
     this.#latest = { value };
     this.#wake?.();
   }
 
-  /** Ends it: what was offered last can still be read. */
+  /** Ends the iteration. An unread value can still be read. */
   end(): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
@@ -29,7 +28,7 @@ export class LatestQueue<T> implements AsyncIterableIterator<T> {
     this.#wake?.();
   }
 
-  /** Ends it with an error, which the reader meets after what was offered last. */
+  /** Ends the iteration with an error, which is thrown after any unread value. */
   fail(error: unknown): void {
     if (!this.#isEnded) this.#failure = { error };
     this.end();
@@ -44,7 +43,7 @@ export class LatestQueue<T> implements AsyncIterableIterator<T> {
       const news = new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
-      await whileWaiting(news);
+      await keepProcessAlive(news);
       this.#wake = undefined;
     }
     const { value } = this.#latest;

@@ -1,49 +1,45 @@
-// What lies below a prefix, read at one revision and followed from the next, through everything: whatever ends the watch, it
-// is begun anew. It knows neither keys nor values; those who use it do.
+// Lists a range at one revision, watches it from the next, and starts over with backoff whenever the watch fails.
+
 import {
   type Client,
   type ClientError,
   ClosedError,
   type Codec,
+  type KeyOrRange,
   type Watch,
   type WatchBatch,
 } from "../../sdk/index.ts";
-import {
-  mayPass,
-  monotonicMs,
-  pauseMs,
-  silenceOf,
-  sleep,
-  untilAborted,
-  type WaitOptions,
-  waitForCluster,
-} from "./waiting.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
+import { isRetryable, noResponseError, raceAbort, retryDelayMs, type WaitOptions, waitForCluster } from "./waiting.ts";
 
-export interface FollowedRangeOptions<T> {
-  readonly prefix: string;
+export interface ListWatchOptions<T> {
+  readonly range: KeyOrRange;
   readonly codec: Codec<T, never>;
-  /** Where most of the range is somebody else's: what cannot be meant is left out early, and costs no memory. */
+  /** Drops irrelevant values before decoding, to save memory in ranges that mostly hold other data. */
   readonly select?: ((value: Uint8Array) => boolean) | undefined;
-  /** First the whole, then what changes. */
-  readonly onBatch: (batch: WatchBatch<T>) => void;
-  /** Following failed; it is begun anew. */
+  /** Called with the full state and then with each change. The next batch waits for a returned promise. */
+  readonly onBatch: (batch: WatchBatch<T>) => unknown;
+  /** Called when the watch fails. It is then retried. */
   readonly onError: (error: ClientError) => void;
-  /** The client was closed. */
+  /** Called when the client is closed. */
   readonly onEnd: () => void;
 }
 
-export class FollowedRange<T> {
+export class ListWatch<T> {
+  /** Resolves once the loop has stopped. */
+  readonly done: Promise<void>;
   readonly #client: Client;
-  readonly #options: FollowedRangeOptions<T>;
+  readonly #options: ListWatchOptions<T>;
   readonly #ending = new AbortController();
   readonly #first: Promise<void>;
   #onFirst!: () => void;
   #onNever!: (error: Error) => void;
   #watch: Watch<T> | undefined;
-  /** Since when no watch runs. */
+  /** When the watch failed; `undefined` while it is running. */
   #brokenSinceMs: number | undefined;
 
-  constructor(client: Client, options: FollowedRangeOptions<T>) {
+  constructor(client: Client, options: ListWatchOptions<T>) {
     this.#client = client;
     this.#options = options;
     this.#first = new Promise((resolve, reject) => {
@@ -51,57 +47,57 @@ export class FollowedRange<T> {
       this.#onNever = reject;
     });
     this.#first.catch(() => undefined);
-    void this.#run();
+    this.done = this.#run();
   }
 
-  /** `onBatch` has been given everything up to this revision of the store. */
+  /** The revision up to which all changes were passed to `onBatch`. */
   get revision(): bigint {
     return this.#watch?.horizon ?? 0n;
   }
 
-  /** Milliseconds since it was last known to be up to date; 0 while it is. */
+  /** Milliseconds since the state was last known to be up to date; 0 while it is. */
   staleForMs(): number {
     const brokenMs = this.#brokenSinceMs === undefined ? 0 : monotonicMs() - this.#brokenSinceMs;
     return Math.max(brokenMs, this.#watch?.staleForMs() ?? 0);
   }
 
-  /**
-   * Waits for the first batch as all recipes wait for the cluster. What will not pass, for want of a permission for instance,
-   * is not waited for.
-   */
+  /** Waits for the first batch. Rejects immediately on a permanent error, such as permission denied. */
   async untilFirst(subject: string, options: WaitOptions): Promise<void> {
-    await waitForCluster(subject, options, silenceOf(this.#client), ({ signal }) => untilAborted(this.#first, signal));
+    await waitForCluster(subject, options, noResponseError(this.#client), ({ signal }) =>
+      raceAbort(this.#first, signal),
+    );
   }
 
   async close(): Promise<void> {
     this.#ending.abort();
-    this.#onNever(new ClosedError("closed before the cluster had answered"));
+    this.#onNever(new ClosedError("closed before the initial list was loaded"));
     await this.#watch?.close();
   }
 
   async #run(): Promise<void> {
     const { signal } = this.#ending;
-    const { prefix, codec, select, onBatch, onError, onEnd } = this.#options;
+    const { range, codec, select, onBatch, onError, onEnd } = this.#options;
     const selection = select === undefined ? {} : { select };
     for (let attempt = 1; !signal.aborted; attempt++) {
-      const watch = this.#client.watch({ prefix }, { codec, snapshot: true, ref: false, ...selection });
+      const watch = this.#client.watch(range, { codec, snapshot: true, ref: false, ...selection });
       this.#watch = watch;
       try {
         for await (const batch of watch) {
           attempt = 1;
           this.#brokenSinceMs = undefined;
-          onBatch(batch);
+          const handling = onBatch(batch);
+          if (handling instanceof Promise) await handling;
           this.#onFirst();
         }
         return signal.aborted ? undefined : onEnd();
       } catch (error) {
         if (signal.aborted) return;
         if ((error as ClientError).code === "CLIENT_CLOSED") return onEnd();
-        // The watch survives what may pass; this is a permission that was withdrawn, or a member of another cluster.
+        // The SDK retries transient errors itself, so this is a revoked permission or a store mismatch.
         this.#brokenSinceMs ??= monotonicMs();
-        if (!mayPass(error)) this.#onNever(error as ClientError);
+        if (!isRetryable(error)) this.#onNever(error as ClientError);
         onError(error as ClientError);
-        await sleep(pauseMs(attempt + 3), signal, false);
+        await sleep(retryDelayMs(attempt + 3), signal, { ref: false });
       }
     }
   }

@@ -1,7 +1,7 @@
-// A value that follows the store, as its readers see it: what it is now, the wait for the first one, and each new one.
+// An observable value: its current state, a promise for the first state, and an iterator of changes.
 import { ClosedError } from "../../sdk/index.ts";
 import { LatestQueue } from "./latest-queue.ts";
-import { whileWaiting } from "./waiting.ts";
+import { keepProcessAlive } from "./waiting.ts";
 
 export class LiveValue<T> {
   readonly #followers = new Set<LatestQueue<T>>();
@@ -11,7 +11,7 @@ export class LiveValue<T> {
   #current: T;
   #isEnded = false;
 
-  /** `initial` is what is read before there is a first one. */
+  /** `initial` is returned by `current` until the first `set`. */
   constructor(initial: T) {
     this.#current = initial;
     this.#first = new Promise((resolve, reject) => {
@@ -25,24 +25,24 @@ export class LiveValue<T> {
     return this.#current;
   }
 
-  /** Resolves with the first value and rejects when it ends before. Who waits for it keeps the process alive. */
+  /** Resolves on the first value and rejects if closed before that. Keeps the process alive while pending. */
   get ready(): Promise<void> {
-    return whileWaiting(this.#first);
+    return keepProcessAlive(this.#first);
   }
 
-  /** As {@link ready}, but it does not keep the process alive. */
+  /** Like {@link ready}, but does not keep the process alive. */
   whenReady(onReady: () => void, onNever: (error: Error) => void): void {
     this.#first.then(onReady, onNever);
   }
 
-  /** `isNews: false` for another form of what is shown already. */
-  show(value: T, isNews: boolean): void {
+  /** Sets the value. Iterators are notified only if `isChanged` is `true`. */
+  show(value: T, isChanged: boolean): void {
     this.#current = value;
     this.#onFirst();
-    if (isNews) for (const follower of this.#followers) follower.offer(value);
+    if (isChanged) for (const follower of this.#followers) follower.offer(value);
   }
 
-  /** The value now and every new one. A slow reader gets the newest. */
+  /** Yields the current value and then each new one. A slow reader skips to the latest. */
   changes(): AsyncIterableIterator<T> {
     const queue = new LatestQueue<T>(() => this.#followers.delete(queue));
     if (this.#isEnded) queue.end();
@@ -56,7 +56,7 @@ export class LiveValue<T> {
     return queue;
   }
 
-  /** No more will come. `what` was closed. */
+  /** Ends all iterators. `what` names the closed object in the error of {@link ready}. */
   end(what: string): void {
     this.#isEnded = true;
     this.#onNever(new ClosedError(`${what} is closed`));

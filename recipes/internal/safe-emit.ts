@@ -1,12 +1,12 @@
 import type { EventEmitter } from "node:events";
 
 /**
- * Calls listeners. What one of them throws is a fault of the program that listens: it surfaces as an uncaught exception,
- * as it does from a timer, and neither stops nor confuses what was being told.
+ * Runs `emit` and rethrows any listener exception as an uncaught exception, so that a faulty listener cannot interrupt
+ * the recipe that emitted the event.
  */
-export function surface(tell: () => unknown): void {
+export function safeEmit(notify: () => unknown): void {
   try {
-    tell();
+    notify();
   } catch (error) {
     queueMicrotask(() => {
       throw error;
@@ -14,11 +14,8 @@ export function surface(tell: () => unknown): void {
   }
 }
 
-/**
- * Tells of a failure that nobody's call brought about and that must not go unheard: listeners of `event` hear it, and where there
- * are none it becomes a warning of the process.
- */
-export function tellOrWarn(emitter: EventEmitter, event: string, failure: readonly unknown[], warning: string): void {
-  if (emitter.listenerCount(event) > 0) surface(() => emitter.emit(event, ...failure));
+/** Emits a background failure as `event`, or as a process warning if the event has no listeners. */
+export function emitOrWarn(emitter: EventEmitter, event: string, failure: readonly unknown[], warning: string): void {
+  if (emitter.listenerCount(event) > 0) safeEmit(() => emitter.emit(event, ...failure));
   else process.emitWarning(warning, "QuorateJobWarning");
 }

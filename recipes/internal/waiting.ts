@@ -1,22 +1,21 @@
-// Waiting for a recipe's sake: signals that follow others, patience that ends in two steps, pauses between tries.
+// Deadlines, cancellation and retries shared by the recipes.
+
 import { AbortError, type Client, ClientError, type Duration, toMs } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { backoffMs } from "../../sdk/internal/backoff.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
 import { reasonOf, UnconfirmedError, WaitTimeoutError } from "../errors.ts";
 
-/** Milliseconds on a clock that never goes back and ignores the wall clock. */
-export const monotonicMs = (): number => performance.now();
-
-/** Longest delay that Node's timers take. */
-export const timerMsMax = 2 ** 31 - 1;
-
-/** A signal that aborts with the first of several others. */
-export interface FollowedSignals {
+/** A signal that aborts when any of its sources does. */
+export interface CombinedSignal {
   readonly signal: AbortSignal;
-  /** Stops following. Without it a long-lived source would collect listeners for ever. */
+  /** Removes the listeners, which would otherwise leak on long-lived sources. */
   stop(): void;
 }
 
-/** Like `AbortSignal.any`, but leaves nothing behind on its sources once stopped. */
-export function followSignals(...sources: readonly (AbortSignal | undefined)[]): FollowedSignals {
+/** Like `AbortSignal.any`, but can be detached from its sources. */
+export function anySignal(...sources: readonly (AbortSignal | undefined)[]): CombinedSignal {
   const controller = new AbortController();
   const stops: (() => void)[] = [];
   const stop = (): void => {
@@ -39,8 +38,8 @@ export function followSignals(...sources: readonly (AbortSignal | undefined)[]):
   return { signal: controller.signal, stop };
 }
 
-/** What `promise` brings, or the reason of `signal` if that aborts first; the promise is then left to itself. */
-export async function untilAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+/** Settles like `promise`, or rejects with the reason of `signal` if that aborts first. */
+export async function raceAbort<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return promise;
   if (signal.aborted) {
     promise.catch(() => undefined);
@@ -59,30 +58,9 @@ export async function untilAborted<T>(promise: Promise<T>, signal: AbortSignal |
   }
 }
 
-/**
- * Resolves after `ms`, or as soon as `signal` aborts. `isRef: false` for work in the background, which must not keep the
- * process alive.
- */
-export function sleep(ms: number, signal: AbortSignal | undefined, isRef = true): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal?.aborted) return resolve();
-    const done = (): void => {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", done);
-      resolve();
-    };
-    const timer = setTimeout(done, Math.min(ms, timerMsMax));
-    if (!isRef) timer.unref();
-    signal?.addEventListener("abort", done, { once: true });
-  });
-}
-
-const pauseFirstMs = 20;
-const pauseMaxMs = 1000;
-
-/** Keeps the process alive until `promise` settles: somebody waits for it, and nothing else might. */
-export async function whileWaiting<T>(promise: Promise<T>): Promise<T> {
-  const timer = setInterval(() => undefined, timerMsMax);
+/** Keeps the process alive until `promise` settles. */
+export async function keepProcessAlive<T>(promise: Promise<T>): Promise<T> {
+  const timer = setInterval(() => undefined, maxTimerMs);
   try {
     return await promise;
   } finally {
@@ -90,109 +68,107 @@ export async function whileWaiting<T>(promise: Promise<T>): Promise<T> {
   }
 }
 
-/** A signal that aborts after `ms`. Unlike `AbortSignal.timeout` it keeps the process alive until it is disposed of. */
-export function timeLimit(ms: number): { readonly signal: AbortSignal; dispose(): void } {
+/** Like `AbortSignal.timeout`, but keeps the process alive until it is disposed of. */
+export function timeoutSignal(ms: number): { readonly signal: AbortSignal; dispose(): void } {
   const controller = new AbortController();
-  const timer = setTimeout(() => controller.abort(), Math.min(ms, timerMsMax));
+  const timer = setTimeout(() => controller.abort(), Math.min(ms, maxTimerMs));
   return { signal: controller.signal, dispose: () => clearTimeout(timer) };
 }
 
-/** Milliseconds before try number `attempt` (1 is the first repetition): doubled each time, with jitter. */
-export const pauseMs = (attempt: number, maxMs: number = pauseMaxMs): number =>
-  Math.min(maxMs, pauseFirstMs * 2 ** Math.min(attempt - 1, 30)) * (0.5 + Math.random() / 2);
+/** Returns the backoff before retry number `attempt`, counted from 1: 20 ms, doubling up to `maxMs`. */
+export const retryDelayMs = (attempt: number, maxMs: number = 1000): number =>
+  backoffMs({ initialMs: 20, maxMs }, attempt);
 
-/** True when asking again later can succeed: the member is away, overloaded or electing, or the answer was lost. */
-export const mayPass = (error: unknown): error is ClientError =>
+/**
+ * Returns whether a retry can succeed: the member is unavailable, overloaded or leaderless, or the response was lost.
+ */
+export const isRetryable = (error: unknown): error is ClientError =>
   error instanceof ClientError &&
   (error.retryable || error.outcome === "unknown" || error.code === "DEADLINE_EXCEEDED" || error.code === "COMPACTED");
 
 /**
- * Makes a call again and again until it is answered or `patience` ends. For what may be repeated: it only reads, or it names
- * the state that it changes. `onFailure` hears of each failure and may end it by throwing. A call under way is given up at `limit`.
+ * Retries an idempotent call until it succeeds or `deadline` expires. `onFailure` can stop the retries by throwing. A
+ * call in flight is canceled when `limit` aborts.
  */
-export async function untilAnswered<T>(
-  patience: Patience,
+export async function retry<T>(
+  deadline: WaitDeadline,
   call: (signal: AbortSignal) => Promise<T>,
   {
     onFailure,
-    limit = patience.settled,
+    limit = deadline.cleanupSignal,
   }: { readonly onFailure?: (error: unknown) => void; readonly limit?: AbortSignal } = {},
 ): Promise<T> {
   let unanswered: unknown;
   for (let attempt = 1; ; attempt++) {
-    if (patience.signal.aborted) throw gaveUp(unanswered, patience);
+    if (deadline.signal.aborted) throw gaveUp(unanswered, deadline);
     try {
       const answer = await call(limit);
-      patience.onError(undefined);
+      deadline.onError(undefined);
       return answer;
     } catch (error) {
       onFailure?.(error);
       if (error instanceof ClientError && error.outcome === "unknown") unanswered = error;
-      if (limit.aborted) throw gaveUp(unanswered, patience);
-      if (!mayPass(error)) throw unanswered === undefined ? error : mayHaveHappened(reasonOf(error), unanswered);
-      patience.onError(error);
+      if (limit.aborted) throw gaveUp(unanswered, deadline);
+      if (!isRetryable(error)) throw unanswered === undefined ? error : mayHaveHappened(reasonOf(error), unanswered);
+      deadline.onError(error);
     }
-    await sleep(pauseMs(attempt), patience.signal);
+    await sleep(retryDelayMs(attempt), deadline.signal);
   }
 }
 
-/** The same for what only reads: there is nothing to find out once `patience` has ended. */
-export const untilRead = <T>(patience: Patience, call: (signal: AbortSignal) => Promise<T>): Promise<T> =>
-  untilAnswered(patience, call, { limit: patience.signal });
+/** Like {@link retry} for reads, which can be canceled as soon as the deadline expires. */
+export const retryRead = <T>(deadline: WaitDeadline, call: (signal: AbortSignal) => Promise<T>): Promise<T> =>
+  retry(deadline, call, { limit: deadline.signal });
 
-/**
- * Waits for something that a watch tells. `undefined` when the watch failed of what may pass: then one has to look, and ask
- * again.
- */
-export async function untilTold<T>(
+/** Awaits a watch result. Returns `undefined` after a retryable error; the caller must then read the keys again. */
+export async function awaitWatch<T>(
   watching: Promise<T>,
-  patience: Patience,
-  signal: AbortSignal = patience.signal,
+  deadline: WaitDeadline,
+  signal: AbortSignal = deadline.signal,
 ): Promise<T | undefined> {
   try {
     return await watching;
   } catch (error) {
     if (signal.aborted) throw signal.reason;
-    if (!mayPass(error)) throw error;
-    patience.onError(error);
-    await sleep(pauseMs(1), signal);
+    if (!isRetryable(error)) throw error;
+    deadline.onError(error);
+    await sleep(retryDelayMs(1), signal);
     return undefined;
   }
 }
 
-/** What is told when time ran out. A write that was sent by then and got no answer may still be carried out. */
-function gaveUp(unanswered: unknown, patience: Patience): unknown {
-  return unanswered === undefined ? patience.error : mayHaveHappened(patience.error.message, unanswered);
+/** Returns the error for an expired deadline. A write with an unknown outcome may still be applied. */
+function gaveUp(unanswered: unknown, deadline: WaitDeadline): unknown {
+  return unanswered === undefined ? deadline.error : mayHaveHappened(deadline.error.message, unanswered);
 }
 
 const mayHaveHappened = (reason: string, cause: unknown): UnconfirmedError =>
-  new UnconfirmedError(`${reason}; what was asked for may have happened, or still happen`, { cause });
+  new UnconfirmedError(`${reason}; the write may have been applied or may still be applied`, { cause });
 
-/** What every waiting call of a recipe takes. */
+/** Options of every recipe call that waits. */
 export interface WaitOptions {
-  /** Gives the waiting up: the call rejects with the SDK's `AbortError` once its queue entry is gone. */
+  /** Cancels the wait. The call rejects with `AbortError` once its key has left the wait queue. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Time to wait at most; then the call rejects with {@link WaitTimeoutError}. Default: as long as it takes. While the cluster
-   * does not answer a warning of the process tells of it.
+   * Maximum time to wait, such as `"5s"`; a number means milliseconds. The call then rejects with
+   * {@link WaitTimeoutError}. Default: no limit. While the cluster is unavailable, a process warning is emitted after 5
+   * s and then every minute.
    */
   readonly timeout?: Duration | undefined;
 }
 
-/** Time that taking a queue entry out again may take before the call settles with {@link UnconfirmedError}. */
-export const settleMs = 3000;
+/** Time allowed for leaving a wait queue before the call rejects with {@link UnconfirmedError}. */
+export const cleanupTimeoutMs = 3000;
 
-/** Time after which a warning says that somebody waits in vain, and time until that is said again. */
+/** Delay of the first warning about an unavailable cluster, and the interval of further ones. */
 const silenceMs = { first: 5000, next: 60_000 } as const;
 
 /**
- * How long a caller is ready to wait, in two steps: at `signal` it stops waiting for its turn; what it left on the server
- * is then taken away, and at `settled`, a little later, it stops waiting for that too.
- *
- * Who waits because the cluster does not answer does not wait in silence: after some seconds a warning of the process says
- * for what, and why it does not come.
+ * A two-phase deadline. When `signal` aborts, the caller stops waiting and cleans up its keys. When `cleanupSignal`
+ * aborts, `cleanupTimeoutMs` later, it stops waiting for the cleanup too. Emits process warnings while the cluster is
+ * unavailable.
  */
-export class Patience {
+export class WaitDeadline {
   readonly #subject: string;
   readonly #startMs = monotonicMs();
   readonly #waitMs: number;
@@ -203,18 +179,14 @@ export class Patience {
   #timer: NodeJS.Timeout | undefined;
   #warner: NodeJS.Timeout | undefined;
   #isTimeout = false;
-  #trouble: unknown;
-  readonly #askTrouble: () => unknown;
-  readonly #missing: string | undefined;
+  #lastError: unknown;
+  readonly #getError: () => unknown;
 
-  /**
-   * `askTrouble` is asked why there is nothing yet where no try has failed so far. Where nothing is wrong, `missing` says what did
-   * not come about; default: the subject "was not free".
-   */
-  constructor(subject: string, options: WaitOptions, askTrouble: () => unknown = () => undefined, missing?: string) {
+  /** `subject` completes the phrase "waiting for ...". `getError` supplies a cause if no attempt has failed yet. */
+  constructor(subject: string, options: WaitOptions, getError: () => unknown = () => undefined) {
+    checkOptions(options, ["signal", "timeout"]);
     this.#subject = subject;
-    this.#askTrouble = askTrouble;
-    this.#missing = missing;
+    this.#getError = getError;
     this.#given = options.signal;
     this.#waitMs = options.timeout === undefined ? Number.POSITIVE_INFINITY : toMs(options.timeout, "timeout");
     this.#warnAfter(silenceMs.first);
@@ -226,54 +198,49 @@ export class Patience {
           this.#isTimeout = true;
           this.#end();
         },
-        Math.min(this.#waitMs, timerMsMax),
+        Math.min(this.#waitMs, maxTimerMs),
       );
     }
   }
 
-  /** Aborts when the caller does not want to wait any longer. */
+  /** Aborts on timeout or cancellation. */
   get signal(): AbortSignal {
     return this.#over.signal;
   }
 
-  /** Aborts when the time for tidying up is over too. */
-  get settled(): AbortSignal {
+  /** Aborts when the time for cleanup has also elapsed. */
+  get cleanupSignal(): AbortSignal {
     return this.#settled.signal;
   }
 
-  /** True once the caller itself has given up, as opposed to having run out of time. */
-  get isGivenUp(): boolean {
+  /** `true` if the caller's signal aborted, as opposed to a timeout. */
+  get isCanceled(): boolean {
     return this.#given?.aborted ?? false;
   }
 
-  /** What the caller is told once `signal` has aborted. */
+  /** The error to throw once `signal` has aborted. */
   get error(): AbortError | WaitTimeoutError {
-    if (!this.#isTimeout) return new AbortError("given up by the caller", { cause: this.#given?.reason });
-    const { trouble } = this;
-    return new WaitTimeoutError(
-      this.#subject,
-      this.#waitMs,
-      trouble,
-      trouble === undefined ? this.#missing : undefined,
-    );
+    if (!this.#isTimeout) return new AbortError("aborted by the caller", { cause: this.#given?.reason });
+    const { lastError } = this;
+    return new WaitTimeoutError(this.#subject, this.#waitMs, lastError);
   }
 
-  /** Remembers why nothing came of the last try, so that whoever runs out of time hears of it; `undefined`: it worked. */
+  /** Records the last attempt's error for the timeout message; `undefined` clears it. */
   readonly onError = (error: unknown): void => {
-    if (!this.#over.signal.aborted) this.#trouble = error;
+    if (!this.#over.signal.aborted) this.#lastError = error;
   };
 
-  /** Why nothing came of the last try, if that is so. */
-  get trouble(): unknown {
-    return this.#trouble ?? this.#askTrouble();
+  /** The last attempt's error, if it failed. */
+  get lastError(): unknown {
+    return this.#lastError ?? this.#getError();
   }
 
-  /** Starts the second step without the first: something else ended the waiting and tidying up must not take for ever. */
+  /** Starts the cleanup phase after the wait has failed for another reason. */
   end(): void {
     this.#end();
   }
 
-  /** Lets go of the caller's signal and the timers. */
+  /** Clears the timers and detaches from the caller's signal. */
   dispose(): void {
     clearTimeout(this.#timer);
     clearTimeout(this.#warner);
@@ -282,12 +249,12 @@ export class Patience {
 
   #warnAfter(ms: number): void {
     this.#warner = setTimeout(() => {
-      const { trouble } = this;
-      this.#warnAfter(trouble === undefined ? silenceMs.first : silenceMs.next);
-      if (trouble === undefined) return;
+      const { lastError } = this;
+      this.#warnAfter(lastError === undefined ? silenceMs.first : silenceMs.next);
+      if (lastError === undefined) return;
       const seconds = Math.round((monotonicMs() - this.#startMs) / 1000);
       process.emitWarning(
-        `${this.#subject}: still waiting after ${seconds} s: ${reasonOf(trouble)}`,
+        `still waiting for ${this.#subject} after ${seconds} s: ${reasonOf(lastError)}`,
         "QuorateWaitingWarning",
       );
     }, ms);
@@ -298,37 +265,32 @@ export class Patience {
     if (this.#over.signal.aborted) return;
     this.dispose();
     this.#over.abort(this.error);
-    this.#timer = setTimeout(() => this.#settled.abort(this.error), settleMs);
+    this.#timer = setTimeout(() => this.#settled.abort(this.error), cleanupTimeoutMs);
   }
 }
 
-/** Why a client has no connection, as far as it knows; `undefined` while it has one. */
-export function disconnection(client: Client): Error | undefined {
+/** Returns why the client is not connected, or `undefined` if it is. */
+export function connectionError(client: Client): Error | undefined {
   const { status, endpoints } = client.inspect();
   if (status === "connected") return undefined;
-  return new Error(endpoints.map(({ url, lastFailure }) => lastFailure ?? `no answer from ${url} yet`).join("; "));
+  return new Error(endpoints.map(({ url, lastFailure }) => lastFailure ?? `no response from ${url}`).join("; "));
 }
 
-/** Why there is no answer where a call waits for nothing else. */
-export const silenceOf = (client: Client) => (): Error => disconnection(client) ?? new Error("it has not answered yet");
+/** Supplies the timeout cause for calls that wait only for the cluster. */
+export const noResponseError = (client: Client) => (): Error =>
+  connectionError(client) ?? new Error("no response from the cluster");
 
-/**
- * How a recipe waits for the cluster: as long as `timeout` says, without it as long as it takes. `work` tells its `Patience` what
- * fails; `askTrouble` and `missing` are those of {@link Patience}.
- *
- * @throws {WaitTimeoutError} after `timeout`, with the last trouble; `AbortError` after `signal`.
- */
+/** Runs `work` under a {@link WaitDeadline} and keeps the process alive meanwhile. */
 export async function waitForCluster<T>(
   subject: string,
   options: WaitOptions,
-  askTrouble: () => unknown,
-  work: (patience: Patience) => Promise<T>,
-  missing?: string,
+  getError: () => unknown,
+  work: (deadline: WaitDeadline) => Promise<T>,
 ): Promise<T> {
-  const patience = new Patience(subject, options, askTrouble, missing);
+  const deadline = new WaitDeadline(subject, options, getError);
   try {
-    return await whileWaiting(work(patience));
+    return await keepProcessAlive(work(deadline));
   } finally {
-    patience.dispose();
+    deadline.dispose();
   }
 }

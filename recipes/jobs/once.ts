@@ -1,15 +1,16 @@
-// Work that is done once and for all in a cluster, such as a migration.
-//   <name>   JSON: who did it and when. While it is there, nobody does it again
+// Runs a task, such as a migration, to completion once per cluster.
+//   <name>   completion marker: JSON with the host, process and time. The task is skipped while it exists.
+
 import { type Client, compare, type Op, op, type Txn } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { RecipeError } from "../errors.ts";
 import { describeHolder, lenientText } from "../internal/ownership/contenders.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
 import {
-  mayPass,
-  pauseMs,
-  silenceOf,
-  sleep,
-  untilRead,
+  isRetryable,
+  noResponseError,
+  retryDelayMs,
+  retryRead,
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
@@ -18,26 +19,29 @@ import { Mutex, type MutexOptions } from "../lock/mutex.ts";
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 
-/** What a body is given. */
+/** The argument of the task passed to {@link once}. */
 export interface OnceContext {
-  /** Aborts when another instance may begin. */
+  /** Aborts when the lock is lost and another instance may start the task. */
   readonly signal: AbortSignal;
   readonly lock: HeldLock;
   /**
-   * Writes the last changes and the mark that the work is done in one transaction: both are there, or neither. For work that is
-   * all in this store nothing can then happen twice. Once it has resolved there is nothing more to finish.
+   * Commits `txn` atomically with the completion marker. A task whose effects are all in `txn` therefore takes effect
+   * exactly once. May be called at most once; if it is not called, the marker is written when the task returns.
+   *
+   * @throws {RecipeError} `CONFLICT` if a condition of `txn` failed; nothing was written.
    */
   readonly finish: (txn: AnyTxn) => Promise<void>;
 }
 
 /**
- * Runs `body` if nobody in the cluster has yet; the others wait until it is done. When the body throws, the call rejects and
- * the next instance tries; when an instance dies at it, the next one does.
+ * Runs `body` unless it has already completed in this cluster. Concurrent callers wait for the one that is running it.
+ * If `body` throws or its process crashes, the next caller runs it.
  *
- * So the work is finished once, and may have been begun more often: what it does outside of this store has to stand that.
+ * The task completes once but may start several times, so its effects outside the store must be idempotent.
  *
- * @returns Whether it was done here.
- * @throws {LockLostError} The work took so long, or the network was away so long, that another instance may have begun.
+ * @returns Whether this call ran the task.
+ * @throws {LockLostError} The lock was lost while the task was running, so another instance may have started it.
+ * @throws {WaitTimeoutError} `timeout` elapsed before the lock was acquired.
  *
  * @example
  * await once(client, "migrations/2026-12-orders", async ({ finish }) => {
@@ -59,7 +63,8 @@ export async function once(
     if (await isDone(client, name, { signal })) return false;
     let isFinished = false;
     const finish = async (txn: AnyTxn): Promise<void> => {
-      if (isFinished) throw new RecipeError("CONFLICT", `${name} is finished already; nothing was written`);
+      if (isFinished)
+        throw new RecipeError("CONFLICT", `failed to finish ${name}: already finished; nothing was written`);
       await commitOnce(client, name, lock, txn, describeHolder(label));
       isFinished = true;
     };
@@ -73,11 +78,13 @@ const isDone = (client: Client, name: string, options: WaitOptions): Promise<boo
   waitForCluster(
     name,
     options,
-    silenceOf(client),
-    async (patience) => (await untilRead(patience, (signal) => client.kv.keys(name, { signal }))).length > 0,
+    noResponseError(client),
+    async (deadline) => (await retryRead(deadline, (signal) => client.kv.keys(name, { signal }))).length > 0,
   );
 
-/** Commits under the lock. Where the answer is lost, the mark tells what became of it. */
+/**
+ * Commits `txn` and the marker under the lock. After a lost response, the marker's value shows whether it was applied.
+ */
 async function commitOnce(client: Client, name: string, lock: HeldLock, txn: AnyTxn, mark: string): Promise<void> {
   const guarded = client
     .txn()
@@ -92,15 +99,15 @@ async function commitOnce(client: Client, name: string, lock: HeldLock, txn: Any
         if (result.responses[0].succeeded) return;
         throw new RecipeError(
           "CONFLICT",
-          `${name}: a condition of the last transaction does not hold; nothing was written`,
+          `failed to finish ${name}: a transaction condition failed; nothing was written`,
         );
       }
-      // The mark is there already, and it is ours: an earlier try made it.
+      // The marker is ours, so an earlier attempt succeeded.
       if (result.responses[0]?.value === mark) return;
       throw lock.disown();
     } catch (error) {
-      if (!mayPass(error)) throw error;
-      await sleep(pauseMs(attempt), lock.signal);
+      if (!isRetryable(error)) throw error;
+      await sleep(retryDelayMs(attempt), lock.signal);
     }
   }
 }

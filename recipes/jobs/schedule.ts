@@ -1,65 +1,71 @@
-// Jobs by the clock, each slot once in the whole cluster. One instance is elected and runs them; what it began and finished
-// is written down, so that the next one knows where to go on.
-//   <name>         JSON: the last slot that was begun, and how it ended
-//   <name>/<lease> the instances that are ready to run it
+// Distributed cron: each slot runs once per cluster. An elected instance runs the job and records each start and
+// finish, so that its successor knows where to continue.
+//   <name>           JSON: the last slot that was started, and its outcome
+//   <name>/<lease>   election candidates
+
 import { EventEmitter } from "node:events";
 import { hostname } from "node:os";
 import { Cron } from "croner";
 import { type Client, op } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import type { Leadership } from "../election/election.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
-import { surface, tellOrWarn } from "../internal/safe-emit.ts";
-import { Patience, sleep, untilAnswered, untilRead } from "../internal/waiting.ts";
+import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
+import { retry, retryRead, WaitDeadline } from "../internal/waiting.ts";
 import { Singleton, type SingletonContext, type SingletonOptions, type SingletonState } from "./singleton.ts";
 
 export interface ScheduleOptions extends SingletonOptions {
-  /** Time zone that the pattern means, `Europe/Berlin` for instance. Default: UTC, so that all instances mean the same. */
+  /** IANA time zone of the pattern, such as `Europe/Berlin`. Default: `UTC`, so that all instances agree. */
   readonly timeZone?: string;
   /**
-   * What becomes of slots that passed while nobody was there to run them, or while the run before took too long.
-   * - `latest` (default): the last one of them is run, late, and the others are not;
-   * - `all`: each is run, one after the other;
-   * - `none`: the next slot is waited for.
+   * How to handle slots that passed while no instance was available or the previous run was still in progress.
+   * - `latest` (default): run only the most recent missed slot.
+   * - `all`: run every missed slot, in order.
+   * - `none`: skip them and wait for the next slot.
    */
   readonly missed?: "latest" | "all" | "none";
   /**
-   * Whether a slot is begun again whose instance died or was cut off at it. Default `false`: it may have done its work, or
-   * still be at it.
+   * Whether to rerun a slot whose instance crashed or was partitioned during the run. Default: `false`, because that
+   * run may have completed or may still be in progress.
    */
   readonly retryInterrupted?: boolean;
 }
 
-/** What a body is given. */
+/** The argument of the job passed to {@link schedule}. */
 export interface ScheduleContext extends SingletonContext {
-  /** The time that this run is for. It tells the run from all others, so it is a good id for what it produces. */
+  /** The scheduled time of this run. It is unique per slot, so it can serve as an idempotency key. */
   readonly slot: Date;
 }
 
-/** A run, as it is written down. */
+/** The stored record of a run. */
 export interface ScheduleRun {
   readonly slot: Date;
-  /** `running` also where the instance died at it. */
+  /** Stays `running` if the instance crashed during the run. */
   readonly outcome: "running" | "done" | "failed";
   readonly startedAt: Date;
   readonly finishedAt: Date | undefined;
-  /** Host and process that ran it. */
+  /** Host name and process ID of the instance, separated by a space. */
   readonly by: string;
 }
 
 export interface ScheduleEvents {
   state: [state: SingletonState, previous: SingletonState];
   run: [run: ScheduleRun];
-  /** A run threw. The next slot is run all the same. */
+  /**
+   * A run threw, or the scheduler failed (`slot` is then `undefined`). Later slots still run. Without a listener, this
+   * becomes a process warning.
+   */
   failure: [error: unknown, slot: Date | undefined];
 }
 
-/** Longest sleep in one piece: a clock that was set, or a machine that was suspended, is noticed after it. */
-const napMs = 10_000;
-/** How far a slot may lie ahead before somebody is told that a clock is wrong. */
+/** Longest single sleep. Bounds the time to notice a clock change or a system suspend. */
+const sleepMs = 10_000;
+/** How far in the future the last recorded slot may be before clock skew is reported. */
 const clockDifferenceMaxMs = 60_000;
 
-/** A job that runs by the clock, from {@link schedule}. */
+/** A scheduled job, returned by {@link schedule}. */
 export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDisposable {
   readonly name: string;
   readonly #client: Client;
@@ -78,6 +84,7 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     options: ScheduleOptions = {},
   ) {
     super();
+    checkOptions(options, ["timeZone", "missed", "retryInterrupted", "session", "label", "restartDelay"], "schedule");
     const { timeZone = "UTC", missed = "latest", retryInterrupted = false, ...singletonOptions } = options;
     this.name = name;
     this.#client = client;
@@ -86,26 +93,26 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     this.#missed = missed;
     this.#isRepeated = retryInterrupted;
     this.#singleton = new Singleton(client, name, (context) => this.#lead(context), singletonOptions);
-    this.#singleton.on("state", (state, previous) => surface(() => this.emit("state", state, previous)));
-    this.#singleton.on("failure", (error) => this.#tellFailure(error, undefined));
+    this.#singleton.on("state", (state, previous) => safeEmit(() => this.emit("state", state, previous)));
+    this.#singleton.on("failure", (error) => this.#reportFailure(error, undefined));
   }
 
-  /** Whether this instance runs the job when it is due. */
+  /** `running` if this instance is elected to run the job; see {@link SingletonState}. */
   get state(): SingletonState {
     return this.#singleton.state;
   }
 
-  /** The next slot from now on; `undefined` if there is none any more. */
+  /** The time of the next slot; `undefined` if the pattern has no future match. */
   get next(): Date | undefined {
     return this.#cron.nextRun() ?? undefined;
   }
 
-  /** The last run in the cluster; `undefined` before the first. */
+  /** Returns the most recent run in the cluster, or `undefined` if there has been none. */
   async last(options: { readonly signal?: AbortSignal } = {}): Promise<ScheduleRun | undefined> {
     return parseRun((await this.#client.kv.get(this.name, { codec: lenientText, signal: options.signal }))?.value);
   }
 
-  /** Ends it here. A run under way is told to stop and waited for; others go on with the next slot. */
+  /** Stops this instance. Aborts the signal of a run in progress and waits for it. Another instance takes over. */
   async close(): Promise<void> {
     await this.#singleton.close();
   }
@@ -114,20 +121,20 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     await this.close();
   }
 
-  /** Runs slots for as long as this instance is the one to do so. */
+  /** Runs slots while this instance is the leader. */
   async #lead(context: SingletonContext): Promise<void> {
     const { signal } = context;
-    const patience = new Patience(this.name, { signal });
+    const deadline = new WaitDeadline(this.name, { signal });
     try {
       const read = (timely: AbortSignal) => this.#client.kv.get(this.name, { codec: lenientText, signal: timely });
-      const last = parseRun((await untilRead(patience, read))?.value);
+      const last = parseRun((await retryRead(deadline, read))?.value);
       if (last?.outcome === "running" && this.#isRepeated) await this.#run(last.slot, context);
       const aheadMs = (last?.slot.getTime() ?? 0) - Date.now();
       if (last !== undefined && aheadMs > clockDifferenceMaxMs) {
-        const text = `the last run, on ${last.by}, was for ${last.slot.toISOString()}: a clock is wrong, there or here`;
-        this.#tellFailure(new RecipeError("CONFLICT", `${text}. Nothing is run before that time`), last.slot);
+        const text = `clock skew detected: the last run, on ${last.by}, was for ${last.slot.toISOString()}, which is in the future`;
+        this.#reportFailure(new RecipeError("CONFLICT", `${text}. No slot will run before that time`), last.slot);
       }
-      // Without a run before this one there is nothing that could have been missed.
+      // Without a previous run there are no missed slots.
       for (let after = last?.slot ?? new Date(); !signal.aborted; ) {
         const slot = this.#nextSlot(after);
         if (slot === undefined) return await untilAbort(signal);
@@ -136,18 +143,18 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
           leftMs > 0 && !signal.aborted;
           leftMs = slot.getTime() - Date.now()
         ) {
-          await sleep(Math.min(leftMs, napMs), signal, false);
+          await sleep(Math.min(leftMs, sleepMs), signal, { ref: false });
         }
         if (signal.aborted) return;
         await this.#run(slot, context);
         after = slot;
       }
     } finally {
-      patience.dispose();
+      deadline.dispose();
     }
   }
 
-  /** The slot to run after the one at `after`: in the future, or one that was missed. */
+  /** Returns the slot to run after `after`: a future one, or a missed one according to the `missed` option. */
   #nextSlot(after: Date): Date | undefined {
     const now = new Date();
     const following = this.#cron.nextRun(after) ?? undefined;
@@ -170,24 +177,24 @@ export class Schedule extends EventEmitter<ScheduleEvents> implements AsyncDispo
     }
     const end: ScheduleRun = { ...run, outcome: failure === undefined ? "done" : "failed", finishedAt: new Date() };
     await this.#record(end, context.leadership);
-    surface(() => this.emit("run", end));
-    if (failure !== undefined) this.#tellFailure(failure.error, slot);
+    safeEmit(() => this.emit("run", end));
+    if (failure !== undefined) this.#reportFailure(failure.error, slot);
   }
 
-  /** Writes a run down, as the one who leads. Writing it twice is the same as once. */
+  /** Stores the run record, guarded by the leadership. Idempotent. */
   async #record(run: ScheduleRun, leadership: Leadership): Promise<void> {
-    const patience = new Patience(this.name, { signal: leadership.signal });
+    const deadline = new WaitDeadline(this.name, { signal: leadership.signal });
     const txn = this.#client.txn().then(op.put(this.name, JSON.stringify(run)));
     try {
-      await untilAnswered(patience, (signal) => leadership.commit(txn, { signal }));
+      await retry(deadline, (signal) => leadership.commit(txn, { signal }));
     } finally {
-      patience.dispose();
+      deadline.dispose();
     }
   }
 
-  #tellFailure(error: unknown, slot: Date | undefined): void {
+  #reportFailure(error: unknown, slot: Date | undefined): void {
     const when = slot === undefined ? "" : ` at ${slot.toISOString()}`;
-    tellOrWarn(this, "failure", [error, slot], `${this.name} failed${when}: ${reasonOf(error)}`);
+    emitOrWarn(this, "failure", [error, slot], `job ${this.name} failed${when}: ${reasonOf(error)}`);
   }
 }
 
@@ -199,7 +206,7 @@ function parsed(pattern: string, timeZone: string): Cron {
   } catch (cause) {
     throw new RecipeError(
       "CONFLICT",
-      `"${pattern}" in ${timeZone}: expected a cron pattern such as "0 3 * * *": ${reasonOf(cause)}`,
+      `invalid cron pattern or time zone: expected a pattern such as "0 3 * * *", got "${pattern}" in ${timeZone}: ${reasonOf(cause)}`,
       {
         cause,
       },
@@ -225,19 +232,19 @@ function parseRun(text: string | undefined): ScheduleRun | undefined {
       finishedAt: finishedAt === undefined ? undefined : new Date(finishedAt),
     };
   } catch {
-    // Somebody else's data under the name. The first run replaces it.
+    // The key holds unrelated data. The first run overwrites it.
     return undefined;
   }
 }
 
 /**
- * Runs `body` by a cron pattern, each slot once in the whole cluster, on one of the instances that call this. The pattern has
- * five fields (minute, hour, day, month, weekday), or six with seconds in front.
+ * Runs `body` on a cron schedule, once per slot, on one of the instances that call this function. The pattern has five
+ * fields (minute, hour, day, month, weekday), or six with a leading seconds field.
  *
- * Runs never overlap: a slot that comes while the one before is still at work counts as missed. When an instance dies at its
- * work, another goes on with the slots after it.
+ * Runs do not overlap: a slot that becomes due during a run counts as missed. If an instance crashes during a run,
+ * another instance continues with the following slots.
  *
- * @throws {RecipeError} `CONFLICT` for a pattern or time zone that cannot be understood.
+ * @throws {RecipeError} `CONFLICT` if the pattern or time zone is invalid.
  *
  * @example
  * await using nightly = schedule(client, "jobs/report", "0 3 * * *", async ({ slot, signal }) => {

@@ -1,54 +1,60 @@
-// Work that one instance does at a time, for as long as there are instances: whoever is elected runs it, and when that one
-// stops, dies or is cut off, the next begins.
+// A task that runs on one instance at a time. The elected instance runs it, and the next takes over when that instance
+// stops, crashes or is partitioned.
+
 import { EventEmitter } from "node:events";
 import { type Client, ClosedError, createDeadlineSignal, type Duration, toMs } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { backoffMs } from "../../sdk/internal/backoff.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { Election, type ElectionOptions, type Leadership } from "../election/election.ts";
 import { OwnershipLostError, reasonOf } from "../errors.ts";
 import { describeHolder } from "../internal/ownership/contenders.ts";
-import { surface, tellOrWarn } from "../internal/safe-emit.ts";
-import { monotonicMs, sleep, whileWaiting } from "../internal/waiting.ts";
+import { emitOrWarn, safeEmit } from "../internal/safe-emit.ts";
+import { keepProcessAlive } from "../internal/waiting.ts";
 import { Session } from "../session/session.ts";
 import type { SessionInit } from "../session/session-source.ts";
 
 /**
- * - `waiting`: another instance runs it, or nobody can be asked;
- * - `running`: it runs here;
- * - `backoff`: it ended here, and others have the first chance to begin it anew;
- * - `closed`: final.
+ * State of a {@link Singleton} on this instance.
+ * - `waiting`: campaigning; another instance is running the task, or the cluster is unavailable.
+ * - `running`: the task is running here.
+ * - `backoff`: the task ended here, and this instance waits before it campaigns again.
+ * - `closed`: stopped. Final.
  */
 export type SingletonState = "waiting" | "running" | "backoff" | "closed";
 
 export interface SingletonOptions extends ElectionOptions {
-  /** What others read of this instance beside its host and process. */
+  /** A label stored with this instance's host name and process ID, visible to other clients. */
   readonly label?: string;
   /**
-   * Time after which an instance whose body has ended stands for election again; doubled with each failure in a row, up to a
-   * minute. Default 1 s.
+   * Delay before this instance campaigns again after its task has ended. Doubles with each consecutive failure, up to 1
+   * minute. Default: `"1s"`.
    */
   readonly restartDelay?: Duration;
 }
 
-/** What a body is given. */
+/** The argument of the task passed to {@link singleton}. */
 export interface SingletonContext {
   /**
-   * Aborts when the work has to stop: because it is lost, and another instance may begin it, or because it is closed. In the
-   * latter case it is still ours until the body has returned.
+   * Aborts when the task must stop: either leadership was lost and another instance may start, or `close()` was called.
+   * After `close()`, leadership is kept until the task returns.
    */
   readonly signal: AbortSignal;
-  /** For what only the one that runs may write: {@link Leadership.commit}, {@link Leadership.token}. */
+  /** Use {@link Leadership.commit} or {@link Leadership.token} for writes that only the running instance may make. */
   readonly leadership: Leadership;
 }
 
 export interface SingletonEvents {
   state: [state: SingletonState, previous: SingletonState];
-  /** The body threw, or standing for election was refused. It will be tried again. */
+  /** The task threw or the campaign failed; it will be retried. Without a listener, this becomes a process warning. */
   failure: [error: unknown];
 }
 
 const restartDelayMaxMs = 60_000;
 const pauseStepMs = 500;
 
-/** Work that runs on one instance at a time, from {@link singleton}. */
+/** A task that runs on one instance at a time, returned by {@link singleton}. */
 export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDisposable {
   readonly name: string;
   readonly #client: Client;
@@ -69,6 +75,7 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     options: SingletonOptions = {},
   ) {
     super();
+    checkOptions(options, ["session", "label", "restartDelay"], "singleton");
     this.name = name;
     this.#client = client;
     this.#election = new Election(client, name, { session: options.session });
@@ -76,8 +83,8 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
     this.#session = options.session;
     this.#label = options.label;
     this.#restartDelayMs = toMs(options.restartDelay ?? "1s", "restartDelay");
-    // It stands by, or works: in either case the program has something to do.
-    this.#running = whileWaiting(this.#run());
+    // Keep the process alive both on standby and while running.
+    this.#running = keepProcessAlive(this.#run());
   }
 
   get state(): SingletonState {
@@ -85,8 +92,8 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
   }
 
   /**
-   * Ends it here: the body's signal aborts, the body is waited for, and the next instance begins at once. Closing twice is
-   * fine.
+   * Stops this instance: aborts the task's signal, waits for the task, and resigns so that another instance takes over.
+   * Idempotent.
    */
   async close(): Promise<void> {
     this.#closing.abort();
@@ -108,18 +115,20 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
       } catch (error) {
         if ((signal.aborted || error instanceof ClosedError) && !isFailureOfBody(error)) break;
         failures += 1;
-        // It may use this one session and no other, so nothing would get better.
+        // A fixed session cannot be replaced, so retrying is pointless.
         if (this.#session instanceof Session && this.#session.lost !== undefined) this.#closing.abort();
-        this.#tellFailure(isFailureOfBody(error) ? error.cause : error);
+        this.#reportFailure(isFailureOfBody(error) ? error.cause : error);
       }
       if (signal.aborted) break;
       this.#report("backoff");
-      await this.#pause(Math.min(restartDelayMaxMs, this.#restartDelayMs * 2 ** Math.min(failures, 16)));
+      await this.#pause(
+        backoffMs({ initialMs: this.#restartDelayMs, maxMs: restartDelayMaxMs }, failures + 1, () => 1),
+      );
     }
     this.#report("closed");
   }
 
-  /** In steps: it must not outlive its client. */
+  /** Sleeps in short steps, so that the backoff ends soon after the client is closed. */
   async #pause(ms: number): Promise<void> {
     const endMs = monotonicMs() + ms;
     for (let leftMs = ms; leftMs > 0 && this.#client.status !== "closed"; leftMs = endMs - monotonicMs()) {
@@ -129,49 +138,49 @@ export class Singleton extends EventEmitter<SingletonEvents> implements AsyncDis
   }
 
   async #lead(leadership: Leadership): Promise<void> {
-    const honest = createDeadlineSignal(() => {
-      if (leadership.lost !== undefined) honest.abort(leadership.lost);
+    const deadlineSignal = createDeadlineSignal(() => {
+      if (leadership.lost !== undefined) deadlineSignal.abort(leadership.lost);
     });
-    const onLost = (): void => honest.abort(leadership.lost!);
-    const onClosing = (): void => honest.abort(new Error(`${this.name} is being closed`));
+    const onLost = (): void => deadlineSignal.abort(leadership.lost!);
+    const onClosing = (): void => deadlineSignal.abort(new Error(`job ${this.name} is closing`));
     leadership.signal.addEventListener("abort", onLost, { once: true });
     this.#closing.signal.addEventListener("abort", onClosing, { once: true });
     this.#report("running");
     try {
-      await this.#body({ signal: honest.signal, leadership });
+      await this.#body({ signal: deadlineSignal.signal, leadership });
     } catch (error) {
-      // What was thrown because the work had to stop is no failure of the work.
-      if (!honest.signal.aborted || !isEndOf(honest.signal, error)) throw new BodyFailure(error);
+      // An error caused by the abort is not a task failure.
+      if (!deadlineSignal.signal.aborted || !isEndOf(deadlineSignal.signal, error)) throw new BodyFailure(error);
     } finally {
       leadership.signal.removeEventListener("abort", onLost);
       this.#closing.signal.removeEventListener("abort", onClosing);
-      // Where that cannot be confirmed it goes on in the background, and ends with the session at the latest.
+      // An unconfirmed resignation is retried in the background, and the key expires with the session at the latest.
       await leadership.resign().catch(() => undefined);
     }
   }
 
-  #tellFailure(error: unknown): void {
-    tellOrWarn(this, "failure", [error], `${this.name} failed and will begin anew: ${reasonOf(error)}`);
+  #reportFailure(error: unknown): void {
+    emitOrWarn(this, "failure", [error], `job ${this.name} failed; restarting: ${reasonOf(error)}`);
   }
 
   #report(state: SingletonState): void {
     const previous = this.#state;
     if (state === previous) return;
     this.#state = state;
-    surface(() => this.emit("state", state, previous));
+    safeEmit(() => this.emit("state", state, previous));
   }
 }
 
-/** Tells what a body threw from what standing for election did. */
+/** Wraps an error thrown by the task, to distinguish it from campaign errors. */
 class BodyFailure extends Error {
   constructor(cause: unknown) {
-    super("the body failed", { cause });
+    super("task failed", { cause });
   }
 }
 
 const isFailureOfBody = (error: unknown): error is BodyFailure => error instanceof BodyFailure;
 
-/** Whether an error only says that the work was told to stop. */
+/** Returns whether an error is only a consequence of `signal` aborting. */
 function isEndOf(signal: AbortSignal, error: unknown): boolean {
   for (let current = error; current instanceof Error; current = current.cause) {
     if (current === signal.reason || current.name === "AbortError" || current instanceof OwnershipLostError)
@@ -181,12 +190,12 @@ function isEndOf(signal: AbortSignal, error: unknown): boolean {
 }
 
 /**
- * Keeps `body` running on one instance at a time. Each instance that calls this is ready to take over; when the body returns
- * or throws, the instance steps back for a moment and then stands for election again.
+ * Keeps `body` running on one instance at a time. Every instance that calls this function is a standby. When `body`
+ * returns or throws, the instance resigns, waits for `restartDelay` and campaigns again.
  *
- * An instance that is cut off or paused is told by `signal` before another can begin, as far as its clock runs; what must
- * not be written by two goes through `leadership`. An instance that was given a {@link Session} ends with it; one with options
- * for sessions, or without, opens another.
+ * On a partitioned or paused instance, `signal` aborts before another instance can start, provided that its clock keeps
+ * running. Use `leadership` for writes that must not overlap. If `options.session` is a {@link Session}, the singleton
+ * closes when that session is lost; otherwise it opens a new one.
  *
  * @example
  * import { setTimeout } from "node:timers/promises";

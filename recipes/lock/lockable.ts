@@ -1,4 +1,4 @@
-// The calls that everything has which can be locked: locks, both sides of a read-write lock, semaphores.
+// The methods shared by mutexes, both sides of a read-write lock, and semaphores.
 
 import { acquire, type Claim, tryAcquire } from "../internal/ownership/acquire.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
@@ -7,11 +7,11 @@ import { runOwning } from "../internal/ownership/run-owning.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 
 /**
- * A lock that is held, or a permit of a semaphore. Hand `token` to whatever is written and `signal` to whatever takes time.
+ * A held lock or semaphore permit. Pass `token` with writes to external resources and `signal` to long-running work.
  */
 export class HeldLock extends Ownership {}
 
-/** See {@link Mutex}, {@link ReadWriteLock} and {@link Semaphore}. */
+/** Base class of {@link Mutex}, {@link Semaphore} and both sides of a {@link ReadWriteLock}. */
 export abstract class Lockable {
   readonly name: string;
 
@@ -20,17 +20,19 @@ export abstract class Lockable {
     this.name = checkedName(name);
   }
 
-  /** How it is contended for. */
+  /** @internal Describes how to acquire this lock. */
   protected abstract claim(): Claim;
 
   /**
-   * Waits until it is free and everybody who asked before and is in the way has had it. Not re-entrant: a second call waits
-   * for the first holder's release, in this process as anywhere else. While the cluster does not answer it waits too, and
-   * asks again.
+   * Acquires the lock in FIFO order. Not reentrant: a second call waits for the release, even in the same process.
+   * Retries while the cluster is unavailable.
    *
-   * @throws {WaitTimeoutError} after `timeout`; `AbortError` after `signal`. The place in the queue is gone by then.
-   * @throws {UnconfirmedError} as those two, but the server could not be asked whether the place is gone.
-   * @throws {SessionLostError} The session ended while waiting.
+   * @returns The held lock, with its fencing `token` and a `signal` that aborts if it is lost.
+   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The waiter's key is deleted in both
+   *   cases.
+   * @throws {UnconfirmedError} The wait ended, but the server did not confirm that the waiter's key was deleted.
+   * @throws {SessionLostError} The session was lost while waiting.
+   * @throws {RecipeError} `REMOVED` if another client deleted the waiter's key.
    */
   async acquire(options: WaitOptions = {}): Promise<HeldLock> {
     const claim = this.claim();
@@ -39,8 +41,10 @@ export abstract class Lockable {
   }
 
   /**
-   * Takes it if it is free; `undefined` if somebody is in the way. Waits for nobody but the cluster's answer, at most as long
-   * as `timeout` says.
+   * Acquires the lock if it is free, and returns `undefined` otherwise. Waits only for the cluster's response, for at
+   * most `timeout`.
+   *
+   * @throws Like {@link acquire}.
    */
   async tryAcquire(options: WaitOptions = {}): Promise<HeldLock | undefined> {
     const claim = this.claim();
@@ -49,12 +53,12 @@ export abstract class Lockable {
   }
 
   /**
-   * Runs `body` while holding it and returns what `body` returns. When it is lost meanwhile, the signal that `body` was given
-   * aborts, `body` is waited for, and the call rejects, whatever `body` made of it: what it did may have overlapped with
-   * the next holder.
+   * Acquires the lock, runs `body`, releases the lock, and returns the result of `body`. If the lock is lost meanwhile,
+   * its `signal` aborts and the call rejects after `body` has settled, even if `body` succeeded, because it may have
+   * overlapped with the next holder.
    *
-   * @throws {LockLostError} It was lost before `body` ended.
-   * @throws {AggregateError} `body` failed, and so did the release, or the lock was lost for another reason.
+   * @throws {LockLostError} The lock was lost before `body` finished.
+   * @throws {AggregateError} `body` threw, and the release also failed or the lock was lost for an unrelated reason.
    */
   async runExclusive<T>(body: (lock: HeldLock) => Promise<T> | T, options: WaitOptions = {}): Promise<T> {
     return runOwning(await this.acquire(options), body);

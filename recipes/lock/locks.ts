@@ -1,17 +1,19 @@
-// Locks by name, for programs that lock many things: orders, files, customers.
+// A factory for programs that lock many named resources, such as orders or files.
+
 import type { Client } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import type { HeldLock } from "./lockable.ts";
 import { acquireAll, type HeldLocks } from "./multi-lock.ts";
 import { type LockInspection, Mutex, type MutexOptions } from "./mutex.ts";
 
 export interface LocksOptions extends MutexOptions {
-  /** Put before every name. */
+  /** Prepended to every lock name. Default: `""`. */
   readonly prefix?: string;
 }
 
 /**
- * The locks below a prefix. Each call is that of {@link Mutex}, with the name first.
+ * A factory for mutexes under a common prefix. Each method is that of {@link Mutex} with the name as first argument.
  *
  * @example
  * const locks = new Locks(client, { prefix: "locks/" });
@@ -23,20 +25,25 @@ export class Locks {
   readonly #options: LocksOptions;
 
   constructor(client: Client, options: LocksOptions = {}) {
+    checkOptions(options, ["prefix", "session", "label"], "Locks");
     this.#client = client;
     this.#options = options;
   }
 
-  /** One lock of them. */
+  /** Returns the mutex named `prefix + name`. */
   mutex(name: string, options: Pick<MutexOptions, "label"> = {}): Mutex {
-    return new Mutex(this.#client, (this.#options.prefix ?? "") + name, { ...this.#options, ...options });
+    return new Mutex(this.#client, (this.#options.prefix ?? "") + name, {
+      session: this.#options.session,
+      label: this.#options.label,
+      ...options,
+    });
   }
 
   acquire(name: string, options: WaitOptions = {}): Promise<HeldLock> {
     return this.mutex(name).acquire(options);
   }
 
-  /** Several of them, all or none, see {@link acquireAll}. A name that is given twice counts once. */
+  /** Acquires all of the named locks or none; see {@link acquireAll}. Duplicate names are ignored. */
   acquireAll(names: Iterable<string>, options: WaitOptions = {}): Promise<HeldLocks> {
     return acquireAll(
       [...new Set(names)].map((name) => this.mutex(name)),

@@ -1,4 +1,4 @@
-// Several locks as one: taken in one order by everybody, so that two who want the same ones never wait for each other.
+// Acquires several locks in a global order, which prevents deadlocks between callers.
 import {
   type CallOptions,
   type Client,
@@ -12,16 +12,16 @@ import {
 import { type OwnershipLostError, RecipeError } from "../errors.ts";
 import type { ReleaseResult } from "../internal/ownership/ownership.ts";
 import { runOwning } from "../internal/ownership/run-owning.ts";
-import { followSignals, Patience, type WaitOptions } from "../internal/waiting.ts";
+import { anySignal, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
 import type { HeldLock, Lockable } from "./lockable.ts";
 
 type Ops = readonly Op<unknown>[];
 
-/** Several locks that are held together, from {@link acquireAll}. When one is lost, `signal` aborts: all of them count as lost. */
+/** A set of held locks, returned by {@link acquireAll}. If one is lost, the whole set counts as lost. */
 export class HeldLocks implements AsyncDisposable {
-  /** In the order in which they were taken. */
+  /** The individual locks, in acquisition order. */
   readonly locks: readonly HeldLock[];
-  readonly #honest = createDeadlineSignal(() => this.#check());
+  readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
   readonly #onLost = (): void => this.#check();
   #lost: OwnershipLostError | undefined;
 
@@ -36,32 +36,32 @@ export class HeldLocks implements AsyncDisposable {
     return this.locks.map(({ name }) => name).join(", ");
   }
 
-  /** Aborts when the first of them ends, with what that one says. Reading `aborted` looks at the clock first. */
+  /** Aborts with the error of the first lock that ends. Reading `aborted` checks the session deadlines first. */
   get signal(): AbortSignal {
-    return this.#honest.signal;
+    return this.#deadlineSignal.signal;
   }
 
-  /** Why they are not held together any more, once they are not. */
+  /** The error of the first lock that ended; `undefined` while all are held. */
   get lost(): OwnershipLostError | undefined {
     this.#check();
     return this.#lost;
   }
 
-  /** Throws the {@link OwnershipLostError} if one of them has ended. */
+  /** Throws the {@link OwnershipLostError} if any of the locks has ended. */
   throwIfLost(): void {
     const { lost } = this;
     if (lost !== undefined) throw lost;
   }
 
-  /** The conditions "they are still ours", for transactions. */
+  /** Returns transaction conditions that hold only while all locks are held. */
   ifOwner(): readonly Compare[] {
     return this.locks.map((lock) => lock.ifOwner());
   }
 
   /**
-   * Carries a transaction out only while all of them are held. See {@link HeldLock.commit}.
+   * Commits a transaction only if all locks are still held. See {@link HeldLock.commit}.
    *
-   * @throws {OwnershipLostError} One of them is not held any more; nothing was written.
+   * @throws {OwnershipLostError} One of the locks is no longer held; nothing was written.
    */
   async commit<Then extends Ops, Else extends Ops>(
     txn: Txn<Then, Else>,
@@ -79,16 +79,23 @@ export class HeldLocks implements AsyncDisposable {
       if (result.responses[index]?.[0]?.createRevision !== lock.token) lock.disown();
     }
     this.throwIfLost();
-    throw new RecipeError("CONFLICT", `${this.name}: refused although all of them are held`);
+    throw new RecipeError(
+      "CONFLICT",
+      `failed to commit under ${this.name}: the ownership check failed although all locks are held`,
+    );
   }
 
-  /** Gives all of them up, the last one first. All are tried, whatever becomes of the others. */
+  /**
+   * Releases all locks in reverse order. A failure to release one does not stop the others.
+   *
+   * @throws {UnconfirmedError} A release was not confirmed. Several failures are combined in an `AggregateError`.
+   */
   async release(options: Pick<CallOptions, "signal"> = {}): Promise<ReleaseResult> {
     const before = this.lost;
     const outcomes = await Promise.allSettled([...this.locks].reverse().map((lock) => lock.release(options)));
     const failures = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as unknown] : []));
     if (failures.length === 1) throw failures[0];
-    if (failures.length > 1) throw new AggregateError(failures, `${this.name}: ${failures.map(String).join("; and ")}`);
+    if (failures.length > 1) throw new AggregateError(failures, `${this.name}: ${failures.map(String).join("; ")}`);
     if (before !== undefined && before.reason !== "released") return { released: false, lost: before };
     const lost = outcomes.flatMap((outcome) =>
       outcome.status === "fulfilled" && !outcome.value.released ? [outcome.value.lost] : [],
@@ -110,15 +117,16 @@ export class HeldLocks implements AsyncDisposable {
     if (lost === undefined) return;
     this.#lost = lost;
     for (const { signal } of this.locks) signal.removeEventListener("abort", this.#onLost);
-    this.#honest.abort(lost);
+    this.#deadlineSignal.abort(lost);
   }
 }
 
 /**
- * Takes several locks, all or none: by name, in one order for everybody, so that two who want the same ones never wait for
- * each other. `timeout` is for all of them together. While it waits for the next it holds the ones before.
+ * Acquires all of the locks or none. They are acquired one at a time in name order, which prevents deadlocks between
+ * callers. `timeout` applies to the whole call.
  *
- * @throws as {@link Lockable.acquire}; nothing stays held then.
+ * @throws Like {@link Lockable.acquire}, after releasing the locks acquired so far. `CONFLICT` if `locks` is empty or
+ *   contains a name twice.
  *
  * @example
  * const [from, to] = [new Mutex(client, "locks/accounts/1"), new Mutex(client, "locks/accounts/2")];
@@ -128,27 +136,27 @@ export class HeldLocks implements AsyncDisposable {
 export async function acquireAll(locks: readonly Lockable[], options: WaitOptions = {}): Promise<HeldLocks> {
   const ordered = [...locks].sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
   const twice = ordered.find((lock, index) => lock.name === ordered[index + 1]?.name);
-  if (ordered.length === 0) throw new RecipeError("CONFLICT", "locks: expected at least one, found none");
+  if (ordered.length === 0) throw new RecipeError("CONFLICT", "invalid locks: expected at least one lock");
   if (twice !== undefined) {
-    throw new RecipeError("CONFLICT", `${twice.name} is asked for twice: the second would wait for the first for ever`);
+    throw new RecipeError("CONFLICT", `invalid locks: ${twice.name} is listed twice, which would deadlock`);
   }
-  const patience = new Patience(ordered.map(({ name }) => name).join(", "), options);
+  const deadline = new WaitDeadline(ordered.map(({ name }) => name).join(", "), options);
   const held: HeldLock[] = [];
   try {
-    for (const lock of ordered) held.push(await acquireNext(lock, held, patience.signal));
+    for (const lock of ordered) held.push(await acquireNext(lock, held, deadline.signal));
     return new HeldLocks(held);
   } catch (error) {
-    const isOver = patience.signal.aborted;
+    const isOver = deadline.signal.aborted;
     await Promise.allSettled(held.reverse().map((lock) => lock.release()));
-    throw isOver && !isUnconfirmed(error) ? patience.error : error;
+    throw isOver && !isUnconfirmed(error) ? deadline.error : error;
   } finally {
-    patience.dispose();
+    deadline.dispose();
   }
 }
 
-/** Waits for one more. If one of those before is lost meanwhile, there is nothing to wait for any more. */
+/** Acquires one more lock. Stops waiting if one of the locks already held is lost. */
 async function acquireNext(lock: Lockable, held: readonly HeldLock[], given: AbortSignal): Promise<HeldLock> {
-  const scope = followSignals(given, ...held.map(({ signal }) => signal));
+  const scope = anySignal(given, ...held.map(({ signal }) => signal));
   try {
     return await lock.acquire({ signal: scope.signal });
   } catch (error) {
@@ -161,7 +169,7 @@ async function acquireNext(lock: Lockable, held: readonly HeldLock[], given: Abo
 
 const isUnconfirmed = (error: unknown): boolean => error instanceof RecipeError && error.code === "UNCONFIRMED";
 
-/** As {@link Lockable.runExclusive}, with several locks. */
+/** Like {@link Lockable.runExclusive}, but holds several locks; see {@link acquireAll}. */
 export const runWithAll = async <T>(
   locks: readonly Lockable[],
   body: (held: HeldLocks) => Promise<T> | T,

@@ -1,47 +1,47 @@
-// A lock: one holder at a time in the whole cluster, in the order in which they asked. Interoperates with etcdctl and
-// with Go's and Java's clients, whose layout it uses.
+// A distributed FIFO mutex. The key layout matches `etcdctl lock` and etcd's Go and Java clients, so they interoperate.
+
 import type { Client } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import type { Claim } from "../internal/ownership/acquire.ts";
 import {
   describeHolder,
   type LockContender,
   listContenders,
-  placeOf,
   toLockContender,
+  waiterSpecOf,
 } from "../internal/ownership/contenders.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 
 export interface MutexOptions {
-  /** The session to hold it under. Default: the one that the recipes of the client share. */
+  /** The session that the lock is attached to. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
-  /** What {@link Mutex.inspect} says about the holder beside host and process. */
+  /** A label stored with the holder's host name and process ID, returned by {@link Mutex.inspect}. */
   readonly label?: string | undefined;
 }
 
 export interface LockInspection {
   readonly revision: bigint;
   readonly holder: LockContender | undefined;
-  /** Those who wait, in the order in which they will get it. */
+  /** The waiters, in acquisition order. */
   readonly waiters: readonly LockContender[];
 }
 
 /**
- * A lock by name.
+ * A distributed mutex.
  *
- * It is a lease with a queue: it keeps programs from doing something at the same time as long as they run and can talk
- * to the cluster, and it does not stop a program that was paused, or a request that is still on its way, when the lease
- * ends meanwhile. So write with it: to this store through {@link HeldLock.commit} or {@link HeldLock.guard}, elsewhere
- * with the `token`, to something that refuses smaller tokens than it has seen.
+ * The lock is backed by a lease. If the lease expires, it cannot stop a paused holder or a request already in flight.
+ * For strict mutual exclusion, write to this store through {@link HeldLock.commit} or {@link HeldLock.guard}, and pass
+ * the fencing `token` to external resources, which must reject tokens lower than the highest they have seen.
  *
- * Its queue lies below `<name>/`. Keep data elsewhere: etcdctl and clients in Go would wait behind it for ever.
+ * The wait queue is stored under `<name>/`. Do not store data there: etcdctl and Go clients would wait on it forever.
  *
  * @example
  * const mutex = new Mutex(client, "locks/orders/42");
  * await using lock = await mutex.acquire({ timeout: "5s" });
  * await lock.commit(client.txn().then(op.put("orders/42/state", "shipped")));
  *
- * @example A resource elsewhere, which must refuse tokens that are smaller than the greatest it has seen
+ * @example Fencing an external resource
  * await new Mutex(client, "locks/report").runExclusive(async ({ token, signal }) => {
  *   await fetch("https://storage.example/report", { method: "PUT", headers: { fence: `${token}` }, signal });
  * });
@@ -51,15 +51,16 @@ export class Mutex extends Lockable {
   readonly #sessions: Sessions;
   readonly #label: string | undefined;
 
-  /** Nothing is sent before the first call. */
+  /** Sends no requests. `name` must not be empty. */
   constructor(client: Client, name: string, options: MutexOptions = {}) {
     super(name);
+    checkOptions(options, ["session", "label"], "Mutex");
     this.#client = client;
     this.#sessions = sessionsOf(client, options.session);
     this.#label = options.label;
   }
 
-  /** Who holds the lock and who waits for it, without taking part. */
+  /** Returns the holder and the waiters without joining the queue. */
   async inspect(options: { readonly signal?: AbortSignal } = {}): Promise<LockInspection> {
     const { revision, contenders } = await listContenders(this.#client, this.name, options);
     const [holder, ...waiters] = contenders.map(toLockContender);
@@ -71,7 +72,7 @@ export class Mutex extends Lockable {
       kind: "lock",
       name: this.name,
       sessions: this.#sessions,
-      place: (leaseId) => placeOf(this.name, leaseId),
+      place: (leaseId) => waiterSpecOf(this.name, leaseId),
       value: () => describeHolder(this.#label),
     };
   }

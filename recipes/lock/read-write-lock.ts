@@ -1,8 +1,10 @@
-// A lock that many may hold for reading or one for writing. Interoperates with the read-write locks of etcd's Go recipes.
+// A distributed read-write lock that interoperates with the `RWMutex` of etcd's Go recipes.
 //   readers   <name>/read/read-<lease>-<random>
 //   writers   <name>/write/write-<lease>-<random>
-// The names begin the way that other languages' clients look for; theirs are recognised by the same beginning.
+// Other client libraries recognize these keys by their prefixes, and we recognize theirs the same way.
+
 import type { Client } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import type { Claim } from "../internal/ownership/acquire.ts";
 import {
   checkedName,
@@ -12,7 +14,7 @@ import {
   listKeys,
   uniquePart,
 } from "../internal/ownership/contenders.ts";
-import type { KeyWithLease, Place } from "../internal/ownership/waiter-spec.ts";
+import type { KeyWithLease, WaiterSpec } from "../internal/ownership/waiter-spec.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 import type { MutexOptions } from "./mutex.ts";
@@ -21,36 +23,37 @@ type Side = "read" | "write";
 
 export interface ReadWriteLockInspection {
   readonly revision: bigint;
-  /** Those who read now. */
+  /** The current readers. */
   readonly readers: readonly LockContender[];
-  /** Who writes now. */
+  /** The current writer, if any. */
   readonly writer: LockContender | undefined;
-  /** Those who wait, in the order in which they came. */
+  /** The waiters, in arrival order. */
   readonly waiters: readonly (LockContender & { readonly mode: Side })[];
 }
 
 /**
- * A read-write lock by name: any number of readers at a time, or one writer.
+ * A distributed read-write lock: any number of readers, or one writer.
  *
- * It is fair: whoever wants to read waits for writers that came before, so writers are not starved. A reader that wants to
- * write has to release first; asking for both at once waits for itself for ever. What holds for {@link Mutex} holds here:
- * write with {@link HeldLock.commit}, or with the token.
+ * The lock is fair: a reader waits for writers that arrived earlier, so writers are not starved. It cannot be upgraded:
+ * acquiring the write lock while holding the read lock deadlocks. As with {@link Mutex}, protect writes with
+ * {@link HeldLock.commit} or the fencing token.
  *
  * @example
- * const catalogue = new ReadWriteLock(client, "locks/catalogue");
- * const price = await catalogue.read.runExclusive(() => client.kv.get("catalogue/price"));
- * await catalogue.write.runExclusive((lock) => lock.commit(client.txn().then(op.put("catalogue/price", "12"))));
+ * const catalog = new ReadWriteLock(client, "locks/catalog");
+ * const price = await catalog.read.runExclusive(() => client.kv.get("catalog/price"));
+ * await catalog.write.runExclusive((lock) => lock.commit(client.txn().then(op.put("catalog/price", "12"))));
  */
 export class ReadWriteLock {
   readonly name: string;
-  /** To hold it together with other readers. */
+  /** The shared side of the lock. */
   readonly read: Lockable;
-  /** To hold it alone. */
+  /** The exclusive side of the lock. */
   readonly write: Lockable;
   readonly #client: Client;
 
-  /** Nothing is sent before the first call. */
+  /** Sends no requests. `name` must not be empty. */
   constructor(client: Client, name: string, options: MutexOptions = {}) {
+    checkOptions(options, ["session", "label"], "ReadWriteLock");
     this.name = checkedName(name);
     this.#client = client;
     const sessions = sessionsOf(client, options.session);
@@ -58,7 +61,7 @@ export class ReadWriteLock {
     this.write = new LockSide(sessions, name, "write", options.label);
   }
 
-  /** Who holds the lock and who waits for it, without taking part. */
+  /** Returns the holders and the waiters without joining the queue. */
   async inspect(options: { readonly signal?: AbortSignal } = {}): Promise<ReadWriteLockInspection> {
     const { revision, keys } = await listKeys(this.#client, `${this.name}/`, options);
     const contenders = keys.flatMap(({ info, contender }) => {
@@ -94,12 +97,12 @@ class LockSide extends Lockable {
       kind: `${side} lock`,
       name,
       sessions: this.#sessions,
-      place: (leaseId): Place => ({
+      place: (leaseId): WaiterSpec => ({
         name,
         key: `${name}/${side}/${side}-${uniquePart(leaseId)}`,
-        // Readers wait for writers, writers for everybody.
-        rivals: { prefix: side === "read" ? `${name}/write` : `${name}/` },
-        isRival: (info) => sideOf(name, info) !== undefined,
+        // Readers wait for earlier writers; writers wait for all earlier keys.
+        waiters: { prefix: side === "read" ? `${name}/write` : `${name}/` },
+        isWaiter: (info) => sideOf(name, info) !== undefined,
         capacity: 1,
       }),
       value: () => describeHolder(this.#label),
@@ -107,10 +110,12 @@ class LockSide extends Lockable {
   }
 }
 
-/** Our keys, Go's, and those of others that have no folders. Not `writers/...`, nor a lock that is called `write`. */
+/**
+ * Matches our keys, Go's, and the flat keys of other libraries. Excludes `writers/...` and a nested lock named `write`.
+ */
 const contenderForm = /^(read|write)(?:-|\/\1-|\/\d+$)/;
 
-/** What a key of the lock stands for; `undefined` if it is none of its keys. */
+/** Returns whether a key is a reader or a writer, or `undefined` if it does not belong to this lock. */
 function sideOf(name: string, info: KeyWithLease): Side | undefined {
   const [, side] = (isSessionKey(info) && contenderForm.exec(info.key.slice(name.length + 1))) || [];
   return side as Side | undefined;

@@ -1,7 +1,9 @@
-// A semaphore: so many holders at a time, the others in the order in which they came.
-//   <name>/permits                    how many, as 4 bytes, written by the first user, without a lease
-//   <name>/holders/<lease>-<random>   one for each who holds or waits, leased, first created is first served
+// A distributed FIFO semaphore.
+//   <name>/permits                    permit count as a big-endian int32, written by the first user, not leased
+//   <name>/holders/<lease>-<random>   one leased key per holder or waiter, served in create revision order
+
 import { type Client, type Codec, compare, op } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { RecipeError } from "../errors.ts";
 import type { Claim } from "../internal/ownership/acquire.ts";
 import {
@@ -11,16 +13,16 @@ import {
   listKeys,
   uniquePart,
 } from "../internal/ownership/contenders.ts";
-import { agreedIn, type Turn } from "../internal/ownership/local-queue.ts";
-import { persist } from "../internal/ownership/session-retry.ts";
-import type { Patience } from "../internal/waiting.ts";
+import { agreedIn, type LocalLock } from "../internal/ownership/local-queue.ts";
+import { retryInSession } from "../internal/ownership/session-retry.ts";
+import type { WaitDeadline } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import { type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Lockable } from "./lockable.ts";
 import type { MutexOptions } from "./mutex.ts";
 
 export interface SemaphoreOptions extends MutexOptions {
-  /** How many may hold it at a time. All who use the name have to say the same. */
+  /** Maximum number of concurrent holders, from 1 to 2^31 - 1. Must be the same for all users of the semaphore. */
   readonly permits: number;
 }
 
@@ -29,15 +31,15 @@ export interface SemaphoreInspection {
   readonly permits: number;
   readonly holders: readonly LockContender[];
   /**
-   * Those who wait, in the order in which they will get one. Of one session there are never more in both lists together than
-   * there are permits; those who are too many stand in line in their process.
+   * The waiters, in acquisition order. One session has at most `permits` entries in `holders` and `waiters` combined;
+   * its further acquisitions wait in-process and are not listed.
    */
   readonly waiters: readonly LockContender[];
 }
 
 const permitsMax = 2 ** 31 - 1;
 
-/** A number as other languages' clients store it here. */
+/** The permit count's encoding, shared with other client libraries. */
 const int32: Codec<number> = {
   name: "int32",
   encode: (value) => {
@@ -46,18 +48,20 @@ const int32: Codec<number> = {
     return bytes;
   },
   decode: (stored) => {
-    if (stored.byteLength !== 4) throw new TypeError(`expected a number of 4 bytes, found ${stored.byteLength}`);
+    if (stored.byteLength !== 4)
+      throw new TypeError(`invalid permit count: expected 4 bytes, got ${stored.byteLength}`);
     return new DataView(stored.buffer, stored.byteOffset).getInt32(0);
   },
 };
 
 /**
- * A semaphore by name: at most `permits` holders at a time in the whole cluster, for what stands a few at once, such as an
- * export or a partner's API.
+ * A distributed semaphore: at most `permits` concurrent holders in the cluster. Use it to limit concurrency, for
+ * example of exports or of calls to a partner's API.
  *
- * A permit ends with its session, as a lock does: a holder that was paused may still be at work when another has got its
- * permit, so for a moment there may be one more at work than permits. What must not happen then goes through
- * {@link HeldLock.commit}.
+ * Like a lock, a permit expires with its session. A paused holder may still be running after its permit has passed to a
+ * waiter, so the limit can be exceeded briefly. Use {@link HeldLock.commit} for writes that must not happen then.
+ *
+ * Acquisition rejects with `CONFLICT` if the stored permit count differs from `permits`.
  *
  * @example
  * const exports = new Semaphore(client, "semaphores/exports", { permits: 3 });
@@ -71,12 +75,17 @@ export class Semaphore extends Lockable {
   readonly #sessions: Sessions;
   readonly #label: string | undefined;
 
-  /** Nothing is sent before the first call. */
+  /**
+   * Sends no requests.
+   *
+   * @throws {RangeError} `permits` is not a positive 32-bit integer.
+   */
   constructor(client: Client, name: string, options: SemaphoreOptions) {
     super(name);
+    checkOptions(options, ["permits", "session", "label"], "Semaphore");
     const { permits } = options;
     if (!Number.isInteger(permits) || permits < 1 || permits > permitsMax) {
-      throw new RangeError(`permits: expected a whole number from 1 to ${permitsMax}, found ${permits}`);
+      throw new RangeError(`invalid permits: expected an integer from 1 to ${permitsMax}, got ${permits}`);
     }
     this.permits = permits;
     this.#client = client;
@@ -84,7 +93,7 @@ export class Semaphore extends Lockable {
     this.#label = options.label;
   }
 
-  /** Who holds a permit and who waits for one, without taking part. */
+  /** Returns the holders and the waiters without joining the queue. */
   async inspect(options: { readonly signal?: AbortSignal } = {}): Promise<SemaphoreInspection> {
     const { revision, keys } = await listKeys(this.#client, holdersPrefix(this.name), options);
     const contenders = keys.filter(({ info }) => isSessionKey(info)).map(({ contender }) => contender);
@@ -101,38 +110,38 @@ export class Semaphore extends Lockable {
       place: (leaseId) => ({
         name,
         key: holdersPrefix(name) + uniquePart(leaseId),
-        rivals: { prefix: holdersPrefix(name) },
-        isRival: isSessionKey,
+        waiters: { prefix: holdersPrefix(name) },
+        isWaiter: isSessionKey,
         capacity: permits,
       }),
       seats: { name: `${name}/holders`, count: permits },
       value: () => describeHolder(this.#label),
       check: (session) => this.#compare(agreedIn(session, `${name}/holders`)),
-      prepare: (session, turn, patience) => this.#agree(session, turn, patience),
+      prepare: (session, turn, deadline) => this.#agree(session, turn, deadline),
     };
   }
 
-  /** All who use the name must count the same, or more would be in than some of them believe. */
-  async #agree(session: Session, turn: Turn, patience: Patience): Promise<void> {
-    if (turn.agreed === undefined) turn.agree(await this.#readPermits(session, patience));
+  /** Verifies the stored permit count. If users disagreed, there could be more holders than some of them allow. */
+  async #agree(session: Session, turn: LocalLock, deadline: WaitDeadline): Promise<void> {
+    if (turn.agreed === undefined) turn.agree(await this.#readPermits(session, deadline));
     this.#compare(turn.agreed);
   }
 
   #compare(agreed: number | undefined): void {
     if (agreed === undefined || agreed === this.permits) return;
-    const advice = `say the same everywhere, or delete the key ${this.name}/permits while nobody uses it`;
-    throw new RecipeError("CONFLICT", `${this.name} has ${agreed} permits, not ${this.permits}: ${advice}`);
+    const advice = `use the same value everywhere, or delete the key ${this.name}/permits while the semaphore is unused`;
+    throw new RecipeError("CONFLICT", `semaphore ${this.name} has ${agreed} permits, not ${this.permits}: ${advice}`);
   }
 
-  /** What the first user has said, who may be us. */
-  async #readPermits(session: Session, patience: Patience): Promise<number> {
+  /** Returns the stored permit count, storing ours if there is none. */
+  async #readPermits(session: Session, deadline: WaitDeadline): Promise<number> {
     const key = `${this.name}/permits`;
     const agreement = this.#client
       .txn()
       .if(compare(key).missing())
       .then(op.put(key, this.permits, { codec: int32 }))
       .else(op.get(key, { codec: int32 }));
-    const result = await persist(session, patience, (signal) => agreement.commit({ signal }));
+    const result = await retryInSession(session, deadline, (signal) => agreement.commit({ signal }));
     return (result.succeeded ? undefined : result.responses[0]?.value) ?? this.permits;
   }
 }

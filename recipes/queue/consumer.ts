@@ -1,24 +1,32 @@
-// Works at items for as long as there are any, several at a time.
+// A pool of workers that process queue items.
+
 import { EventEmitter, setMaxListeners } from "node:events";
 import { ClosedError } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { LockLostError, reasonOf, SessionLostError } from "../errors.ts";
-import { tellOrWarn } from "../internal/safe-emit.ts";
-import { pauseMs, sleep } from "../internal/waiting.ts";
+import { emitOrWarn } from "../internal/safe-emit.ts";
+import { retryDelayMs } from "../internal/waiting.ts";
 import type { QueueItem } from "./item.ts";
 
 export interface ConsumerOptions {
-  /** Items that are worked at at the same time. Default 1. */
+  /** Number of items processed concurrently, a positive integer. Default: 1. */
   readonly concurrency?: number;
 }
 
 export interface ConsumerEvents<T> {
-  /** The body threw, or the item was lost to another while it ran. The queue has it, for another delivery or as poison. */
+  /**
+   * The handler threw, or the item was lost while it ran. The item is redelivered or dead-lettered. Without a listener,
+   * this becomes a process warning.
+   */
   failure: [error: unknown, item: QueueItem<T>];
-  /** No items can be had at the moment. It goes on trying. */
+  /**
+   * Taking an item failed. It is retried unless the queue's fixed session was lost. Without a listener, this becomes a
+   * process warning.
+   */
   warning: [error: unknown];
 }
 
-/** Gives the items of a queue to a function, from {@link Queue.consume}. */
+/** Delivers the items of a queue to a handler. Returned by {@link Queue.consume}. */
 export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implements AsyncDisposable {
   readonly name: string;
   readonly #take: (signal: AbortSignal) => Promise<QueueItem<T>>;
@@ -36,9 +44,9 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
   ) {
     super();
     if (!Number.isInteger(concurrency) || concurrency < 1) {
-      throw new RangeError(`concurrency: expected a whole number from 1 on, found ${concurrency}`);
+      throw new RangeError(`invalid concurrency: expected a positive integer, got ${concurrency}`);
     }
-    // Each worker waits with it.
+    // Every worker adds a listener to this signal.
     setMaxListeners(0, this.#ending.signal);
     this.name = name;
     this.#take = take;
@@ -46,12 +54,12 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
     this.#workers = Promise.all(Array.from({ length: concurrency }, () => this.#work()));
   }
 
-  /** Items that are worked at now. */
+  /** Number of items currently being processed. */
   get inFlight(): number {
     return this.#busy;
   }
 
-  /** Takes no more items, and waits for those under way. Closing twice is fine. */
+  /** Stops taking items and waits for those in flight. Idempotent. */
   async close(): Promise<void> {
     this.#ending.abort();
     await this.#workers;
@@ -69,13 +77,13 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
         item = await this.#take(signal);
         attempt = 1;
       } catch (error) {
-        // Queue or client were closed: there will be nothing to do any more.
+        // The consumer, queue or client was closed.
         if (signal.aborted || error instanceof ClosedError) return;
         const isEnd = error instanceof SessionLostError;
-        tellOrWarn(this, "warning", [error], `${this.name}: no items can be had: ${reasonOf(error)}`);
-        // The one session that the queue may use: there will be no other.
+        emitOrWarn(this, "warning", [error], `failed to take an item from queue ${this.name}: ${reasonOf(error)}`);
+        // The queue was given a fixed session, which cannot be replaced.
         if (isEnd) return;
-        await sleep(pauseMs(attempt++ + 3), signal, false);
+        await sleep(retryDelayMs(attempt++ + 3), signal, { ref: false });
         continue;
       }
       this.#busy += 1;
@@ -89,9 +97,14 @@ export class Consumer<T = string> extends EventEmitter<ConsumerEvents<T>> implem
       await this.#body(item);
       if (!item.isSettled) await item.done();
     } catch (error) {
-      tellOrWarn(this, "failure", [error, item], `${this.name}: item ${item.id} is not done: ${reasonOf(error)}`);
+      emitOrWarn(
+        this,
+        "failure",
+        [error, item],
+        `failed to process item ${item.id} of queue ${this.name}: ${reasonOf(error)}`,
+      );
       if (item.isSettled || error instanceof LockLostError) return;
-      // If that is refused too, the item is not ours any more, or ends with the session: the queue gives it to another.
+      // If this also fails, the claim is already gone or expires with the session, and the item is redelivered.
       await item.fail(error).catch(() => undefined);
     }
   }

@@ -1,16 +1,18 @@
-// Items that failed too often, put aside so that they hold nobody up.
+// The dead-letter queue holds items that failed too often, so that they do not block other items.
+
 import { bytes, type Client, type Codec, compare, op } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
-import { mayPass, pauseMs, sleep } from "../internal/waiting.ts";
+import { isRetryable, retryDelayMs } from "../internal/waiting.ts";
 import { dueAtOnce, type QueueLayout } from "./layout.ts";
 
 export interface DeadLetter<T> {
   readonly id: string;
-  /** `undefined` where the value itself cannot be read. */
+  /** The item's value; `undefined` if the codec cannot decode it. */
   readonly value: T | undefined;
   readonly priority: number;
   readonly failures: number;
-  /** What it failed of last. */
+  /** The reason for the last failure. */
   readonly reason: string;
 }
 
@@ -26,7 +28,7 @@ export class DeadLetterQueue<T> {
     this.#codec = codec;
   }
 
-  /** The items, `limit` at most (default 100). */
+  /** Lists up to `limit` dead letters (default: 100). */
   async list(
     options: { readonly limit?: number; readonly signal?: AbortSignal } = {},
   ): Promise<readonly DeadLetter<T>[]> {
@@ -41,12 +43,12 @@ export class DeadLetterQueue<T> {
     );
   }
 
-  /** Has an item delivered again, as if it had never failed. `false`: it is not there any more. */
+  /** Requeues a dead letter with its failure count reset. Returns `false` if it does not exist. */
   retry(id: string, options: { readonly signal?: AbortSignal } = {}): Promise<boolean> {
     return this.#move(id, options.signal, true);
   }
 
-  /** Throws an item away. `false`: it is not there any more. */
+  /** Deletes a dead letter. Returns `false` if it does not exist. */
   discard(id: string, options: { readonly signal?: AbortSignal } = {}): Promise<boolean> {
     return this.#move(id, options.signal, false);
   }
@@ -58,7 +60,7 @@ export class DeadLetterQueue<T> {
         const info = keys.find(({ key }) => this.#layout.recordOf(key)?.id === id);
         const record = info && this.#layout.recordOf(info.key);
         const item = info && (await this.#client.kv.get(info.key, { codec: bytes, signal }));
-        // Where an earlier try got no answer, that one may have done it.
+        // An earlier attempt with an unknown outcome may have moved it.
         if (item === undefined || record === undefined) return isUnanswered;
         const fresh = this.#layout.delayedKey(dueAtOnce, { ...record, failures: 0 });
         const moving = this.#client
@@ -71,9 +73,9 @@ export class DeadLetterQueue<T> {
           );
         if ((await moving.commit({ signal })).succeeded) return true;
       } catch (error) {
-        if (signal?.aborted || !mayPass(error)) throw error;
+        if (signal?.aborted || !isRetryable(error)) throw error;
         isUnanswered ||= error.outcome === "unknown";
-        await sleep(pauseMs(attempt), signal);
+        await sleep(retryDelayMs(attempt), signal);
       }
     }
   }
@@ -82,7 +84,7 @@ export class DeadLetterQueue<T> {
     try {
       return await this.#codec.decode(value);
     } catch {
-      // Why it is here, most likely; `reason` says so.
+      // This is probably why the item was dead-lettered; `reason` has the details.
       return undefined;
     }
   }

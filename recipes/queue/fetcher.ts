@@ -1,5 +1,6 @@
-// Takes items out of a queue for those of this process who wait for one: looks for what is next, claims it, and gives back to
-// the queue what others had claimed when they died.
+// Fetches items for the pending `take` calls of this process: finds the next items, claims them, and requeues items
+// whose consumer has crashed.
+
 import {
   bytes,
   type Client,
@@ -12,62 +13,66 @@ import {
   type ListResult,
   op,
 } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { describeHolder, uniquePart } from "../internal/ownership/contenders.ts";
-import { persist } from "../internal/ownership/session-retry.ts";
-import { disconnection, mayPass, Patience, pauseMs, sleep, untilRead } from "../internal/waiting.ts";
+import { retryInSession } from "../internal/ownership/session-retry.ts";
+import { connectionError, isRetryable, retryDelayMs, retryRead, WaitDeadline } from "../internal/waiting.ts";
 import { type ChangedKey, follow } from "../internal/watch-changes.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import type { Claimed, ItemHome } from "./item.ts";
 import { dueAtOnce, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
 
-/** Something that could be claimed. */
+/** An item that can be claimed. */
 interface Candidate {
   readonly kv: KeyValue<Uint8Array>;
   readonly record: ItemRecord;
 }
 
-/** The same before its value is read. */
+/** A {@link Candidate} whose value has not been read yet. */
 interface Entry {
   readonly key: string;
   readonly record: ItemRecord;
 }
 
 interface Taker {
-  readonly patience: Patience;
+  readonly deadline: WaitDeadline;
   readonly resolve: (claimed: Claimed) => void;
   readonly reject: (error: unknown) => void;
-  /** Whoever has little time still gets what is there when it comes. */
+  /**
+   * Set once a read found no item. Until then the taker does not time out, so `timeout: 0` still gets an available
+   * item.
+   */
   hasSeenAll: boolean;
 }
 
-/** Items looked at in one go. */
+/** Maximum number of items fetched per read. */
 const lookMax = 16;
-/** Keys looked at in one go where ready items lie among those of others. */
+/** Page size for skipping unrelated keys in the range of ready items. */
 const keysMax = 500;
-/** Delayed items that are due among which the most urgent is looked for. */
+/** Maximum number of delayed items examined to find the due ones with the highest priority. */
 const dueMax = 500;
-/** Time for which the queue is followed when nobody waits for an item any more. */
+/** How long the watches stay open after the last taker has left. */
 const idleMs = 5000;
-/** Longest sleep before delayed items are looked at again: clocks are set, and machines sleep. */
-const napMaxMs = 10_000;
-/** All who serve a queue hear of a death at the same time; the first to look does the work. */
+/** Longest sleep before delayed items are checked again. Bounds the effect of clock changes and system suspends. */
+const maxSleepMs = 10_000;
+/** Maximum random delay before requeuing. All consumers see an expired claim at once, and one of them is enough. */
 const sweepDelayMaxMs = 100;
 
-export class Feeder {
+export class Fetcher {
   readonly #home: ItemHome;
   readonly #client: Client;
   readonly #layout: QueueLayout;
   readonly #sessions: Sessions;
   readonly #takers = new Set<Taker>();
   readonly #ending = new AbortController();
-  /** Set while the queue is followed. */
+  /** Set while the queue is being watched. */
   #serving: AbortController | undefined;
   #idleTimer: NodeJS.Timeout | undefined;
-  #isNews = true;
+  #isChanged = true;
   #wake: (() => void) | undefined;
   #isSweepDue = false;
-  /** Items that the server does not let anybody claim. */
+  /** Items whose claim the server rejected as invalid, as `key@modRevision`. */
   readonly #refused = new Set<string>();
 
   constructor(home: ItemHome, sessions: Sessions) {
@@ -77,71 +82,73 @@ export class Feeder {
     this.#sessions = sessions;
   }
 
-  /** Resolves with the next item. When `patience` ends first, no item is lost: one that comes late is given back. */
-  take(patience: Patience): Promise<Claimed> {
+  /** Resolves with the next item. If `deadline` expires first, an item that is claimed afterwards is requeued. */
+  take(deadline: WaitDeadline): Promise<Claimed> {
     if (this.#ending.signal.aborted) return Promise.reject(this.#closed());
-    if (patience.isGivenUp) return Promise.reject(patience.error);
+    if (deadline.isCanceled) return Promise.reject(deadline.error);
     return new Promise((resolve, reject) => {
-      const taker: Taker = { patience, resolve, reject, hasSeenAll: false };
-      const leave = (): void => this.#dismiss(taker, patience.error);
+      const taker: Taker = { deadline, resolve, reject, hasSeenAll: false };
+      const leave = (): void => this.#dismiss(taker, deadline.error);
       const onAbort = (): void => {
-        if (taker.hasSeenAll || patience.isGivenUp || disconnection(this.#client) !== undefined) leave();
-        // Otherwise the first look is waited for.
+        if (taker.hasSeenAll || deadline.isCanceled || connectionError(this.#client) !== undefined) leave();
+        // Otherwise wait for the result of the first read.
       };
       this.#takers.add(taker);
       clearTimeout(this.#idleTimer);
       if (this.#serving === undefined) this.#start();
-      this.#tell();
-      patience.signal.addEventListener("abort", onAbort, { once: true });
-      patience.settled.addEventListener("abort", leave, { once: true });
-      if (patience.signal.aborted) onAbort();
+      this.#notify();
+      deadline.signal.addEventListener("abort", onAbort, { once: true });
+      deadline.cleanupSignal.addEventListener("abort", leave, { once: true });
+      if (deadline.signal.aborted) onAbort();
     });
   }
 
-  /** Whoever waits hears of it. What was claimed meanwhile is given back. */
+  /** Rejects all pending takers. Items that are claimed afterwards are requeued. */
   close(): void {
     this.#ending.abort();
     clearTimeout(this.#idleTimer);
     this.#serving?.abort();
     for (const taker of this.#takers) this.#dismiss(taker, this.#closed());
-    this.#tell();
+    this.#notify();
   }
 
   #closed(): ClosedError {
-    return new ClosedError(`the queue ${this.#home.name} is closed here`);
+    return new ClosedError(`queue ${this.#home.name} is closed`);
   }
 
   #start(): void {
     this.#serving = new AbortController();
     const { signal } = this.#serving;
-    const onNews = (): void => this.#tell();
-    // What others write among the items is no news.
+    const onChange = (): void => this.#notify();
+    // Ignore unrelated keys in the range.
     const onReady = (changed: readonly ChangedKey[] | undefined): void => {
-      if (changed === undefined || changed.some(({ key }) => this.#layout.hasReadyForm(key))) this.#tell();
+      if (changed === undefined || changed.some(({ key }) => this.#layout.hasReadyForm(key))) this.#notify();
     };
-    const following = follow(this.#client, this.#layout.ready, { signal, only: "put", onNews: onReady });
-    // Unless nobody waits any more it ends with the client, and nothing else would tell those who do.
+    const following = follow(this.#client, this.#layout.ready, { signal, only: "put", onChange: onReady });
+    // If the watch ends without being aborted, the client was closed. Nothing else would reject the pending takers.
     void following.then(() => signal.aborted || this.close());
-    void follow(this.#client, { prefix: this.#layout.delayed }, { signal, only: "put", onNews });
+    void follow(this.#client, { prefix: this.#layout.delayed }, { signal, only: "put", onChange });
     const onWork = (changed: readonly ChangedKey[] | undefined): void => {
       if (changed === undefined || this.#isAbandoned(changed)) void this.#sweepSoon(signal);
     };
-    void follow(this.#client, { prefix: this.#layout.work }, { signal, only: "delete", onNews: onWork });
+    void follow(this.#client, { prefix: this.#layout.work }, { signal, only: "delete", onChange: onWork });
     void this.#run(signal);
   }
 
-  /** Programs may make a queue wherever they need one: what nobody waits at is not followed. */
+  /** Stops watching after `idleMs` without takers, so that unused `Queue` objects cost nothing. */
   #restSoon(): void {
     clearTimeout(this.#idleTimer);
     if (this.#takers.size > 0) return;
     this.#idleTimer = setTimeout(() => {
       this.#serving?.abort();
       this.#serving = undefined;
-      this.#tell();
+      this.#notify();
     }, idleMs).unref();
   }
 
-  /** Whoever says how it went takes claim and item away together; a claim that goes alone is somebody's death. */
+  /**
+   * Returns whether a claim was deleted without its item. Settling deletes both, so this means that a session expired.
+   */
   #isAbandoned(changed: readonly ChangedKey[]): boolean {
     const { claimed, claims } = this.#layout;
     const settled = new Set(
@@ -150,26 +157,26 @@ export class Feeder {
     return changed.some(({ key }) => key.startsWith(claims) && !settled.has(key.slice(claims.length)));
   }
 
-  #tell(): void {
-    this.#isNews = true;
+  #notify(): void {
+    this.#isChanged = true;
     this.#wake?.();
   }
 
-  // --- giving out ---
+  // --- delivery ---
 
   async #run(signal: AbortSignal): Promise<void> {
     for (let attempt = 1; !signal.aborted; ) {
-      this.#isNews = false;
-      let napMs = Number.POSITIVE_INFINITY;
+      this.#isChanged = false;
+      let sleepMs = Number.POSITIVE_INFINITY;
       try {
-        if (this.#takers.size > 0) napMs = await this.#serve(signal);
+        if (this.#takers.size > 0) sleepMs = await this.#serve(signal);
         attempt = 1;
       } catch (error) {
         if (signal.aborted) return;
-        if (!mayPass(error)) for (const taker of this.#takers) this.#dismiss(taker, error);
-        napMs = pauseMs(attempt++);
+        if (!isRetryable(error)) for (const taker of this.#takers) this.#dismiss(taker, error);
+        sleepMs = retryDelayMs(attempt++);
       }
-      await this.#untilNews(napMs, signal);
+      await this.#untilChanged(sleepMs, signal);
     }
   }
 
@@ -179,22 +186,22 @@ export class Feeder {
     this.#restSoon();
   }
 
-  /** Gives out what there is. Returns the milliseconds after which it is worth looking again without any news. */
+  /** Delivers the available items. Returns the milliseconds after which to check again if no event arrives. */
   async #serve(serving: AbortSignal): Promise<number> {
-    const patience = new Patience(this.#home.name, { signal: serving });
+    const deadline = new WaitDeadline(this.#home.name, { signal: serving });
     try {
-      const session = await this.#sessions.get(patience.signal, patience.onError);
+      const session = await this.#sessions.get(deadline.signal, deadline.onError);
       while (this.#takers.size > 0) {
         const present = [...this.#takers];
-        const { candidates, napMs } = await this.#look(patience);
+        const { candidates, sleepMs } = await this.#look(deadline);
         if (candidates.length === 0) {
           this.#sendAway(present);
-          return napMs;
+          return sleepMs;
         }
         const claims = await Promise.allSettled(candidates.map((candidate) => this.#claim(candidate, session)));
-        // First of all what is ours by now has to reach somebody.
+        // Deliver the successful claims before handling any errors.
         for (const claim of claims) if (claim.status === "fulfilled" && claim.value) this.#giveOut(claim.value);
-        // Whoever waits need not know that the session was lost, as long as there is another one.
+        // Retry immediately with a new session; the takers do not need to know.
         if (session.lost !== undefined) return 0;
         for (const [index, claim] of claims.entries()) {
           if (claim.status === "rejected") this.#passOver(candidates[index]!, claim.reason);
@@ -202,20 +209,22 @@ export class Feeder {
       }
       return Number.POSITIVE_INFINITY;
     } finally {
-      patience.dispose();
+      deadline.dispose();
     }
   }
 
-  /** There is nothing for them now, and some have no time to wait for more. */
+  /** Records that the queue was empty for these takers, and rejects those whose deadline has passed. */
   #sendAway(takers: readonly Taker[]): void {
     for (const taker of takers) {
       taker.hasSeenAll = true;
-      if (taker.patience.signal.aborted) this.#dismiss(taker, taker.patience.error);
+      if (taker.deadline.signal.aborted) this.#dismiss(taker, taker.deadline.error);
     }
   }
 
-  /** What is next, at most as many as there are takers. */
-  async #look(patience: Patience): Promise<{ readonly candidates: readonly Candidate[]; readonly napMs: number }> {
+  /** Reads the next items, at most one per taker. */
+  async #look(
+    deadline: WaitDeadline,
+  ): Promise<{ readonly candidates: readonly Candidate[]; readonly sleepMs: number }> {
     const wanted = Math.min(lookMax, this.#takers.size);
     const look = this.#client
       .txn()
@@ -223,44 +232,44 @@ export class Feeder {
         op.list(this.#layout.ready, { limit: wanted, codec: bytes }),
         op.keys({ prefix: this.#layout.delayed }, { limit: dueMax }),
       );
-    const { responses } = await untilRead(patience, (signal) => look.commit({ signal }));
+    const { responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
     const [first, delayed = []] = responses;
-    const [ready, { due, napMs }] = await Promise.all([
-      this.#ready(first, wanted, patience),
-      this.#due(delayed, wanted, patience),
+    const [ready, { due, sleepMs }] = await Promise.all([
+      this.#ready(first, wanted, deadline),
+      this.#due(delayed, wanted, deadline),
     ]);
-    // Sorting is stable: among equals, what was due comes first, then the order of the keys.
+    // The sort is stable: within a priority, due delayed items come first, then ready items in key order.
     const candidates = [...due, ...ready].sort((a, b) => a.record.priority - b.record.priority).slice(0, wanted);
-    return { candidates, napMs };
+    return { candidates, sleepMs };
   }
 
   async #ready(
     { items, more }: Pick<ListResult<Uint8Array>, "items" | "more"> = { items: [], more: false },
     wanted: number,
-    patience: Patience,
+    deadline: WaitDeadline,
   ): Promise<readonly Candidate[]> {
     const found = items
       .filter((kv) => this.#isWanted(kv))
       .map((kv) => ({ kv, record: this.#layout.recordOfReady(kv) }));
     const last = items.at(-1);
     if (found.length >= wanted || !more || last === undefined) return found;
-    return [...found, ...(await this.#readyAfter(last.key, wanted - found.length, patience))];
+    return [...found, ...(await this.#readyAfter(last.key, wanted - found.length, deadline))];
   }
 
-  /** What was in the way belongs to others, and so may much of what follows. */
-  async #readyAfter(key: string, wanted: number, patience: Patience): Promise<readonly Candidate[]> {
+  /** Scans for ready items after `key`, skipping unrelated keys. */
+  async #readyAfter(key: string, wanted: number, deadline: WaitDeadline): Promise<readonly Candidate[]> {
     const found: Candidate[] = [];
     for (let last: string | undefined = key; last !== undefined && found.length < wanted; ) {
       const range: KeyRange = { ...this.#layout.ready, from: this.#layout.afterReady(last) };
-      const keys: readonly KeyInfo[] = await untilRead(patience, (signal) =>
+      const keys: readonly KeyInfo[] = await retryRead(deadline, (signal) =>
         this.#client.kv.keys(range, { limit: keysMax, signal }),
       );
       const entries = keys
-        .filter((info) => this.#layout.hasReadyForm(info.key) && !this.#isRefused(info))
+        .filter((info) => this.#layout.hasReadyForm(info.key) && !this.#isRejected(info))
         .map((info) => ({ key: info.key, record: this.#layout.recordOfReady(info) }));
       // Only the full read shows whether a key has a lease and therefore belongs to another recipe.
       while (entries.length > 0 && found.length < wanted) {
-        const candidates = await this.#withValues(entries.splice(0, wanted - found.length), patience);
+        const candidates = await this.#withValues(entries.splice(0, wanted - found.length), deadline);
         found.push(...candidates.filter(({ kv }) => this.#isWanted(kv)));
       }
       last = keys.length < keysMax ? undefined : keys.at(-1)?.key;
@@ -269,68 +278,68 @@ export class Feeder {
   }
 
   #isWanted(info: KeyValue<unknown>): boolean {
-    return this.#layout.isReady(info) && !this.#isRefused(info);
+    return this.#layout.isReady(info) && !this.#isRejected(info);
   }
 
-  async #withValues(entries: readonly Entry[], patience: Patience): Promise<readonly Candidate[]> {
+  async #withValues(entries: readonly Entry[], deadline: WaitDeadline): Promise<readonly Candidate[]> {
     if (entries.length === 0) return [];
     const look = this.#client.txn().then(...entries.map(({ key }) => op.get(key, { codec: bytes })));
-    const { responses } = await untilRead(patience, (signal) => look.commit({ signal }));
-    // One that is missing by now went to somebody who was faster.
+    const { responses } = await retryRead(deadline, (signal) => look.commit({ signal }));
+    // A missing key was claimed by another consumer in the meantime.
     return entries.flatMap(({ record }, index) => {
       const kv = responses[index];
       return kv === undefined ? [] : [{ kv, record }];
     });
   }
 
-  /** The most urgent of the delayed items that are due by now, and when the next one is. */
+  /** Returns the due delayed items with the highest priority, and the time until the next one is due. */
   async #due(
     delayed: readonly KeyInfo[],
     wanted: number,
-    patience: Patience,
-  ): Promise<{ readonly due: readonly Candidate[]; readonly napMs: number }> {
+    deadline: WaitDeadline,
+  ): Promise<{ readonly due: readonly Candidate[]; readonly sleepMs: number }> {
     const nowMs = Date.now();
     const next = delayed.map(({ key }) => this.#layout.dueMsOf(key)).find((dueMs) => dueMs > nowMs);
-    const napMs = next === undefined ? napMaxMs : Math.min(napMaxMs, next - nowMs + 1);
+    const sleepMs = next === undefined ? maxSleepMs : Math.min(maxSleepMs, next - nowMs + 1);
     const urgent = delayed
       .flatMap((info) => {
         const record = this.#layout.recordOf(info.key);
-        const isDue = this.#layout.dueMsOf(info.key) <= nowMs && !this.#isRefused(info);
+        const isDue = this.#layout.dueMsOf(info.key) <= nowMs && !this.#isRejected(info);
         return isDue && record !== undefined ? [{ key: info.key, record }] : [];
       })
       .sort((a, b) => a.record.priority - b.record.priority)
       .slice(0, wanted);
-    return { due: await this.#withValues(urgent, patience), napMs };
+    return { due: await this.#withValues(urgent, deadline), sleepMs };
   }
 
-  #isRefused({ key, modRevision }: KeyInfo): boolean {
+  #isRejected({ key, modRevision }: KeyInfo): boolean {
     return this.#refused.has(`${key}@${modRevision}`);
   }
 
-  /** An item that cannot be claimed must not hold up the others. Anything else that failed concerns them all. */
+  /** Skips an item that can never be claimed, so that it does not block the queue. Rethrows all other errors. */
   #passOver({ kv }: Candidate, error: unknown): void {
     if (!(error instanceof ClientError) || error.code !== "INVALID_ARGUMENT") throw error;
     this.#refused.add(`${kv.key}@${kv.modRevision}`);
-    process.emitWarning(`${this.#home.name}: ${kv.key} is passed over: ${error.message}`, "QuorateJobWarning");
+    process.emitWarning(`skipping item ${kv.key} of queue ${this.#home.name}: ${error.message}`, "QuorateJobWarning");
   }
 
   /**
-   * Moves an item to those that are worked at; `undefined` if somebody else was faster. Once asked, the answer is waited for as
-   * long as the session lives, also when the queue is closed meanwhile: an item that was claimed has to be known.
+   * Claims an item. Returns `undefined` if another consumer claimed it first. Waits for the outcome as long as the
+   * session lives, even if the queue is closed, so that no claimed item goes unnoticed.
    */
   async #claim({ kv, record }: Candidate, session: Session): Promise<Claimed | undefined> {
-    const patience = new Patience(this.#home.name, { signal: session.signal });
+    const deadline = new WaitDeadline(this.#home.name, { signal: session.signal });
     try {
-      return await this.#claimNow({ kv, record }, session, patience);
+      return await this.#claimNow({ kv, record }, session, deadline);
     } finally {
-      patience.dispose();
+      deadline.dispose();
     }
   }
 
-  async #claimNow({ kv, record }: Candidate, session: Session, patience: Patience): Promise<Claimed | undefined> {
+  async #claimNow({ kv, record }: Candidate, session: Session, deadline: WaitDeadline): Promise<Claimed | undefined> {
     const text = recordText(record);
     const claimKey = this.#layout.claims + text;
-    // Says who works at the item, and tells our own claim from another's when the answer to it is lost.
+    // Identifies the consumer, and identifies our own claim after a lost response.
     const mark = describeHolder(uniquePart(session.id));
     const claiming = this.#client
       .txn()
@@ -341,7 +350,7 @@ export class Feeder {
         op.put(claimKey, mark, { leaseId: session.id }),
       )
       .else(op.get(claimKey));
-    const result = await persist(session, patience, (signal) => claiming.commit({ signal }));
+    const result = await retryInSession(session, deadline, (signal) => claiming.commit({ signal }));
     if (result.succeeded) return { record, value: kv.value, session, token: result.revision };
     const claim = result.responses[0];
     if (claim?.value !== mark) return undefined;
@@ -359,7 +368,7 @@ export class Feeder {
     this.#restSoon();
   }
 
-  /** Whoever wanted it has gone meanwhile. */
+  /** Requeues an item that was claimed after its taker had left. */
   async #giveBack({ record, value, session, token }: Claimed): Promise<void> {
     const text = recordText(record);
     const claimKey = this.#layout.claims + text;
@@ -374,17 +383,17 @@ export class Feeder {
     await this.#quietly((signal) => returning.commit({ signal }), session.signal);
   }
 
-  // --- what others left behind ---
+  // --- recovery of abandoned items ---
 
   async #sweepSoon(serving: AbortSignal): Promise<void> {
     if (this.#isSweepDue) return;
     this.#isSweepDue = true;
-    await sleep(Math.random() * sweepDelayMaxMs, serving, false);
+    await sleep(Math.random() * sweepDelayMaxMs, serving, { ref: false });
     this.#isSweepDue = false;
     await this.#quietly((signal) => this.#sweep(signal), serving);
   }
 
-  /** Gives items whose claim is gone to somebody else, or puts them aside when that has happened too often. */
+  /** Requeues claimed items whose claim has expired, or dead-letters them after `maxAttempts`. */
   async #sweep(signal: AbortSignal): Promise<void> {
     const { claimed, claims, poison } = this.#layout;
     const look = this.#client.txn().then(op.keys({ prefix: claimed }), op.keys({ prefix: claims }));
@@ -397,39 +406,39 @@ export class Feeder {
       const item = await this.#client.kv.get(key, { codec: bytes, signal });
       if (item?.modRevision !== modRevision) continue;
       const failed = { ...record, failures: record.failures + 1 };
-      const isPoison = failed.failures >= this.#home.maxAttempts;
-      const next = isPoison ? poison + recordText(failed) : this.#layout.delayedKey(dueAtOnce, failed);
+      const isDeadLetter = failed.failures >= this.#home.maxAttempts;
+      const next = isDeadLetter ? poison + recordText(failed) : this.#layout.delayedKey(dueAtOnce, failed);
       await this.#client
         .txn()
         .if(compare(claims + text).missing(), compare(key).modRevision("==", modRevision))
         .then(
           op.delete(key),
           op.put(next, item.value, { codec: bytes }),
-          op.put(this.#layout.reasonKey(record.id), "whoever worked at it died or was cut off"),
+          op.put(this.#layout.reasonKey(record.id), "the consumer's session expired"),
         )
         .commit({ signal });
     }
   }
 
-  /** Work that nobody waits for: it is tried until it is answered. All of it may be repeated. */
+  /** Retries idempotent background work until it succeeds or fails permanently. */
   async #quietly(work: (signal: AbortSignal) => Promise<unknown>, signal: AbortSignal): Promise<void> {
     for (let attempt = 1; !signal.aborted; attempt++) {
       try {
         await work(signal);
         return;
       } catch (error) {
-        // Refused for good: those who take items meet the same refusal and tell it.
-        if (!mayPass(error)) return;
-        await sleep(pauseMs(attempt), signal, false);
+        // Permanent error. The takers run into the same error and report it.
+        if (!isRetryable(error)) return;
+        await sleep(retryDelayMs(attempt), signal, { ref: false });
       }
     }
   }
 
-  async #untilNews(napMs: number, serving: AbortSignal): Promise<void> {
-    if (this.#isNews || serving.aborted) return;
+  async #untilChanged(sleepMs: number, serving: AbortSignal): Promise<void> {
+    if (this.#isChanged || serving.aborted) return;
     const woken = new AbortController();
     this.#wake = () => woken.abort();
-    await sleep(napMs, woken.signal, false);
+    await sleep(sleepMs, woken.signal, { ref: false });
     this.#wake = undefined;
   }
 }

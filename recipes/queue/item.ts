@@ -1,18 +1,20 @@
-// An item that somebody has taken from a queue and works at. It is theirs until they say how it went, or their session ends.
+// A claimed queue item. It belongs to the consumer until it is settled or the consumer's session ends.
+
 import { bytes, type Client, type Compare, compare, type Op, op, type Txn } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { LockLostError, RecipeError, reasonOf } from "../errors.ts";
-import { mayPass, pauseMs, sleep } from "../internal/waiting.ts";
+import { isRetryable, retryDelayMs } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import { dueAtOnce, type ItemRecord, type QueueLayout, recordText } from "./layout.ts";
 
-/** What an item needs to know of the queue it came from. */
+/** The queue settings that an item needs. */
 export interface ItemHome {
   readonly name: string;
   readonly client: Client;
   readonly layout: QueueLayout;
-  /** Deliveries after which an item counts as poison. */
+  /** Number of deliveries after which an item is dead-lettered. */
   readonly maxAttempts: number;
-  /** Milliseconds until the next delivery after so many failures. */
+  /** Returns the redelivery delay in milliseconds after `failures` failures. */
   readonly retryMs: (failures: number) => number;
 }
 
@@ -26,22 +28,22 @@ export interface Claimed {
 
 type AnyTxn = Txn<readonly Op<unknown>[], readonly Op<unknown>[]>;
 
-/** Longest text that is kept of a failure. */
+/** Maximum stored length of a failure reason, in characters. */
 const reasonMax = 1000;
-/** Longest delay: ten years. */
+/** Ten years. */
 const delayMaxMs = 315_360_000_000;
 
 /**
- * An item that was taken from a queue. Say how it went with `done` or `fail`; what is said after the session has ended is
- * refused, since somebody else may have the item by then.
+ * An item taken from a queue. Settle it with {@link done}, {@link fail} or {@link release}. Settling is rejected after
+ * the session has ended, because the item may have been redelivered.
  */
 export class QueueItem<T = string> implements AsyncDisposable {
   readonly id: string;
   readonly value: T;
   readonly priority: number;
-  /** 1 for the first delivery. */
+  /** Delivery number, starting at 1. */
   readonly attempt: number;
-  /** Grows with every delivery of the item: a fencing token for what is written elsewhere. */
+  /** Fencing token for writes to external resources. Increases with every delivery of the item. */
   readonly token: bigint;
   readonly #home: ItemHome;
   readonly #claimed: Claimed;
@@ -58,7 +60,9 @@ export class QueueItem<T = string> implements AsyncDisposable {
     this.token = claimed.token;
   }
 
-  /** Aborts when the session ends: somebody else will get the item. Reading `aborted` looks at the clock first. */
+  /**
+   * Aborts when the session ends and the item will be redelivered. Reading `aborted` checks the session deadline first.
+   */
   get signal(): AbortSignal {
     return this.#claimed.session.signal;
   }
@@ -69,37 +73,39 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   /**
-   * The item is done and goes. What is written with `txn` is written together with that, or not at all: so work that is all in
-   * this store is done exactly once, whatever dies.
+   * Acknowledges the item and removes it from the queue. `txn` is committed atomically with the acknowledgment, so work
+   * whose effects are all in `txn` takes effect exactly once.
    *
-   * @throws {LockLostError} It is not ours any more; nothing was written.
-   * @throws {RecipeError} `CONFLICT`: a condition of `txn` does not hold; nothing was written, and the item is still ours.
+   * @throws {LockLostError} The claim was lost; nothing was written.
+   * @throws {RecipeError} `CONFLICT` if a condition of `txn` failed (nothing was written and the item is still
+   *   claimed), or if the item is already settled.
    */
   async done(txn: AnyTxn = this.#home.client.txn()): Promise<void> {
     await this.#settle(txn, [op.delete(this.#home.layout.reasonKey(this.id))]);
   }
 
   /**
-   * The item could not be done. It is delivered again after a while, longer each time, or put aside as poison when that has
-   * happened too often. `reason` is kept with it.
+   * Reports a failed attempt. The item is redelivered with exponential backoff, or dead-lettered after `maxAttempts`.
    *
-   * @throws {LockLostError} It is not ours any more.
+   * @param reason Stored with the item, truncated to 1000 characters.
+   * @param options `delayMs` overrides the redelivery delay, from 0 to ten years.
+   * @throws {LockLostError} The claim was lost.
    */
   async fail(reason: unknown, options: { readonly delayMs?: number } = {}): Promise<void> {
     const { maxAttempts, retryMs } = this.#home;
     const delayMs = options.delayMs ?? retryMs(this.attempt);
     if (!(delayMs >= 0 && delayMs <= delayMaxMs)) {
-      throw new RangeError(`delayMs: expected a number from 0 to ${delayMaxMs}, found ${delayMs}`);
+      throw new RangeError(`invalid delayMs: expected a number from 0 to ${delayMaxMs}, got ${delayMs}`);
     }
     await this.#putBack(reason, this.attempt >= maxAttempts ? undefined : Math.round(Date.now() + delayMs));
   }
 
-  /** @internal Puts the item aside as poison at once: another delivery would not make it any better. */
-  async setAside(reason: unknown): Promise<void> {
+  /** @internal Dead-letters the item immediately, for failures that a redelivery cannot fix. */
+  async deadLetter(reason: unknown): Promise<void> {
     await this.#putBack(reason, undefined);
   }
 
-  /** `dueMs: undefined`: among the poison. */
+  /** Requeues the item for `dueMs`, or dead-letters it if `dueMs` is `undefined`. */
   async #putBack(reason: unknown, dueMs: number | undefined): Promise<void> {
     const { client, layout } = this.#home;
     const record = { ...this.#claimed.record, failures: this.attempt };
@@ -111,19 +117,23 @@ export class QueueItem<T = string> implements AsyncDisposable {
     ]);
   }
 
-  /** Gives the item back as if it had never been taken. Somebody else gets it at once. */
+  /**
+   * Returns the item to the queue for immediate redelivery, without counting a failure.
+   *
+   * @throws {LockLostError} The claim was lost.
+   */
   async release(): Promise<void> {
     const { layout } = this.#home;
     const key = layout.delayedKey(dueAtOnce, this.#claimed.record);
     await this.#settle(this.#home.client.txn(), [op.put(key, this.#claimed.value, { codec: bytes })]);
   }
 
-  /** Gives the item back if nothing was said of it. */
+  /** Releases the item unless it is settled. */
   async [Symbol.asyncDispose](): Promise<void> {
     if (!this.#isSettled) await this.release();
   }
 
-  /** The condition that the item is still ours, for transactions of one's own. */
+  /** Returns a transaction condition that holds only while this delivery's claim exists. */
   ifOwner(): Compare {
     return compare(this.#claimKey).createRevision("==", this.token);
   }
@@ -133,12 +143,13 @@ export class QueueItem<T = string> implements AsyncDisposable {
   }
 
   async #settle(txn: AnyTxn, ops: readonly Op<unknown>[]): Promise<void> {
-    if (this.#isSettled) throw new RecipeError("CONFLICT", `${this.#home.name}: item ${this.id} is settled already`);
+    if (this.#isSettled)
+      throw new RecipeError("CONFLICT", `item ${this.id} of queue ${this.#home.name} is already settled`);
     this.#isSettled = true;
     try {
       await this.#commit(txn, ops);
     } catch (error) {
-      // Whatever was refused, the item is still ours, and something else can be said of it.
+      // Unless the claim was lost, the item is still ours and can be settled again.
       this.#isSettled = error instanceof LockLostError;
       throw error;
     }
@@ -155,16 +166,19 @@ export class QueueItem<T = string> implements AsyncDisposable {
         const { succeeded } = await settling.commit({ signal: session.signal });
         if (succeeded) return;
         const isOurs = await this.#isOurs(session);
-        // Nobody but us takes the claim away while the session lives: an earlier try of ours did.
+        // Only we delete the claim while the session lives, so an earlier attempt succeeded.
         if (!isOurs && isUnanswered) return;
         if (!isOurs) throw this.#lost(undefined);
-        throw new RecipeError("CONFLICT", `${this.#home.name}: a condition does not hold; item ${this.id} is not done`);
+        throw new RecipeError(
+          "CONFLICT",
+          `failed to acknowledge item ${this.id} of queue ${this.#home.name}: a transaction condition failed`,
+        );
       } catch (error) {
         if (error instanceof RecipeError && error.code !== "SESSION_LOST") throw error;
         if (session.lost !== undefined) throw this.#lost(session.lost);
-        if (!mayPass(error)) throw error;
+        if (!isRetryable(error)) throw error;
         isUnanswered ||= error.outcome === "unknown";
-        await sleep(pauseMs(attempt), session.signal);
+        await sleep(retryDelayMs(attempt), session.signal);
       }
     }
   }

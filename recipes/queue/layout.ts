@@ -1,28 +1,28 @@
-// Where a queue keeps its items. Those that are ready lie as Go's priority queue has them, so its clients may add and take;
-// everything else lies where those clients do not look.
-//   <name>/<priority>/<number>        an item that is ready; the first key is the next one
-//   __<name>/<priority>               written with each of them, so that two never take the same number
-//   __<name>//delayed/<due>/<record>  an item that is not due yet: milliseconds since 1970
-//   __<name>//claimed/<record>        an item that somebody works at
-//   __<name>//claims/<record>         who that is, leased: when it goes alone, the item is given to somebody else
-//   __<name>//poison/<record>         an item that failed too often
-//   __<name>//reasons/<id>            what an item failed of last
-//   __<name>//writers/...             see values/idempotent-writer.ts
-// A record is `<priority>-<failures>-<id>`. The two slashes keep apart what belongs to a queue whose name goes on after this one's.
+// Key layout of a queue. Ready items use the layout of the priority queue in etcd's Go recipes, so Go clients can
+// enqueue and dequeue. All other keys are outside the range that those clients read.
+//   <name>/<priority>/<number>        a ready item; the first key is delivered next
+//   __<name>/<priority>               written with each ready item, so that sequence numbers are unique
+//   __<name>//delayed/<due>/<record>  an item that becomes due at <due>, in Unix milliseconds
+//   __<name>//claimed/<record>        an item that is being processed
+//   __<name>//claims/<record>         its consumer, leased; if only this key is deleted, the item is redelivered
+//   __<name>//poison/<record>         a dead letter
+//   __<name>//reasons/<id>            the reason for an item's last failure
+//   __<name>//writers/...             idempotency keys, see values/idempotent-writer.ts
+// A record is `<priority>-<failures>-<id>`. The double slash separates these keys from those of nested queue names.
 import { createHash } from "node:crypto";
 import type { KeyInfo, KeyRange, KeyValue } from "../../sdk/index.ts";
 
-/** What is known of an item beside its value. */
+/** An item's metadata, encoded in its key. */
 export interface ItemRecord {
-  /** Stays the same over all deliveries. */
+  /** Stable across deliveries. */
   readonly id: string;
-  /** Lower comes first. */
+  /** Lower values are delivered first. */
   readonly priority: number;
-  /** How often it was given to somebody and did not get done. */
+  /** Number of failed deliveries. */
   readonly failures: number;
 }
 
-/** Due, whatever the clock says of whoever looks: for items that are given back. */
+/** Due time of requeued items, which is in the past on every consumer's clock. */
 export const dueAtOnce = 0;
 
 export const priorityMax = 99_999;
@@ -33,12 +33,12 @@ const readyForm = /^\d{5}\/\d{16}$/;
 const digits = (value: number | bigint, length: number): string => String(value).padStart(length, "0");
 
 export class QueueLayout {
-  /** Where ready items lie, and perhaps what belongs to others: see {@link isReady}. */
+  /** The range of ready items. It may also contain unrelated keys; see {@link isReady}. */
   readonly ready: KeyRange;
   readonly delayed: string;
   readonly claimed: string;
   readonly claims: string;
-  /** Covers {@link claimed} and {@link claims}. */
+  /** Common prefix of {@link claimed} and {@link claims}. */
   readonly work: string;
   readonly poison: string;
   readonly writers: string;
@@ -47,7 +47,7 @@ export class QueueLayout {
 
   constructor(name: string) {
     this.#name = name;
-    // Everything that begins with a digit.
+    // All keys that start with a digit.
     this.ready = { from: `${name}/0`, to: `${name}/:` };
     const hidden = `__${name}//`;
     this.delayed = `${hidden}delayed/`;
@@ -64,42 +64,42 @@ export class QueueLayout {
 
   readyKey = (priority: number, number: bigint): string => this.readyOf(priority) + digits(number, 16);
 
-  /** Written with every new item of a priority. */
+  /** The key that is written with every new item of a priority. */
   guardOf = (priority: number): string => `__${this.#name}/${digits(priority, 5)}`;
 
   delayedKey = (dueMs: number, item: ItemRecord): string => `${this.delayed}${digits(dueMs, 15)}/${recordText(item)}`;
 
   reasonKey = (id: string): string => this.#reasons + id;
 
-  /** Whether a key is an item of this queue, and not of one whose name goes on after its own, or something else altogether. */
+  /** Returns whether a key is a ready item of this queue, rather than part of a nested queue or unrelated data. */
   isReady = ({ key, leaseId }: KeyValue<unknown>): boolean => leaseId === 0n && this.hasReadyForm(key);
 
   hasReadyForm = (key: string): boolean => readyForm.test(key.slice(this.#name.length + 1));
 
-  /** Where items may lie after a key: whatever others have below that is passed over in one go. */
+  /** Returns the next key after `key` that could be an item, skipping whole unrelated prefixes. */
   afterReady = (key: string): string => {
     const [priority = "", number = "", ...more] = key.slice(this.#name.length + 1).split("/");
     const folder = /^\d{5}$/.test(priority) ? (more.length > 0 ? `${priority}/${number}` : "") : number && priority;
-    // "0" comes right after "/".
+    // "0" is the byte after "/".
     return folder === "" ? `${key}\0` : `${this.#name}/${folder}0`;
   };
 
-  /** The number of a ready item among those of its priority. */
+  /** Returns the sequence number of a ready item within its priority. */
   numberOf = (key: string): bigint => {
     const text = /\/(\d+)$/.exec(key)?.[1];
     return text === undefined ? 0n : BigInt(text);
   };
 
-  /** When a delayed item is due. */
+  /** Returns the due time of a delayed item, in Unix milliseconds. */
   dueMsOf = (key: string): number => Number(key.slice(this.delayed.length, key.indexOf("/", this.delayed.length)));
 
-  /** The record at the end of a key below {@link delayed}, {@link claimed} or {@link poison}. */
+  /** Parses the record at the end of a key under {@link delayed}, {@link claimed} or {@link deadLetters}. */
   recordOf = (key: string): ItemRecord | undefined => parseRecord(key.slice(key.lastIndexOf("/") + 1));
 
-  /** The record of a ready item, which has none yet. */
+  /** Derives the record of a ready item, whose key does not contain one. */
   recordOfReady = ({ key, createRevision }: KeyInfo): ItemRecord => {
     const priority = Number(key.slice(this.#name.length + 1).slice(0, 5));
-    // Keys are used again when a priority has run empty, so the key alone does not tell one item from another.
+    // Keys are reused once a priority is empty, so the ID also includes the create revision.
     const name = createHash("sha1").update(key).digest("hex").slice(0, 8);
     const id = `${createRevision.toString(36)}.${name}`;
     return { id, failures: 0, priority };

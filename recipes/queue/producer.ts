@@ -1,16 +1,17 @@
-// Adds items to a queue, each exactly once. Those that come while others are on their way travel together.
+// Enqueues items exactly once. Items added while a write is in flight are batched into the next transaction.
 
 import { randomUUID } from "node:crypto";
 import { bytes, type Client, compare, type Op, op } from "../../sdk/index.ts";
-import { Patience, pauseMs, sleep, untilRead, whileWaiting } from "../internal/waiting.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
+import { keepProcessAlive, retryDelayMs, retryRead, WaitDeadline } from "../internal/waiting.ts";
 import type { Sessions } from "../session/session-source.ts";
-import { ExactWriter } from "../values/idempotent-writer.ts";
+import { IdempotentWriter } from "../values/idempotent-writer.ts";
 import type { QueueLayout } from "./layout.ts";
 
 export interface NewItem {
   readonly value: Uint8Array;
   readonly priority: number;
-  /** When it is due, in milliseconds since 1970; `undefined`: now. */
+  /** Due time in Unix milliseconds; `undefined` for immediate delivery. */
   readonly dueMs: number | undefined;
 }
 
@@ -20,16 +21,16 @@ interface Waiting {
   readonly reject: (error: unknown) => void;
 }
 
-/** What one transaction may hold: a server takes 128 operations and 1.5 MiB unless it is told otherwise. */
+/** Batch limits, within the server's defaults of 128 operations and 1.5 MiB per transaction. */
 const batchMax = { items: 100, bytes: 2 ** 19 } as const;
 
 export class Producer {
   readonly #client: Client;
   readonly #name: string;
   readonly #layout: QueueLayout;
-  readonly #writer: ExactWriter;
+  readonly #writer: IdempotentWriter;
   readonly #waiting: Waiting[] = [];
-  /** The last number given in each priority, and the revision at which that was so. */
+  /** The last sequence number of each priority, and the revision at which it was observed. */
   readonly #last = new Map<number, { readonly number: bigint; readonly revision: bigint }>();
   #isAdding = false;
 
@@ -37,14 +38,14 @@ export class Producer {
     this.#client = client;
     this.#name = name;
     this.#layout = layout;
-    this.#writer = new ExactWriter(client, sessions, name, layout.writers);
+    this.#writer = new IdempotentWriter(client, sessions, name, layout.writers);
   }
 
-  /** Resolves when the item is in the queue. */
+  /** Resolves once the item is stored. */
   add(item: NewItem): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ item, resolve, reject });
-      if (!this.#isAdding) void whileWaiting(this.#addAll());
+      if (!this.#isAdding) void keepProcessAlive(this.#addAll());
     });
   }
 
@@ -52,23 +53,23 @@ export class Producer {
     this.#isAdding = true;
     while (this.#waiting.length > 0) {
       const batch = this.#nextBatch();
-      const patience = new Patience(this.#name, {});
+      const deadline = new WaitDeadline(this.#name, {});
       try {
         await this.#write(
           batch.map(({ item }) => item),
-          patience,
+          deadline,
         );
         for (const { resolve } of batch) resolve();
       } catch (error) {
         for (const { reject } of batch) reject(error);
       } finally {
-        patience.dispose();
+        deadline.dispose();
       }
     }
     this.#isAdding = false;
   }
 
-  /** Those at the head that can go together: of one priority, and either all due now or all later. */
+  /** Removes the next batch: leading items with the same priority that are either all ready or all delayed. */
   #nextBatch(): readonly Waiting[] {
     const { priority, dueMs } = this.#waiting[0]!.item;
     let size = 0;
@@ -80,41 +81,41 @@ export class Producer {
     return this.#waiting.splice(0, end === -1 ? this.#waiting.length : end);
   }
 
-  async #write(items: readonly NewItem[], patience: Patience): Promise<void> {
+  async #write(items: readonly NewItem[], deadline: WaitDeadline): Promise<void> {
     const later = items.flatMap(({ dueMs, priority, value }) => {
       if (dueMs === undefined) return [];
       const record = { id: randomUUID(), priority, failures: 0 };
       return [op.put(this.#layout.delayedKey(dueMs, record), value, { codec: bytes })];
     });
     for (let attempt = 0; ; attempt++) {
-      if (attempt > 1) await sleep(pauseMs(attempt - 1), patience.signal);
+      if (attempt > 1) await sleep(retryDelayMs(attempt - 1), deadline.signal);
       const isWritten =
-        later.length > 0 ? await this.#put([], later, patience) : await this.#writeReady(items, patience);
+        later.length > 0 ? await this.#put([], later, deadline) : await this.#writeReady(items, deadline);
       if (isWritten !== undefined) return;
     }
   }
 
-  async #writeReady(items: readonly NewItem[], patience: Patience): Promise<bigint | undefined> {
+  async #writeReady(items: readonly NewItem[], deadline: WaitDeadline): Promise<bigint | undefined> {
     const { priority } = items[0]!;
-    const last = this.#last.get(priority) ?? (await this.#readLast(priority, patience));
+    const last = this.#last.get(priority) ?? (await this.#readLast(priority, deadline));
     const guard = this.#layout.guardOf(priority);
     const keys = items.map((_, index) => this.#layout.readyKey(priority, last.number + BigInt(index) + 1n));
     const puts = items.map(({ value }, index) => op.put(keys[index]!, value, { codec: bytes }));
-    // Nobody has added to this priority since the last number was seen; and if somebody has who does not write the guard, or it
-    // was deleted, nothing is overwritten.
+    // The guard shows that no item was added to this priority since the last number was read. Also check that each key
+    // is absent, in case a client does not write the guard or it was deleted.
     const isLast = compare(guard).modRevision("<", last.revision + 1n);
     const areFree = keys.map((key) => compare(key).missing());
     this.#last.delete(priority);
-    const revision = await this.#put([isLast, ...areFree], [op.put(guard, ""), ...puts], patience);
+    const revision = await this.#put([isLast, ...areFree], [op.put(guard, ""), ...puts], deadline);
     if (revision !== undefined) this.#last.set(priority, { number: last.number + BigInt(items.length), revision });
     return revision;
   }
 
-  async #readLast(priority: number, patience: Patience) {
+  async #readLast(priority: number, deadline: WaitDeadline) {
     const read = async (limit: number) => {
       const range = { prefix: this.#layout.readyOf(priority) };
       const look = this.#client.txn().then(op.keys(range, { sort: { by: "key", order: "descending" }, limit }));
-      const { responses, revision } = await untilRead(patience, (signal) => look.commit({ signal }));
+      const { responses, revision } = await retryRead(deadline, (signal) => look.commit({ signal }));
       const keys = responses[0] ?? [];
       return {
         last: keys.find(({ key }) => this.#layout.hasReadyForm(key)),
@@ -123,18 +124,18 @@ export class Producer {
       };
     };
     const newest = await read(1);
-    // What lies behind the last item belongs to others.
+    // If the last key is unrelated, scan the whole priority.
     const { last, revision } = newest.last !== undefined || newest.isAll ? newest : await read(0);
     return { number: last === undefined ? -1n : this.#layout.numberOf(last.key), revision };
   }
 
-  /** The revision of the write, or `undefined` if it has to be made again. */
+  /** Returns the revision of the write, or `undefined` if it was not applied and must be retried. */
   async #put(
-    conditions: Parameters<ExactWriter["write"]>[0]["conditions"],
+    conditions: Parameters<IdempotentWriter["write"]>[0]["conditions"],
     writes: readonly Op<unknown>[],
-    patience: Patience,
+    deadline: WaitDeadline,
   ): Promise<bigint | undefined> {
-    const result = await this.#writer.write({ conditions, writes, otherwise: [] }, patience);
+    const result = await this.#writer.write({ conditions, writes, otherwise: [] }, deadline);
     return result.kind === "written" ? result.revision : undefined;
   }
 }

@@ -1,5 +1,5 @@
-// A work queue: items are added, taken by one consumer at a time, and gone when that one says that they are done. How they are
-// stored is in layout.ts.
+// A work queue with at-least-once delivery. See layout.ts for the stored format.
+
 import {
   bytes,
   type Client,
@@ -11,72 +11,77 @@ import {
   string,
   toMs,
 } from "../../sdk/index.ts";
+import { backoffMs } from "../../sdk/internal/backoff.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { reasonOf } from "../errors.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
-  disconnection,
-  type Patience,
-  silenceOf,
-  untilRead,
+  connectionError,
+  noResponseError,
+  retryRead,
+  type WaitDeadline,
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
 import { Consumer, type ConsumerOptions } from "./consumer.ts";
 import { DeadLetterQueue } from "./dead-letter-queue.ts";
-import { Feeder } from "./fetcher.ts";
+import { Fetcher } from "./fetcher.ts";
 import { type Claimed, type ItemHome, QueueItem } from "./item.ts";
 import { priorityDefault, priorityMax, QueueLayout } from "./layout.ts";
 import { Producer } from "./producer.ts";
 
 export interface QueueOptions<T> {
-  /** How values are stored. Default: as text. */
+  /** Codec for item values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
-  /** Deliveries after which an item is put aside as poison. Default 5. */
+  /** Number of deliveries after which an item is dead-lettered. Default: 5. */
   readonly maxAttempts?: number;
-  /** Time until an item that failed is delivered again; doubled with each further failure, up to an hour. Default 1 s. */
+  /** Delay before a failed item is redelivered. Doubles with each further failure, up to 1 hour. Default: `"1s"`. */
   readonly retryDelay?: Duration;
   /**
-   * The session to take items under: when it ends, others get what was taken. Default: the one that the recipes of the client
-   * share.
+   * The session that claims are attached to. When it ends, its items are redelivered. Default: the client's shared
+   * session.
    */
   readonly session?: SessionInit | undefined;
 }
 
 export interface AddOptions {
-  /** From 0 to 99999; lower comes first. Default 100. */
+  /** An integer from 0 to 99999; lower values are delivered first. Default: 100. */
   readonly priority?: number;
-  /** Time before which nobody gets the item, by the clocks of those who add and take. Default: none. */
+  /** Minimum time before delivery, measured by the producer's and consumers' clocks. Default: none. */
   readonly delay?: Duration;
 }
 
-/** How many items a queue has, and where they are. */
+/** Number of items in a queue, by state. */
 export interface QueueInspection {
-  /** With those of queues whose names go on after this one's with a digit, such as `jobs/2`. */
+  /**
+   * Items ready for delivery. Includes keys of nested queues whose next name segment starts with a digit, such as
+   * `jobs/2`.
+   */
   readonly ready: number;
   readonly delayed: number;
-  /** Somebody works at them. */
+  /** Items that are being processed. */
   readonly claimed: number;
   readonly deadLetters: number;
 }
 
 const retryDelayMaxMs = 3_600_000;
-/** Servers take 1.5 MiB in one request, and what is said of an item later travels with its value. */
+/** Leaves room within the server's 1.5 MiB request limit for the operations that later move the item. */
 const valueBytesMax = 2 ** 20;
 
 /**
- * A queue by name. Each item is given to one consumer at a time, until one has said that it is done. When a consumer dies or is
- * cut off, another gets its items: so an item may be worked at more than once, and what must happen only once goes through
- * {@link QueueItem.done} or is told by {@link QueueItem.id}.
+ * A distributed work queue. Each item is delivered to one consumer at a time until it is acknowledged. If a consumer
+ * crashes or is partitioned, its items are redelivered, so delivery is at least once. For exactly-once effects, write
+ * through {@link QueueItem.done} or deduplicate by {@link QueueItem.id}.
  *
- * It is for jobs that must not be lost, some thousands a second at most and of some kilobytes each; every item is replicated
- * like any other key. It is no event log: for news that many should hear there is {@link Topic}.
+ * Every item is replicated like any other key, so the queue suits durable jobs of a few kilobytes, at up to a few
+ * thousand per second. To broadcast messages, use {@link Topic}.
  *
- * @example
+ * @example Producer
  * const mails = new Queue(client, "queues/mails", { codec: json(z.object({ to: z.string() })) });
- * await mails.add({ to: "somebody@example.com" }, { delay: "10m" });
+ * await mails.add({ to: "user@example.com" }, { delay: "10m" });
  *
- * @example Elsewhere
+ * @example Consumer
  * const mails = new Queue(client, "queues/mails", { codec: json(z.object({ to: z.string() })) });
  * await using consumer = mails.consume(async (item) => {
  *   await fetch("https://mail.example/send", { method: "POST", body: item.value.to, signal: item.signal });
@@ -84,20 +89,25 @@ const valueBytesMax = 2 ** 20;
  */
 export class Queue<T = string> implements AsyncDisposable {
   readonly name: string;
-  /** Items that failed too often: to look at, try again or throw away. */
+  /** Items that reached `maxAttempts` or could not be decoded. They can be listed, retried or discarded. */
   readonly deadLetters: DeadLetterQueue<T>;
   readonly #client: Client;
   readonly #codec: Codec<T>;
   readonly #layout: QueueLayout;
   readonly #home: ItemHome;
   readonly #producer: Producer;
-  readonly #feeder: Feeder;
+  readonly #fetcher: Fetcher;
 
-  /** Nothing is sent before the first call. */
+  /**
+   * Sends no requests.
+   *
+   * @throws {RangeError} `maxAttempts` is not a positive integer.
+   */
   constructor(client: Client, name: string, options: QueueOptions<T> = {}) {
+    checkOptions(options, ["codec", "maxAttempts", "retryDelay", "session"], "Queue");
     const { maxAttempts = 5, retryDelay = "1s" } = options;
     if (!Number.isInteger(maxAttempts) || maxAttempts < 1) {
-      throw new RangeError(`maxAttempts: expected a whole number from 1 on, found ${maxAttempts}`);
+      throw new RangeError(`invalid maxAttempts: expected a positive integer, got ${maxAttempts}`);
     }
     this.name = checkedName(name);
     this.#client = client;
@@ -105,29 +115,36 @@ export class Queue<T = string> implements AsyncDisposable {
     const layout = new QueueLayout(name);
     this.#layout = layout;
     const firstMs = toMs(retryDelay, "retryDelay");
-    const retryMs = (failures: number): number => Math.min(retryDelayMaxMs, firstMs * 2 ** Math.min(failures - 1, 30));
+    const retryMs = (failures: number): number =>
+      backoffMs({ initialMs: firstMs, maxMs: retryDelayMaxMs }, failures, () => 1);
     this.#home = { name, client, layout, maxAttempts, retryMs };
     const sessions = sessionsOf(client, options.session);
     this.#producer = new Producer(client, name, layout, sessions);
-    this.#feeder = new Feeder(this.#home, sessions);
+    this.#fetcher = new Fetcher(this.#home, sessions);
     this.deadLetters = new DeadLetterQueue(client, layout, this.#codec);
   }
 
   /**
-   * Adds an item. Resolves when it is stored; it is added exactly once, though answers are lost.
+   * Adds an item and resolves once it is stored. The item is added exactly once, even if a response is lost. Waits
+   * indefinitely while the cluster is unavailable.
    *
-   * @throws {CodecError} The value does not fit the codec.
-   * @throws {InvalidArgumentError} It takes more than 1 MiB.
+   * @throws {CodecError} The codec rejected the value.
+   * @throws {InvalidArgumentError} The encoded value exceeds 1 MiB.
+   * @throws {UnconfirmedError} The session was lost before the outcome could be determined.
    */
   add(value: T, options: AddOptions = {}): Promise<void> {
     return this.addAll([value], options);
   }
 
-  /** Adds many items, a hundred in each transaction. Where one value does not fit the codec, none is added. */
+  /**
+   * Adds several items, up to 100 per transaction. If any value cannot be encoded, none is added. Throws like
+   * {@link add}.
+   */
   async addAll(values: Iterable<T>, options: AddOptions = {}): Promise<void> {
+    checkOptions(options, ["priority", "delay"], "add");
     const { priority = priorityDefault, delay } = options;
     if (!Number.isInteger(priority) || priority < 0 || priority > priorityMax) {
-      throw new RangeError(`priority: expected a whole number from 0 to ${priorityMax}, found ${priority}`);
+      throw new RangeError(`invalid priority: expected an integer from 0 to ${priorityMax}, got ${priority}`);
     }
     const dueMs = delay === undefined ? undefined : Math.round(Date.now() + toMs(delay, "delay"));
     const items = [...values].map((value) => ({ value: this.#encode(value), priority, dueMs }));
@@ -135,31 +152,33 @@ export class Queue<T = string> implements AsyncDisposable {
   }
 
   /**
-   * Takes the next item, and waits for one if there is none. Say how it went: see {@link QueueItem}. With `timeout: 0` it takes what
-   * is there.
+   * Takes the next item, waiting for one if the queue is empty. The caller must settle it; see {@link QueueItem}. With
+   * `timeout: 0`, only an item that is already available is returned.
    *
-   * @throws {WaitTimeoutError} after `timeout`; `AbortError` after `signal`.
+   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted.
+   * @throws {ClosedError} The queue or the client is closed.
    */
   async take(options: WaitOptions = {}): Promise<QueueItem<T>> {
-    const next = async (patience: Patience): Promise<QueueItem<T>> => {
+    const next = async (deadline: WaitDeadline): Promise<QueueItem<T>> => {
       for (;;) {
-        const item = await this.#open(await this.#feeder.take(patience));
+        const item = await this.#open(await this.#fetcher.take(deadline));
         if (item !== undefined) return item;
       }
     };
-    const subject = `an item of ${this.name}`;
-    return waitForCluster(subject, options, () => disconnection(this.#client), next, "was not there");
+    const subject = `an item in queue ${this.name}`;
+    return waitForCluster(subject, options, () => connectionError(this.#client), next);
   }
 
   /**
-   * Gives every item to `body`, `concurrency` at a time, until it is closed. An item is done when `body` returns, and has
-   * failed when it throws.
+   * Calls `body` for each item, `concurrency` at a time, until the consumer is closed. An item is acknowledged when
+   * `body` returns and failed when it throws.
    */
   consume(body: (item: QueueItem<T>) => unknown, options: ConsumerOptions = {}): Consumer<T> {
+    checkOptions(options, ["concurrency"], "consume");
     return new Consumer(this.name, (signal) => this.take({ signal }), body, options);
   }
 
-  /** How many items there are. */
+  /** Returns the number of items in each state. */
   async inspect(options: WaitOptions = {}): Promise<QueueInspection> {
     const { ready, delayed, claimed, poison: deadLetters } = this.#layout;
     const look = this.#client
@@ -170,41 +189,41 @@ export class Queue<T = string> implements AsyncDisposable {
         op.count({ prefix: claimed }),
         op.count({ prefix: deadLetters }),
       );
-    const { responses } = await waitForCluster(this.name, options, silenceOf(this.#client), (patience) =>
-      untilRead(patience, (signal) => look.commit({ signal })),
+    const { responses } = await waitForCluster(this.name, options, noResponseError(this.#client), (deadline) =>
+      retryRead(deadline, (signal) => look.commit({ signal })),
     );
-    const [readyCount = 0, delayedCount = 0, claimedCount = 0, poisonCount = 0] = responses;
-    return { ready: readyCount, delayed: delayedCount, claimed: claimedCount, deadLetters: poisonCount };
+    const [readyCount = 0, delayedCount = 0, claimedCount = 0, deadLetterCount = 0] = responses;
+    return { ready: readyCount, delayed: delayedCount, claimed: claimedCount, deadLetters: deadLetterCount };
   }
 
-  /** Stops looking for items. What was taken stays taken. */
+  /** Stops fetching items and rejects pending {@link take} calls. Items already taken stay claimed. */
   async close(): Promise<void> {
-    this.#feeder.close();
+    this.#fetcher.close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
 
-  /** Reads an item's value. One that cannot be read is nobody's work: it goes the way of those that fail. */
+  /** Decodes a claimed item. If decoding fails, dead-letters it and returns `undefined`. */
   async #open(claimed: Claimed): Promise<QueueItem<T> | undefined> {
     try {
       return new QueueItem(this.#home, claimed, await this.#codec.decode(claimed.value));
     } catch (error) {
       process.emitWarning(
-        `${this.name}: item ${claimed.record.id} is put aside: ${reasonOf(error)}`,
+        `failed to decode item ${claimed.record.id} of queue ${this.name}; moving it to the dead-letter queue: ${reasonOf(error)}`,
         "QuorateJobWarning",
       );
-      await new QueueItem(this.#home, claimed, undefined).setAside(error);
+      await new QueueItem(this.#home, claimed, undefined).deadLetter(error);
       return undefined;
     }
   }
 
   #encode(value: T): Uint8Array {
-    // Copied: it may wait for a while, and whoever gave it may use its buffer again.
+    // Copy the bytes: the write may be delayed, and the caller may reuse its buffer.
     const encoded = bytes.encode(encodeValue(this.#codec, value, this.name));
     if (encoded.byteLength <= valueBytesMax) return encoded;
-    const text = `item for ${this.name}: ${encoded.byteLength} bytes are more than the ${valueBytesMax} of an item`;
-    throw new InvalidArgumentError(`${text}; keep it elsewhere, and add where`);
+    const text = `invalid item for queue ${this.name}: expected at most ${valueBytesMax} bytes, got ${encoded.byteLength}`;
+    throw new InvalidArgumentError(`${text}; store the payload elsewhere and enqueue a reference`);
   }
 }

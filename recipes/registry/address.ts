@@ -1,43 +1,42 @@
-// Where an instance listens, as others reach it. What nobody can connect to is refused here, with what to write instead.
+// Validation and parsing of the addresses that instances advertise.
 import { isIPv6 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { InvalidArgumentError } from "../../sdk/index.ts";
 
 /**
- * The address of an instance: `host`, `host:port` with brackets around an IPv6 address, or `unix:PATH`.
+ * Returns the normalized address of an instance: `host`, `host:port` (IPv6 hosts in brackets) or `unix:PATH`.
  *
- * @throws {InvalidArgumentError} Nobody could connect to it, or it is something else than an address.
+ * @throws {InvalidArgumentError} The address is malformed, or clients could not connect to it.
  */
 export function advertisedAddress(address: string, port: number | undefined): string {
-  const refuse = (why: string): never => {
-    throw new InvalidArgumentError(`address: ${JSON.stringify(address)} cannot be registered: ${why}`);
+  const reject = (why: string): never => {
+    throw new InvalidArgumentError(`invalid address ${JSON.stringify(address)}: ${why}`);
   };
-  if (typeof address !== "string") refuse('expected a host and a port, such as "10.0.0.7:8443"');
+  if (typeof address !== "string") reject('expected host:port, such as "10.0.0.7:8443"');
   if (address.startsWith("unix:")) {
-    if (port !== undefined) refuse("a socket in the file system has no port");
-    return /^unix:(\/\/)?$/.test(address) ? refuse("the path is missing") : address;
+    if (port !== undefined) reject("a Unix socket cannot have a port");
+    return /^unix:(\/\/)?$/.test(address) ? reject("missing socket path") : address;
   }
   const url = /^[a-z][a-z0-9+.-]*:\/\/([^/?#]*)/i.exec(address);
-  if (url !== null) refuse(`it is a URL; give host and port alone, "${url[1]}", and the rest as metadata`);
-  if (/[\s/?#@"]/.test(address)) refuse('expected a host and a port, such as "10.0.0.7:8443"');
+  if (url !== null) reject(`expected host:port, not a URL; use "${url[1]}" and put the rest in metadata`);
+  if (/[\s/?#@"]/.test(address)) reject('expected host:port, such as "10.0.0.7:8443"');
   const { host, portText } = parts(address);
-  if (host === undefined) return refuse('an IPv6 address with a port needs brackets, such as "[2001:db8::7]:8443"');
-  if (host === "") refuse(`the host is missing; ${reachable()}`);
-  if (isEveryAddress(host))
-    refuse(`it stands for every address of this machine and leads others nowhere; ${reachable()}`);
+  if (host === undefined) return reject('an IPv6 address with a port needs brackets, such as "[2001:db8::7]:8443"');
+  if (host === "") reject(`missing host; ${reachable()}`);
+  if (isEveryAddress(host)) reject(`clients cannot connect to a wildcard address; ${reachable()}`);
   if (portText !== undefined && port !== undefined)
-    refuse(`it has a port, and \`port\` says ${port}; leave one of them out`);
+    reject(`it includes a port, but \`port\` is also set to ${port}; specify only one`);
   const given = portText === undefined ? port : /^\d+$/.test(portText) ? Number(portText) : Number.NaN;
   if (given === undefined) return host;
   if (!Number.isInteger(given) || given < 1 || given > 65_535) {
-    refuse(
-      `expected a port from 1 to 65535, found ${portText ?? port}; a server that chose its own tells it in \`address()\``,
+    reject(
+      `expected a port from 1 to 65535, got ${portText ?? port}; for an ephemeral port, use \`server.address().port\``,
     );
   }
   return isIPv6(host) ? `[${host}]:${given}` : `${host}:${given}`;
 }
 
-/** `host` without brackets; undefined where it cannot be told from the port. */
+/** Splits an address. `host` has no brackets, and is `undefined` if it cannot be separated from the port. */
 function parts(address: string): { readonly host: string | undefined; readonly portText: string | undefined } {
   if (isIPv6(address)) return { host: address, portText: undefined };
   const bracketed = /^\[([^\]]*)\](?::(.*))?$/.exec(address);
@@ -48,25 +47,25 @@ function parts(address: string): { readonly host: string | undefined; readonly p
 
 function isEveryAddress(host: string): boolean {
   if (!isIPv6(host)) return ["0.0.0.0", "0", "*"].includes(host);
-  // A URL writes every form of an address in the same way.
+  // `URL` normalizes the different spellings of an IPv6 address.
   return ["[::]", "[::ffff:0:0]"].includes(new URL(`http://[${host.replace(/%.*/, "")}]`).hostname);
 }
 
-/** What to write, as far as the machine knows its own addresses. */
+/** Returns advice that lists this machine's addresses. */
 function reachable(): string {
   const found = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
     addresses
       .filter(({ internal, address }) => !internal && !/^fe80:/i.test(address))
       .map(({ address }) => `${address} (${name})`),
   );
-  const own = found.length === 0 ? "127.0.0.1 (this machine alone)" : found.join(", ");
-  return `give the one under which others reach it. This machine has ${own}`;
+  const own = found.length === 0 ? "127.0.0.1 (loopback only)" : found.join(", ");
+  return `use an address that clients can reach. This machine has ${own}`;
 }
 
-/** Host and port of a stored address; `port` is undefined where there is none. */
+/** Splits a stored address. `port` is `undefined` if the address has none. */
 export function splitAddress(address: string): { readonly host: string; readonly port: number | undefined } {
   const match = /^(?:\[([^\]]+)\]|([^:]*))(?::(\d{1,5}))?$/.exec(address);
-  // More colons without brackets: an IPv6 address on its own.
+  // Several colons without brackets: an IPv6 address without a port.
   if (match === null) return { host: address, port: undefined };
   return { host: match[1] ?? match[2] ?? "", port: match[3] === undefined ? undefined : Number(match[3]) };
 }

@@ -1,9 +1,8 @@
-// Every instance of every service, followed by one watch: for programs that answer for all services at once, such as a
-// gateway, a DNS server or a page for people.
+// All instances of all services, tracked with a single watch. Intended for gateways, DNS servers and dashboards.
 import { EventEmitter } from "node:events";
 import type { Client, ClientError, WatchBatch } from "../../sdk/index.ts";
-import { FollowedRange } from "../internal/list-watch.ts";
-import { surface } from "../internal/safe-emit.ts";
+import { ListWatch } from "../internal/list-watch.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "./endpoint.ts";
 import { type EndpointRecord, mayBeEndpoint, maybeEndpoint } from "./endpoint-record.ts";
@@ -11,65 +10,65 @@ import { InstancesByService, type ServiceDelta } from "./instances-by-service.ts
 
 export interface ServicesOptions {
   /**
-   * Only services whose names begin with this, such as `shop/`. Without it every key of the store is read and followed: where
-   * there is much else in it, give one.
+   * Include only services whose names start with this prefix, such as `shop/`. Default: `""`, which reads and watches
+   * the entire store. Set a prefix if the store holds much other data.
    */
   readonly prefix?: string;
 }
 
 export interface CatalogOptions extends ServicesOptions {
   /**
-   * Also the service whose instances lie right below the prefix, such as `shop` for `shop/`: for those who may read that much of
-   * the store and no more. Default `false`.
+   * Also include the service whose instances are directly under the prefix, such as `shop` for `shop/`. Useful for
+   * roles that can read only that prefix. Default: `false`.
    */
   readonly includeParent?: boolean;
 }
 
 export interface CatalogChange {
   readonly revision: bigint;
-  /** The services that the change concerns. */
+  /** The affected services, by name. */
   readonly services: ReadonlyMap<string, ServiceDelta>;
 }
 
 export interface CatalogEvents {
   change: [change: CatalogChange];
-  /** Following the store failed; it is begun anew. */
+  /** The watch failed and is being retried. */
   warning: [error: ClientError];
-  /** The client was closed, or the catalogue itself. */
+  /** The catalog or its client was closed. */
   close: [];
 }
 
 /**
- * The live instances of all services, from {@link Registry.catalogue}. It shows what the store has, and keeps showing it while
- * the store is away; `staleForMs` tells since when.
+ * A live view of the instances of all services, returned by {@link Registry.catalog}. While the cluster is unreachable
+ * it keeps its last state, and {@link staleForMs} reports its age.
  *
  * @example
- * await using shop = await registry.catalogue({ prefix: "shop/" });
+ * await using shop = await registry.catalog({ prefix: "shop/" });
  * for (const name of shop.services) console.log(name, shop.endpoints(name).map(({ address }) => address));
  * shop.on("change", ({ services }) => console.log("changed:", [...services.keys()]));
  */
 export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposable {
   readonly prefix: string;
-  readonly #range: FollowedRange<EndpointRecord | undefined>;
+  readonly #range: ListWatch<EndpointRecord | undefined>;
   readonly #instances: InstancesByService;
-  /** Made when they are asked for. */
+  /** Cache of endpoints by service, filled on demand. */
   readonly #endpoints = new Map<string, readonly Endpoint[]>();
   #revision = 0n;
   #isClosed = false;
 
-  /** @internal Use {@link Registry.catalogue}. */
+  /** @internal Use {@link Registry.catalog}. */
   constructor(client: Client, { prefix = "", includeParent = false }: CatalogOptions = {}) {
     super();
     this.prefix = prefix;
     this.#instances = new InstancesByService(
       (service) => service.startsWith(prefix) || (includeParent && `${service}/` === prefix),
     );
-    this.#range = new FollowedRange(client, {
-      prefix,
+    this.#range = new ListWatch(client, {
+      range: { prefix },
       codec: maybeEndpoint,
       select: mayBeEndpoint,
       onBatch: (batch) => this.#apply(batch),
-      onError: (error) => surface(() => this.emit("warning", error)),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
     });
   }
@@ -79,7 +78,7 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     return [...this.#instances.names].sort();
   }
 
-  /** The instances of a service, in the order of their keys; none for a service that there is not. */
+  /** Returns the endpoints of a service, sorted by key. Empty for an unknown service. */
   endpoints(service: string): readonly Endpoint[] {
     const known = this.#endpoints.get(service);
     if (known !== undefined) return known;
@@ -89,32 +88,32 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     return endpoints;
   }
 
-  /** Revision of the store that it shows; `0n` before the store has answered. */
+  /** The store revision that the catalog reflects; `0n` before the initial list has loaded. */
   get revision(): bigint {
     const { revision } = this.#range;
     return this.#revision > 0n && revision > this.#revision ? revision : this.#revision;
   }
 
-  /** Milliseconds since it was last known to be true; 0 while it is. */
+  /** Milliseconds since the catalog was last known to be up to date; 0 while it is. */
   staleForMs(): number {
     return this.#range.staleForMs();
   }
 
-  /** Stops following. What it shows stays as it is. Closing twice is fine. */
+  /** Stops watching. The catalog keeps its last state. Idempotent. */
   async close(): Promise<void> {
     const isFirst = !this.#isClosed;
     this.#isClosed = true;
     await this.#range.close();
-    if (isFirst) surface(() => this.emit("close"));
+    if (isFirst) safeEmit(() => this.emit("close"));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
 
-  /** @internal Waits for the cluster's first word. */
+  /** @internal Waits for the initial list. */
   async start(options: WaitOptions): Promise<void> {
-    await this.#range.untilFirst(`list of services ${this.prefix}`.trim(), options);
+    await this.#range.untilFirst(`the service list ${this.prefix}`.trim(), options);
   }
 
   #apply(batch: WatchBatch<EndpointRecord | undefined>): void {
@@ -123,6 +122,6 @@ export class Catalog extends EventEmitter<CatalogEvents> implements AsyncDisposa
     const isFirst = this.#revision === 0n;
     this.#revision = batch.revision;
     if (services.size === 0 && !isFirst) return;
-    surface(() => this.emit("change", { revision: batch.revision, services }));
+    safeEmit(() => this.emit("change", { revision: batch.revision, services }));
   }
 }

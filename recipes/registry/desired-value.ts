@@ -1,15 +1,18 @@
-// What a kept key is to say, what it said before in case the new is refused, and when something is refused for good.
+// The desired content of a leased key, with the history needed to roll back a change that the server rejects.
 import { ClientError, type ClientErrorCode } from "../../sdk/index.ts";
 import { RecipeError, SessionLostError } from "../errors.ts";
-import { mayPass } from "../internal/waiting.ts";
+import { isRetryable } from "../internal/waiting.ts";
 
-/** Contents to return to, the accepted one and the newest: while nothing is written, somebody may change their mind for long. */
+/**
+ * Maximum rollback history: the accepted content and the newest changes. Changes accumulate while the key is
+ * unpublished.
+ */
 const beforeMax = 8;
 
-export class Statements<C> {
+export class DesiredValue<C> {
   #content: C;
   #isAccepted = false;
-  /** Last what was to be said right before the content. The first was accepted, if anything was. */
+  /** Earlier contents, oldest first. The first is the one that the server accepted, if any. */
   readonly #before: C[] = [];
   #version = 0;
 
@@ -21,13 +24,13 @@ export class Statements<C> {
     return this.#content;
   }
 
-  /** Counts the writes that are wanted. */
+  /** Incremented whenever a write is requested. */
   get version(): number {
     return this.#version;
   }
 
   change(content: C): void {
-    // Before anything was accepted there is nothing that a refusal could return to.
+    // There is nothing to roll back to until some content has been accepted.
     if (this.#isAccepted || this.#before.length > 0) this.#before.push(this.#content);
     if (this.#before.length > beforeMax) this.#before.splice(1, 1);
     this.#isAccepted = false;
@@ -35,12 +38,12 @@ export class Statements<C> {
     this.renew();
   }
 
-  /** Has the content written again. */
+  /** Requests another write of the same content. */
   renew(): void {
     this.#version += 1;
   }
 
-  /** This is written. It may have been overtaken meanwhile. */
+  /** Records that `content` was written. A newer change may have superseded it in the meantime. */
   accept(content: C): void {
     this.#isAccepted = content === this.#content;
     if (this.#isAccepted) this.#before.length = 0;
@@ -48,32 +51,32 @@ export class Statements<C> {
   }
 
   /**
-   * This was refused, and what came before it is to be said again.
-   * - `accepted`: that had been written already;
-   * - `promised`: it has to be written now, and so has what has overtaken the refused content;
-   * - `none`: there is nothing.
+   * Rolls back `content` after the server rejected it. Returns the status of the resulting content:
+   * - `accepted`: it has been written before.
+   * - `pending`: it still has to be written. This includes a newer change that superseded the rejected one.
+   * - `none`: there is nothing to roll back to.
    */
-  withdraw(content: C): "accepted" | "promised" | "none" {
+  withdraw(content: C): "accepted" | "pending" | "none" {
     if (content !== this.#content) {
       const at = this.#before.indexOf(content);
       if (at !== -1) this.#before.splice(at, 1);
-      return "promised";
+      return "pending";
     }
     const before = this.#before.pop();
     if (before === undefined) return "none";
     this.#content = before;
     this.#isAccepted = this.#before.length === 0;
-    return this.#isAccepted ? "accepted" : "promised";
+    return this.#isAccepted ? "accepted" : "pending";
   }
 }
 
-/** Beside what may pass at any time: the lease ended on the way, space may be made, a lost session ended the call. */
-const mayPassLater: ReadonlySet<ClientErrorCode> = new Set(["LEASE_NOT_FOUND", "NO_SPACE", "ABORTED"]);
+/** Errors that are also transient here: the lease expired, space may be freed, or a lost session aborted the call. */
+const transientCodes: ReadonlySet<ClientErrorCode> = new Set(["LEASE_NOT_FOUND", "NO_SPACE", "ABORTED"]);
 
-/** What will not get better by trying again. A session that is lost on the way does: there will be another. */
-export function isFinal(error: unknown): boolean {
+/** Returns whether retrying cannot help. A lost session is not permanent, because a new one is opened. */
+export function isPermanent(error: unknown): boolean {
   if (error instanceof SessionLostError) return false;
   if (error instanceof RecipeError) return true;
   if (!(error instanceof ClientError)) return true;
-  return !mayPassLater.has(error.code) && !mayPass(error);
+  return !transientCodes.has(error.code) && !isRetryable(error);
 }

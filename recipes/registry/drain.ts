@@ -1,30 +1,32 @@
-// Asks the process of an instance, from outside, to take it off the list or to put it back. Whoever deletes the key of an instance
-// has achieved nothing: its process writes it again, as it must after an outage. So the wish is written into the key, which the
-// process follows, and the process does it. Resolvers leave the instance from that moment on.
+// Drains or resumes an instance from another process. Deleting the instance's key would not work, because its process
+// recreates the key, as it must after an outage. Instead, the request is written into the key, which the process
+// watches. Resolvers stop using the instance as soon as the request is written.
+
 import { bytes, type Client, compare, type KeyValue, op, toMs } from "../../sdk/index.ts";
-import { followSignals, settleMs, timeLimit, type WaitOptions } from "../internal/waiting.ts";
-import { type EndpointRecord, encodeEndpoint, type InstanceOrder, readEndpoint } from "./endpoint-record.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { anySignal, cleanupTimeoutMs, timeoutSignal, type WaitOptions } from "../internal/waiting.ts";
+import { type DrainRequest, type EndpointRecord, encodeEndpoint, readEndpoint } from "./endpoint-record.ts";
 import type { InstanceInspection } from "./inspection.ts";
 
 /**
- * - `done`: its process has done it;
- * - `unanswered`: its process has not answered in time. It has ended, stands still, or runs a version of the library that does
- *   not know such wishes. What was asked to leave is passed over by resolvers all the same, until the process writes its key
- *   again;
- * - `removed`: another language's client had registered it, and its key is deleted. Its process does not know, and it stays away
- *   until that registers it again;
- * - `gone`: there is no such instance.
+ * Result of {@link Registry.drain} and {@link Registry.resume}.
+ * - `done`: the request was carried out.
+ * - `unconfirmed`: the instance's process did not respond in time. It has exited, is paused, or runs a library version
+ *   without drain support. After a drain request, resolvers still skip the instance until its process rewrites the key.
+ * - `removed`: another client library registered the instance, so its key was deleted. Its process is not notified, and
+ *   the instance stays deregistered until it registers again.
+ * - `notFound`: the instance does not exist.
  */
 export type DrainResult = "done" | "unconfirmed" | "removed" | "notFound";
 
-/** Which instance: what an inspection says of it. */
+/** Identifies an instance. The entries returned by {@link Registry.inspect} satisfy this type. */
 export type InstanceRef = Pick<InstanceInspection, "key" | "address" | "instanceId">;
 
-/** The wish to come back lies where the instance was, but not for long. */
+/** Lease TTL of a resume request, which is written at the key of the drained instance. */
 const messageTtl = "10s";
 
-/** Has an instance taken off its list. */
-export async function askToDrain(
+/** Asks an instance to deregister. */
+export async function requestDrain(
   client: Client,
   { key, instanceId }: InstanceRef,
   options: WaitOptions,
@@ -33,18 +35,19 @@ export async function askToDrain(
     const stored = await client.kv.get(key, { codec: bytes, signal: options.signal });
     const record = stored === undefined ? undefined : readEndpoint(stored.value);
     if (stored === undefined || record === undefined || record.instance?.id !== instanceId) return "notFound";
-    const revision = await replace(client, stored, wish(record, "drain"), options);
-    // Somebody was faster: perhaps its process, which has something new to say.
+    const revision = await replace(client, stored, encodeRequest(record, "drain"), options);
+    // The key changed concurrently, possibly through an update by its process. Read it again.
     if (revision === undefined) continue;
-    if (record.instance !== undefined) return untilAnswered(client, key, revision, "delete", options);
+    if (record.instance !== undefined) return waitForAck(client, key, revision, "delete", options);
     const isThatOne = compare(key).modRevision("==", revision);
     await client.txn().if(isThatOne).then(op.delete(key)).commit({ signal: options.signal });
     return "removed";
   }
 }
 
-/** Has an instance put back that was drained. */
-export async function askToResume(client: Client, name: InstanceRef, options: WaitOptions): Promise<DrainResult> {
+/** Asks a drained instance to register again. */
+export async function requestResume(client: Client, name: InstanceRef, options: WaitOptions): Promise<DrainResult> {
+  checkOptions(options, ["signal", "timeout"], "resume");
   const { key, instanceId } = name;
   if (instanceId === undefined) return "notFound";
   for (;;) {
@@ -53,12 +56,12 @@ export async function askToResume(client: Client, name: InstanceRef, options: Wa
       stored === undefined
         ? await callBack(client, { ...name, instanceId }, options)
         : await relist(client, stored, instanceId, options);
-    // Somebody was faster.
+    // `undefined` means that the key changed concurrently.
     if (result !== undefined) return result;
   }
 }
 
-/** Writes to the process of an instance that is off its list. `undefined`: its key is there again. */
+/** Writes a resume request for a deregistered instance. Returns `undefined` if its key exists again. */
 async function callBack(
   client: Client,
   { key, address, instanceId }: InstanceRef & { readonly instanceId: string },
@@ -70,12 +73,12 @@ async function callBack(
   const text = encodeEndpoint(address, undefined, { ...instance, state: "leaving", ask: "resume" });
   const put = op.put(key, text, { leaseId: lease.id });
   const written = await client.txn().if(compare(key).missing()).then(put).commit({ signal });
-  const result = written.succeeded ? await untilAnswered(client, key, written.revision, "put", options) : undefined;
+  const result = written.succeeded ? await waitForAck(client, key, written.revision, "put", options) : undefined;
   await client.lease.revoke(lease.id, { signal });
   return result;
 }
 
-/** An instance whose process did not answer when it was to leave is listed as it was before. `undefined`: its key has changed. */
+/** Reverts a drain request that the process never confirmed. Returns `undefined` if the key changed concurrently. */
 async function relist(
   client: Client,
   stored: KeyValue<Uint8Array>,
@@ -85,18 +88,18 @@ async function relist(
   const record = readEndpoint(stored.value);
   if (record?.instance?.id !== instanceId) return "notFound";
   if (record.instance.state === "listed") return "done";
-  return (await replace(client, stored, wish(record, "resume"), options)) === undefined ? undefined : "done";
+  return (await replace(client, stored, encodeRequest(record, "resume"), options)) === undefined ? undefined : "done";
 }
 
-/** The record as it is, but with a wish, and listed or not as that says. */
-function wish({ address, metadata, instance }: EndpointRecord, ask: InstanceOrder): string {
+/** Encodes the record with a drain or resume request and the corresponding state. */
+function encodeRequest({ address, metadata, instance }: EndpointRecord, ask: DrainRequest): string {
   const unknown = { id: "", epoch: 0, weight: 0, place: undefined, since: undefined };
   const state = ask === "drain" ? "leaving" : "listed";
-  // No version of its own: its process knows this for something that it has not written.
+  // Version 0 lets the owning process recognize the write as external.
   return encodeEndpoint(address, metadata, { ...(instance ?? unknown), version: 0, state, ask });
 }
 
-/** Returns the revision of that; `undefined` when the key has changed. */
+/** Overwrites the key if it is unchanged. Returns the new revision, or `undefined` if it has changed. */
 async function replace(
   client: Client,
   { key, modRevision, leaseId }: KeyValue<Uint8Array>,
@@ -108,24 +111,24 @@ async function replace(
   return result.succeeded ? result.revision : undefined;
 }
 
-async function untilAnswered(
+async function waitForAck(
   client: Client,
   key: string,
   revision: bigint,
   answer: "put" | "delete",
   { signal, timeout }: WaitOptions,
 ): Promise<DrainResult> {
-  const limit = timeLimit(timeout === undefined ? settleMs : toMs(timeout, "timeout"));
-  const patience = followSignals(limit.signal, signal);
+  const limit = timeoutSignal(timeout === undefined ? cleanupTimeoutMs : toMs(timeout, "timeout"));
+  const deadline = anySignal(limit.signal, signal);
   try {
-    const watch = client.watch(key, { codec: bytes, startRevision: revision + 1n, signal: patience.signal });
+    const watch = client.watch(key, { codec: bytes, startRevision: revision + 1n, signal: deadline.signal });
     for await (const { events } of watch) if (events.some(({ type }) => type === answer)) return "done";
     return "unconfirmed";
   } catch (error) {
     if (limit.signal.aborted && signal?.aborted !== true) return "unconfirmed";
     throw error;
   } finally {
-    patience.stop();
+    deadline.stop();
     limit.dispose();
   }
 }

@@ -1,59 +1,60 @@
-// The last list of a service on disk, for programs that start while the cluster is away. Kept is what the store had, before
-// any schema or filter, so that it serves whoever resolves the service next, whatever they ask for.
-//   FOLDER/<service, percent-encoded>.json
+// On-disk cache of a service's instances, for starting while the cluster is unavailable. It holds the raw records,
+// before schemas and filters, so that any resolver of the service can use it.
+//   <cacheDir>/<service, percent-encoded>.json
 //   {"version":1,"service":"billing","revision":"7","instances":[{"key":"billing/...","createRevision":"5",...}]}
-// When the file was written last, or touched, is when the list was last known to be true.
+// The file's mtime is the time at which the list was last known to be up to date.
+
 import { createHash } from "node:crypto";
 import { stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import type { Codec } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { reasonOf } from "../errors.ts";
-import { readOwnFile, writeOwnFile } from "../internal/atomic-file.ts";
-import { sleep } from "../internal/waiting.ts";
+import { readFileIfExists, writeFileAtomic } from "../internal/atomic-file.ts";
 import type { EndpointRecord } from "./endpoint-record.ts";
 import type { SavedList, StoredInstance } from "./instance-list.ts";
 
 const formatVersion = 1;
-/** Time between two writes, however fast the list changes. */
+/** Minimum interval between writes. */
 const writePauseMs = 1000;
-/** Time after which a list that is still true is marked so. */
+/** Interval at which the mtime of an unchanged, up-to-date list is refreshed. */
 const touchEveryMs = 30_000;
-/** Most file systems take 255 bytes; a scratch file has a longer name. */
+/** Most file systems allow 255 bytes per name, and the temporary file adds a suffix. */
 const nameMax = 200;
 
 const encoder = new TextEncoder();
 
-export class ListFile<M> {
+export class EndpointCache<M> {
   readonly path: string;
   readonly #service: string;
   readonly #codec: Codec<EndpointRecord<M>, never>;
   readonly #ending = new AbortController();
-  readonly #isTrue: () => boolean;
+  readonly #isFresh: () => boolean;
   #text: string | undefined;
   #writing: Promise<void> | undefined;
   #isFailing = false;
   readonly #toucher: NodeJS.Timeout;
 
-  /** `isTrue` says whether the list is up to date just now. */
+  /** `isFresh` returns whether the list is currently up to date. */
   constructor(
     folder: string,
     service: string,
     isNested: boolean,
     codec: Codec<EndpointRecord<M>, never>,
-    isTrue: () => boolean,
+    isFresh: () => boolean,
   ) {
     const encoded = encodeURIComponent(service);
     const name = encoded.length <= nameMax ? encoded : createHash("sha256").update(service).digest("hex");
-    // An encoded name has no "@".
+    // A percent-encoded name never contains "@".
     this.path = join(folder, `${name}${isNested ? "@nested" : ""}.json`);
     this.#service = service;
     this.#codec = codec;
-    this.#isTrue = isTrue;
+    this.#isFresh = isFresh;
     this.#toucher = setInterval(() => void this.#touch(), touchEveryMs);
     this.#toucher.unref();
   }
 
-  /** Has the list written, now or after the one that is being written. */
+  /** Schedules a write of the list, after any write in progress. */
   save(instances: readonly StoredInstance<M>[], revision: bigint): void {
     const stored = {
       version: formatVersion,
@@ -70,14 +71,14 @@ export class ListFile<M> {
     this.#writing ??= this.#write();
   }
 
-  /** Reads it; `undefined` when there is none. Throws for a file that is not one of these. */
+  /** Reads the file. Returns `undefined` if it does not exist and throws if it is malformed. */
   async load(): Promise<SavedList<M> | undefined> {
-    const text = await readOwnFile(this.path);
+    const text = await readFileIfExists(this.path);
     if (text === undefined) return undefined;
     const { mtime } = await stat(this.path);
     const { version, service, revision, instances } = JSON.parse(text) as { readonly [field: string]: unknown };
     if (version !== formatVersion || service !== this.#service || !Array.isArray(instances)) {
-      throw new TypeError(`expected a list of ${this.#service} in format ${formatVersion}`);
+      throw new TypeError(`expected the endpoints of ${this.#service} in format version ${formatVersion}`);
     }
     return {
       instances: (await Promise.all((instances as StoredText[]).map((stored) => this.#read(stored)))).flat(),
@@ -86,7 +87,7 @@ export class ListFile<M> {
     };
   }
 
-  /** Writes what is not written yet, and ends. */
+  /** Flushes any pending write and stops. */
   async close(): Promise<void> {
     const isFirst = !this.#ending.signal.aborted;
     this.#ending.abort();
@@ -95,7 +96,7 @@ export class ListFile<M> {
     if (isFirst) await this.#touch();
   }
 
-  /** Nothing, where the schema of today refuses it. */
+  /** Decodes a cached instance. Returns an empty array if the current schema rejects it. */
   async #read({ key, createRevision, modRevision, value }: StoredText): Promise<readonly StoredInstance<M>[]> {
     const stored = { key, createRevision: BigInt(createRevision), modRevision: BigInt(modRevision), leaseId: 0n };
     try {
@@ -110,29 +111,32 @@ export class ListFile<M> {
       const text = this.#text;
       this.#text = undefined;
       try {
-        await writeOwnFile(this.path, text);
+        await writeFileAtomic(this.path, text);
         this.#isFailing = false;
       } catch (error) {
         this.#onFailure(error);
       }
-      await sleep(writePauseMs, this.#ending.signal, false);
+      await sleep(writePauseMs, this.#ending.signal, { ref: false });
     }
     this.#writing = undefined;
   }
 
   async #touch(): Promise<void> {
-    if (!this.#isTrue() || this.#isFailing) return;
+    if (!this.#isFresh() || this.#isFailing) return;
     const now = new Date();
-    // Without a file there is nothing to mark; whoever removed it gets a new one with the next change.
+    // Ignore a missing file; the next change recreates it.
     await utimes(this.path, now, now).catch(() => undefined);
   }
 
-  /** Nobody should learn in the next outage that there is no list. Said once, until it works again. */
+  /** Warns now rather than during the next outage, once per series of failures. */
   #onFailure(error: unknown): void {
     if (this.#isFailing) return;
     this.#isFailing = true;
     const reason = reasonOf(error);
-    process.emitWarning(`${this.#service}: its list cannot be kept on disk: ${reason}`, "QuorateEndpointCacheWarning");
+    process.emitWarning(
+      `failed to write the endpoint cache of ${this.#service}: ${reason}`,
+      "QuorateEndpointCacheWarning",
+    );
   }
 }
 

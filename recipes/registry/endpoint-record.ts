@@ -1,86 +1,84 @@
-// What is stored for an instance of a service: the JSON of Go's naming/endpoints, so that Go's gRPC resolver and ours see
-// the same, with one more field of our own that Go ignores.
-//   key    <service>/<id>, or <service>/<address>#<start of the instance's id> where no id was given
+// Stored format of a service instance: the JSON of Go's naming/endpoints, so that Go's gRPC resolver interoperates,
+// plus an `Instance` field that Go ignores.
+//   key    <service>/<id>, or <service>/<address>#<instance ID prefix> if no ID was given
 //   value  {"Op":0,"Addr":"10.0.0.7:8443","Metadata":...,
 //           "Instance":{"id":"...","epoch":1,"version":1,"weight":1,"place":"10.0.0.7:8443",
 //                       "since":"2030-01-31T12:00:00.000Z"}}
 //
-// One field of the metadata has a meaning here, whoever wrote it: `zone`, a text that says where the instance runs.
+// The only metadata field that is interpreted is `zone`, regardless of which client wrote it.
 //
-// Names of services may contain one another: the instances of `user/admin` lie below `user/` too. A record of ours says in
-// `place` what of its key comes after its service. Where a record says nothing, nothing but its address may have a slash.
+// Service names can nest: the instances of `user/admin` are also under `user/`. In our records, `place` is the part of
+// the key after the service name. In records without it, that part may contain a slash only if it equals the address.
 import { type Codec, InvalidArgumentError, type SchemaOutput, type StandardSchema, validate } from "../../sdk/index.ts";
 
-/** Which process wrote an endpoint. Absent from what Go and others register. */
+/** Identifies the process that wrote a record. Absent from records of other client libraries. */
 export interface Instance {
-  /** Drawn anew for each registration. */
+  /** Random ID, generated per registration. */
   readonly id: string;
-  /** Counts how often that registration had to be made anew: after a lost session, or after another hand removed it. */
+  /** Incremented each time the key is recreated, for example after a lost session or an external delete. */
   readonly epoch: number;
-  /** Counts its writes, so that each can be told from all others. */
+  /** Incremented with each write, so that every write is distinguishable. */
   readonly version: number;
-  /** Share of the calls that it wants, relative to the others'. */
+  /** Relative load-balancing weight. */
   readonly weight: number;
-  /** The part of its key after the service, without what tells processes at one address from each other. */
+  /** The endpoint ID: the part of the key after the service name, without the per-process suffix. */
   readonly place: string | undefined;
   /**
-   * `leaving`: written right before the key is deleted, so that a farewell can be told from a lease that ran out. To others
-   * it looks like any endpoint, for that moment.
+   * `leaving` is written just before the key is deleted, to distinguish a graceful deregistration from a lease expiry.
+   * Other client libraries see a normal endpoint until the delete.
    */
   readonly state: "listed" | "leaving";
-  /** Another hand has written this, and asks its process for something. See `drain.ts`. */
-  readonly ask?: InstanceOrder;
-  /** When it registered, by the clock of its machine. */
+  /** A request from another process to the owner of the record. See `drain.ts`. */
+  readonly ask?: DrainRequest;
+  /** Registration time according to the instance's clock. */
   readonly since: Date | undefined;
 }
 
-/** What the process of an instance can be asked for: to take it off the list, or to put it back. */
-export type InstanceOrder = "drain" | "resume";
+/** A request to an instance to deregister or to register again. */
+export type DrainRequest = "drain" | "resume";
 
 /** A stored endpoint. */
 export interface EndpointRecord<M = unknown> {
   readonly address: string;
   readonly metadata: M;
-  /** `metadata.zone`, also where a schema leaves that out. */
+  /** `metadata.zone`, even if the metadata schema strips it. */
   readonly zone: string | undefined;
   readonly instance: Instance | undefined;
-  /** All of it, as it is stored. */
+  /** The raw stored value. */
   readonly text: string;
 }
 
-/** Prefix of a service's endpoints. */
 export const servicePrefix = (service: string): string => `${service}/`;
 
-/** A name that leads to keys of its own. */
+/** Validates a service name. */
 export function checkedService(service: string): string {
   const found = JSON.stringify(service);
   if (typeof service !== "string" || service === "") {
-    throw new InvalidArgumentError(`service: expected a name such as "billing", found ${found}`);
+    throw new InvalidArgumentError(`invalid service: expected a name such as "billing", got ${found}`);
   }
-  if (service.endsWith("/")) throw new InvalidArgumentError(`service: leave out the slash at the end of ${found}`);
+  if (service.endsWith("/"))
+    throw new InvalidArgumentError(`invalid service: expected no trailing slash, got ${found}`);
   return service;
 }
 
-/** An id that cannot be taken for an instance of another service. */
+/** Validates an instance ID. A slash would make it look like an instance of a nested service. */
 export function checkedId(id: string): string {
   if (id !== "" && !id.includes("/")) return id;
   const found = JSON.stringify(id);
-  throw new InvalidArgumentError(
-    `id: expected at least one character and no slash, which separates services; found ${found}`,
-  );
+  throw new InvalidArgumentError(`invalid id: expected a non-empty string without slashes, got ${found}`);
 }
 
 /**
- * Ends the keys of processes that may share a place: workers of one program that listen at one port. So none overwrites
- * another, and the place is listed as long as one of them lives.
+ * Per-process key suffix. Processes that share an address, such as workers on one port, each get their own key, so the
+ * address stays registered as long as one of them is alive.
  */
 const sharedSuffix = (instanceId: string): string => `#${instanceId.slice(0, 8)}`;
 
-/** Where an instance is stored whose place others may share, and where those are. */
+/** Returns the key of a process at a shared address, and the ranges that hold the keys of the other processes there. */
 export function sharedKey(service: string, place: string, instanceId: string) {
   const base = servicePrefix(service) + place;
   const key = base + sharedSuffix(instanceId);
-  // "$" comes right after "#", and nothing comes between a key and the same key with a zero behind it.
+  // "$" is the byte after "#", and `key + "\0"` is the first key after `key`.
   const others = [
     { from: `${base}#`, to: key },
     { from: `${key}\0`, to: `${base}$` },
@@ -88,28 +86,32 @@ export function sharedKey(service: string, place: string, instanceId: string) {
   return { key, others };
 }
 
-/** The key of the place that a stored instance has, alone or with others. */
+/** Returns the endpoint key of a stored instance: its key without the per-process suffix. */
 export function placeKeyOf(key: string, { instance }: EndpointRecord): string {
   const suffix = instance === undefined ? "" : sharedSuffix(instance.id);
   return suffix !== "" && key.endsWith(suffix) ? key.slice(0, -suffix.length) : key;
 }
 
-/** Whether a record belongs to a service itself, rather than to one further down. `rest` is its key without the prefix. */
+/**
+ * Returns whether a record belongs to the service itself and not to a nested one. `rest` is its key without the prefix.
+ */
 export function isInstanceOf(rest: string, record: EndpointRecord): boolean {
   const place = record.instance?.place;
   return place === undefined ? !rest.includes("/") || rest === record.address : placeKeyOf(rest, record) === place;
 }
 
-/** What is stored as metadata of an instance whose zone is known. */
+/** Returns `metadata` with `zone` added, if one is given. */
 export function metadataWithZone(metadata: unknown, zone: string | undefined): unknown {
   if (zone === undefined) return metadata;
   if (zone === "")
-    throw new InvalidArgumentError('zone: expected a name such as "eu-1"; leave it out where there is none');
+    throw new InvalidArgumentError(
+      'invalid zone: expected a name such as "eu-1", got ""; omit the option if there is no zone',
+    );
   if (metadata === undefined || metadata === null) return { zone };
   if (typeof metadata === "object" && !Array.isArray(metadata)) return { ...metadata, zone };
   const found = JSON.stringify(metadata);
   throw new InvalidArgumentError(
-    `zone: it is kept as \`metadata.zone\`, so metadata must be an object; found ${found}`,
+    `invalid metadata: expected an object, because zone is stored as \`metadata.zone\`, got ${found}`,
   );
 }
 
@@ -118,7 +120,9 @@ function zoneOf(metadata: unknown): string | undefined {
   return typeof zone === "string" && zone !== "" ? zone : undefined;
 }
 
-/** The service that a stored instance belongs to, see {@link isInstanceOf}; `undefined` where its key has no room for one. */
+/**
+ * Returns the service of a stored instance (see {@link isInstanceOf}), or `undefined` if its key has no service name.
+ */
 export function serviceOf(key: string, record: EndpointRecord): string | undefined {
   const placeKey = placeKeyOf(key, record);
   const ownPlace = record.instance?.place ?? record.address;
@@ -130,38 +134,40 @@ export function serviceOf(key: string, record: EndpointRecord): string | undefin
 }
 
 export function encodeEndpoint(address: string, metadata: unknown, instance: Instance): string {
-  // Only what is out of the ordinary is written.
+  // The default state is omitted.
   const { state, ...rest } = instance;
   const stored = state === "listed" ? rest : { ...rest, state };
   return JSON.stringify({ Op: 0, Addr: address, Metadata: metadata ?? null, Instance: stored });
 }
 
-function refuseToWrite(): never {
-  throw new TypeError("endpoints are written by their registrations");
+function rejectEncode(): never {
+  throw new TypeError("the endpoint codec is decode-only");
 }
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-/** Reads endpoints; with a schema, their metadata must fit it. Throws for what is no endpoint. */
+/**
+ * Returns a decode-only codec for endpoint records. It throws if a record is malformed or its metadata fails `schema`.
+ */
 export function endpointCodec<S extends StandardSchema>(schema: S): Codec<EndpointRecord<SchemaOutput<S>>, never>;
 export function endpointCodec(schema?: StandardSchema): Codec<EndpointRecord, never>;
 export function endpointCodec(schema?: StandardSchema): Codec<EndpointRecord, never> {
   return {
     name: "endpoint",
-    encode: refuseToWrite,
+    encode: rejectEncode,
     decode: async (stored) => {
       const record = parseEndpoint(decoder.decode(stored));
-      // Who leaves has nothing to say any more.
-      const isJudged = schema !== undefined && record.instance?.state !== "leaving";
-      return !isJudged ? record : { ...record, metadata: await validate(schema, record.metadata) };
+      // The record of a leaving instance carries no metadata to validate.
+      const isValidated = schema !== undefined && record.instance?.state !== "leaving";
+      return !isValidated ? record : { ...record, metadata: await validate(schema, record.metadata) };
     },
   };
 }
 
 export function parseEndpoint(text: string): EndpointRecord {
   const parsed: unknown = JSON.parse(text);
-  const { Addr, Metadata, Instance } = fieldsOf(parsed, "an endpoint");
-  if (typeof Addr !== "string" || Addr === "") throw new TypeError("Addr: expected an address, found none");
+  const { Addr, Metadata, Instance } = fieldsOf(parsed, "endpoint record");
+  if (typeof Addr !== "string" || Addr === "") throw new TypeError("invalid Addr: expected a non-empty string");
   const instance = parseInstance(Instance);
   return { address: Addr, metadata: Metadata ?? undefined, zone: zoneOf(Metadata), instance, text };
 }
@@ -169,7 +175,8 @@ export function parseEndpoint(text: string): EndpointRecord {
 function parseInstance(value: unknown): Instance | undefined {
   if (value === undefined || value === null) return undefined;
   const { id, epoch, version, weight, place, state, since, ask } = fieldsOf(value, "Instance");
-  if (typeof id !== "string" || typeof epoch !== "number") throw new TypeError("Instance: expected an id and an epoch");
+  if (typeof id !== "string" || typeof epoch !== "number")
+    throw new TypeError("invalid Instance: expected an id and an epoch");
   return {
     id,
     epoch,
@@ -183,11 +190,11 @@ function parseInstance(value: unknown): Instance | undefined {
 }
 
 function fieldsOf(value: unknown, what: string): { readonly [field: string]: unknown } {
-  if (typeof value !== "object" || value === null) throw new TypeError(`${what}: expected an object`);
+  if (typeof value !== "object" || value === null) throw new TypeError(`invalid ${what}: expected an object`);
   return value as { readonly [field: string]: unknown };
 }
 
-/** A stored endpoint; `undefined` for what is none. */
+/** Parses a stored endpoint. Returns `undefined` for any other value. */
 export function readEndpoint(stored: Uint8Array): EndpointRecord | undefined {
   try {
     return parseEndpoint(decoder.decode(stored));
@@ -198,13 +205,13 @@ export function readEndpoint(stored: Uint8Array): EndpointRecord | undefined {
 
 const addressField = Buffer.from('"Addr"');
 
-/** Whether a value may be an endpoint: a look that costs next to nothing, for stores in which most are none. */
+/** A cheap prefilter that rules out most values that are not endpoints without parsing them. */
 export const mayBeEndpoint = (stored: Uint8Array): boolean =>
   Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength).includes(addressField);
 
-/** What is no endpoint is `undefined`: most keys of a store are none. */
+/** Decodes values that are not endpoints as `undefined`, for ranges that mostly hold other data. */
 export const maybeEndpoint: Codec<EndpointRecord | undefined, never> = {
   name: "endpoint",
-  encode: refuseToWrite,
+  encode: rejectEncode,
   decode: readEndpoint,
 };

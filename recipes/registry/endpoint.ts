@@ -1,33 +1,33 @@
-// Instances as those see them who call them: one for each place, however many processes share it.
+// The client's view of a service's instances. Processes that share an address are merged into one endpoint.
 import { splitAddress } from "./address.ts";
 import { placeKeyOf, servicePrefix } from "./endpoint-record.ts";
 import type { StoredInstance } from "./instance-list.ts";
 
 /** One instance of a service, or several processes that share its address. */
 export interface Endpoint<M = unknown> {
-  /** `<service>/<id>`. What is stored of processes that share an address has `#` and more behind it. */
+  /** `<service>/<id>`. The stored keys of processes that share an address have an additional `#` suffix. */
   readonly key: string;
-  /** As it was registered; the address where no id was given. */
+  /** The registered ID, or the address if no ID was given. */
   readonly id: string;
-  /** As it was registered: `host:port`. */
+  /** The registered address: `host:port`, `host` or `unix:PATH`. */
   readonly address: string;
   readonly host: string;
   readonly port: number | undefined;
-  /** Of the process that has been there the longest. */
+  /** The registered metadata. For a shared address, that of the oldest process. */
   readonly metadata: M;
-  /** Where it runs, as `metadata.zone` says. */
+  /** The value of `metadata.zone`. */
   readonly zone: string | undefined;
-  /** Share of the calls that it wants, relative to the others'; the sum of the processes'. */
+  /** Relative load-balancing weight. For a shared address, the sum over all processes. */
   readonly weight: number;
-  /** Tells one incarnation of an instance from the next: it changes when the instance is registered anew. */
+  /** An opaque string that changes whenever the instance registers again. */
   readonly incarnation: string;
-  /** When it registered, by the clock of its own machine; `undefined` for what other languages have registered. */
+  /** Registration time according to the instance's clock; `undefined` if another client library registered it. */
   readonly since: Date | undefined;
-  /** Revision of its last change. */
+  /** Revision of the last change. */
   readonly revision: bigint;
 }
 
-/** Makes one endpoint of each place, in the order of their keys. */
+/** Groups instances into endpoints, sorted by key. */
 export function toEndpoints<M>(service: string, instances: readonly StoredInstance<M>[]): readonly Endpoint<M>[] {
   const places = new Map<string, StoredInstance<M>[]>();
   for (const kv of instances) {
@@ -40,7 +40,7 @@ export function toEndpoints<M>(service: string, instances: readonly StoredInstan
   return endpoints.sort((a, b) => (a.key < b.key ? -1 : 1));
 }
 
-/** Endpoints of one process each, by what is stored of it: in a long list all but a few stay as they were. */
+/** Caches single-process endpoints by record, because most entries of a long list are unchanged between updates. */
 const known = new WeakMap<StoredInstance<unknown>, Endpoint<unknown>>();
 
 function toEndpoint<M>(service: string, key: string, members: readonly StoredInstance<M>[]): Endpoint<M> {
@@ -51,7 +51,7 @@ function toEndpoint<M>(service: string, key: string, members: readonly StoredIns
 }
 
 function madeEndpoint<M>(service: string, key: string, members: readonly StoredInstance<M>[]): Endpoint<M> {
-  // Not the newest: a process that joins the others changes nothing for those who call them.
+  // Use the oldest process, so that starting another one does not change the endpoint's identity or metadata.
   const oldest = members.reduce((a, b) => (a.createRevision <= b.createRevision ? a : b));
   const { address, metadata, zone, instance } = oldest.value;
   return {

@@ -1,51 +1,58 @@
-// The orderly end of a service: off the list first, then no new connections, then the end of what has begun, then everything
-// else. It works without the cluster, and it does not take for ever.
+// Graceful shutdown of a service: deregister, stop accepting connections, finish in-flight requests, then close the
+// remaining resources. It works without the cluster and is bounded by a grace period.
+
 import { Server as HttpServer } from "node:http";
 import { Server as HttpsServer } from "node:https";
 import { type Duration, toMs } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { reasonOf } from "../errors.ts";
-import { sleep } from "../internal/waiting.ts";
 import type { Registration } from "./registration.ts";
 
-/** Time after which a connection without a request is closed once its server has stopped. */
+/** Interval at which idle connections are closed once their server has stopped. */
 const idleMs = 100;
 
-/** A server of `node:http`, `node:https` or `node:net`. */
+/** A server from `node:http`, `node:https` or `node:net`. */
 export interface StoppableServer {
   close(onClosed: (error?: Error) => void): unknown;
 }
 
 export interface ShutdownOptions {
-  /** Taken off their lists first. */
+  /** Registrations to drain first. */
   readonly registrations?: readonly Registration[];
-  /** Time from then on until the servers stop, for clients to notice that the instance has gone. Default 2 s. */
+  /** Delay between deregistration and stopping the servers, so that clients can notice. Default: `"2s"`. */
   readonly drainDelay?: Duration;
   /**
-   * Stopped then: they take no new connections and finish what has begun. A function for any other server, such as one of
-   * gRPC: `() => promisify(server.tryShutdown.bind(server))()`.
+   * Servers to stop after the delay. They stop accepting connections and finish in-flight requests. Pass a function for
+   * other servers, such as gRPC's: `() => promisify(server.tryShutdown.bind(server))()`.
    */
   readonly servers?: readonly (StoppableServer | (() => unknown))[];
-  /** Closed at last, in this order: a pool of a database, the client. */
+  /** Resources to close last, in order, such as a database pool and the client. */
   readonly resources?: readonly (AsyncDisposable | (() => unknown))[];
-  /** Time for all of that; then the process ends all the same. Default 25 s: Kubernetes kills after 30 s. */
+  /**
+   * Time limit of the whole shutdown, after which the process exits with code 1. Default: `"25s"`, below the 30 s after
+   * which Kubernetes sends SIGKILL.
+   */
   readonly gracePeriod?: Duration;
-  /** Default: `SIGTERM` and `SIGINT`. */
+  /** Signals that start the shutdown. Default: `SIGTERM` and `SIGINT`. */
   readonly signals?: readonly NodeJS.Signals[];
-  /** Called at the end, with 0 if all went well. Default: `process.exit`. */
+  /** Called at the end with the exit code: 0 on success, otherwise 1. Default: `process.exit`. */
   readonly exit?: (code: number) => void;
 }
 
-/** From {@link gracefulShutdown}. Disposing of it stops listening to signals. */
+/** Returned by {@link gracefulShutdown}. Disposing of it removes the signal handlers. */
 export interface ShutdownHandle extends Disposable {
-  /** Aborts when the end begins, for loops that should come to theirs. */
+  /** Aborts when the shutdown starts. Use it to stop background loops. */
   readonly signal: AbortSignal;
-  /** Begins the end without a signal. Resolves with the exit code, once `exit` has been called. */
+  /** Starts the shutdown without a signal. Resolves with the exit code after `exit` has been called. Idempotent. */
   shutdown(): Promise<number>;
 }
 
 /**
- * Ends the process in order when it is told to. A second signal ends it at once. What goes wrong is told as a warning of the
- * process and makes the exit code 1; that the cluster is away is no reason to cut calls off, and none for that code.
+ * Shuts the process down gracefully on SIGTERM or SIGINT. A second signal exits immediately.
+ *
+ * A failed step is reported as a process warning and sets the exit code to 1. An unreachable cluster causes a warning,
+ * but does not interrupt requests or change the exit code.
  *
  * @example
  * import { createServer } from "node:http";
@@ -54,6 +61,11 @@ export interface ShutdownHandle extends Disposable {
  * gracefulShutdown({ registrations: [registration], servers: [server], resources: [client] });
  */
 export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
+  checkOptions(
+    options,
+    ["registrations", "drainDelay", "servers", "resources", "gracePeriod", "signals", "exit"],
+    "gracefulShutdown",
+  );
   const { signals = ["SIGTERM", "SIGINT"], exit = (code) => process.exit(code) } = options;
   const waitMs = toMs(options.drainDelay ?? "2s", "drainDelay");
   const limitMs = toMs(options.gracePeriod ?? "25s", "gracePeriod");
@@ -63,16 +75,16 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
     begun.abort();
     const done = new AbortController();
     const late = sleep(limitMs, done.signal).then(() => {
-      if (!done.signal.aborted) warn(`not everything has ended within ${limitMs} ms`);
+      if (!done.signal.aborted) warn(`shutdown did not finish within the grace period of ${limitMs} ms`);
       return 1;
     });
-    const code = await Promise.race([endInOrder(options, waitMs), late]);
+    const code = await Promise.race([runShutdown(options, waitMs), late]);
     done.abort();
     exit(code);
     return code;
   };
   const shutdown = (): Promise<number> => (ending ??= end());
-  // Whoever asks again does not want to wait.
+  // A second signal forces an immediate exit.
   const onSignal = (): void => (ending === undefined ? void shutdown() : exit(1));
   for (const name of signals) process.on(name, onSignal);
   return {
@@ -84,7 +96,7 @@ export function gracefulShutdown(options: ShutdownOptions): ShutdownHandle {
   };
 }
 
-async function endInOrder(options: ShutdownOptions, waitMs: number): Promise<number> {
+async function runShutdown(options: ShutdownOptions, waitMs: number): Promise<number> {
   const { registrations = [], servers = [], resources = [] } = options;
   let code = 0;
   const step = async (what: string, work: () => unknown): Promise<void> => {
@@ -92,20 +104,20 @@ async function endInOrder(options: ShutdownOptions, waitMs: number): Promise<num
       await work();
     } catch (error) {
       code = 1;
-      warn(`${what} failed to end: ${reasonOf(error)}`);
+      warn(`failed to close ${what}: ${reasonOf(error)}`);
     }
   };
   for (const server of servers) if (typeof server !== "function") letConnectionsEnd(server);
   const removals = await Promise.all(registrations.map((registration) => registration.drain({ drainDelay: waitMs })));
   for (const removal of removals) if (!removal.removed) warn(removal.error.message);
-  // What is not confirmed is still being tried, and not waited for again.
+  // Unconfirmed removals continue in the background; do not wait for them a second time.
   const removed = registrations.filter((_, index) => removals[index]!.removed);
   await Promise.all(
     servers.map((server) => step("a server", typeof server === "function" ? server : () => closed(server))),
   );
   await Promise.all(removed.map((registration) => registration.close()));
   for (const last of resources) {
-    await step("something", typeof last === "function" ? last : () => last[Symbol.asyncDispose]());
+    await step("a resource", typeof last === "function" ? last : () => last[Symbol.asyncDispose]());
   }
   return code;
 }
@@ -113,7 +125,9 @@ async function endInOrder(options: ShutdownOptions, waitMs: number): Promise<num
 const isHttp = (server: StoppableServer): server is HttpServer | HttpsServer =>
   server instanceof HttpServer || server instanceof HttpsServer;
 
-/** A connection that is kept alive goes on bringing requests after its server has stopped, unless its client is told. */
+/**
+ * Sets `Connection: close` on responses. Otherwise keep-alive connections would keep sending requests after `close()`.
+ */
 function letConnectionsEnd(server: StoppableServer): void {
   if (!isHttp(server)) return;
   server.prependListener("request", (_, response) => {
@@ -122,7 +136,7 @@ function letConnectionsEnd(server: StoppableServer): void {
 }
 
 async function closed(server: StoppableServer): Promise<void> {
-  // Answers to requests from before the end have kept their connections alive.
+  // Responses to requests that started before the shutdown leave their connections open.
   const sweeping = setInterval(() => isHttp(server) && server.closeIdleConnections(), idleMs);
   try {
     await new Promise<void>((resolve, reject) => {

@@ -1,17 +1,17 @@
-// Lets @grpc/grpc-js find services here: `new SomeClient("quorate:///billing", ...)`. grpc-js is handed in rather than
-// imported, because the resolver has to be known to the very copy that makes the channels, and because programs without
-// gRPC should not load it.
+// A name resolver for @grpc/grpc-js: `new SomeClient("quorate:///billing", ...)`. The caller passes in the module,
+// because the resolver must be registered with the same copy of grpc-js that creates the channels.
 //
-// grpc-js calls its resolver API experimental and changed it in 1.14: until then a listener was an object with two
-// methods, since then it is one function that takes a result or an error. Both are spoken here.
-import { disconnection } from "../internal/waiting.ts";
+// The resolver API of grpc-js is experimental and changed in 1.14: the listener used to be an object with two methods
+// and is now a function that takes a result or an error. Both forms are supported.
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { connectionError } from "../internal/waiting.ts";
 import type { Endpoint } from "./endpoint.ts";
 import { repeatByWeight } from "./grpc-weights.ts";
-import { byNearness, type Locality } from "./locality.ts";
+import { byLocality, type Locality } from "./locality.ts";
 import type { Registry } from "./registry.ts";
 import { type ResolveOptions, type Resolver, savedAfterMs } from "./resolver.ts";
 
-/** Addresses as grpc-js has them. */
+/** The `SubchannelAddress` type of grpc-js. */
 type GrpcAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 interface GrpcEndpoint {
   readonly addresses: GrpcAddress[];
@@ -25,7 +25,7 @@ interface GrpcStatus {
 
 type StatusOr<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: GrpcStatus };
 
-/** The listener of grpc-js up to 1.13. */
+/** The resolver listener of grpc-js 1.13 and earlier. */
 interface ListenerObject {
   onSuccessfulResolution(
     endpoints: GrpcEndpoint[],
@@ -37,7 +37,7 @@ interface ListenerObject {
   onError(error: GrpcStatus): void;
 }
 
-/** The listener of grpc-js from 1.14 on. */
+/** The resolver listener of grpc-js 1.14 and later. */
 type ListenerFunction = (
   endpoints: StatusOr<GrpcEndpoint[]>,
   attributes: object,
@@ -50,21 +50,21 @@ interface GrpcTarget {
   readonly path: string;
 }
 
-/** What is used of the module `@grpc/grpc-js`. */
+/** The subset of the `@grpc/grpc-js` module that the resolver uses. */
 export interface GrpcModule {
   readonly experimental: {
-    // The parameter differs between versions of grpc-js; whatever it is, it gets one that works with it.
+    // Typed `never` because the parameter's type differs between grpc-js versions.
     registerResolver(scheme: string, resolver: never): void;
   };
   readonly Metadata: new () => unknown;
 }
 
 export interface GrpcResolverOptions extends ResolveOptions {
-  /** Scheme of the targets. Default `quorate`. */
+  /** URI scheme of the targets. Default: `quorate`. */
   readonly scheme?: string;
-  /** Authority of the targets, where a program has more than one registry: `quorate://east/billing`. Default: none. */
+  /** URI authority of the targets, to select one of several registries: `quorate://east/billing`. Default: none. */
   readonly authority?: string;
-  /** gRPC service config for the channels. Default: the policy `round_robin`. */
+  /** gRPC service config for the channels. Default: the `round_robin` load-balancing policy. */
   readonly serviceConfig?: object;
 }
 
@@ -76,20 +76,19 @@ interface Home {
   readonly options: GrpcResolverOptions;
 }
 
-/** Registries by authority, for each copy of grpc-js and each scheme. */
+/** Registries by grpc-js copy, scheme and authority. */
 const homes = new WeakMap<GrpcModule["experimental"], Map<string, Map<string, Home>>>();
 
 /**
- * Makes `quorate:///SERVICE` a target that grpc-js understands. Channels follow the service's instances: new ones are
- * used, vanished ones are dropped, and while the cluster cannot be reached they keep what they have. With the policy
- * `round_robin` weights count, within 10 %, as long as no instance wants less than a hundredth of the calls. What `strategy`
- * and `backoff` say does not count here.
+ * Registers `quorate:///SERVICE` as a grpc-js target. Channels track the service's instances and keep the last list
+ * while the cluster is unreachable. With the `round_robin` policy, weights are honored to within 10%, provided that
+ * every instance has at least 1% of the total weight. The `strategy` and `backoff` options do not apply.
  *
- * With `near` a channel is given the instances of the nearest zone that has any, and no others: it cannot tell that all of
- * them fail, so it leaves the zone only when they are off the list. With the policy `pick_first` it is given all, the nearest
- * first, and tries them in that order.
+ * With `near`, a channel receives only the instances of the nearest zone that has any. The resolver does not see call
+ * failures, so the channel leaves a zone only when its instances are deregistered. With the `pick_first` policy, the
+ * channel receives all instances, nearest first.
  *
- * @returns Undoes it for channels made later.
+ * @returns A function that unregisters the registry for channels created afterwards.
  *
  * @example
  * import * as grpc from "@grpc/grpc-js";
@@ -101,6 +100,23 @@ export function registerGrpcResolver(
   registry: Registry,
   options: GrpcResolverOptions = {},
 ): () => void {
+  checkOptions(
+    options,
+    [
+      "scheme",
+      "authority",
+      "serviceConfig",
+      "metadata",
+      "whenEmpty",
+      "nested",
+      "filter",
+      "near",
+      "maxStale",
+      "strategy",
+      "backoff",
+    ],
+    "registerGrpcResolver",
+  );
   const { scheme = "quorate", authority = "" } = options;
   const { experimental } = grpc;
   let schemes = homes.get(experimental);
@@ -142,7 +158,10 @@ function createResolverClass(grpc: GrpcModule, authorities: ReadonlyMap<string, 
       this.#following.stop();
     }
 
-    /** grpc-js makes a URL and a header of it, so what has no place in a host name (the slash of `shop/billing`) goes. */
+    /**
+     * grpc-js uses this in a URL and a header, so characters that are invalid in a host name, such as `/`, are
+     * replaced.
+     */
     static getDefaultAuthority(target: GrpcTarget): string {
       return serviceOf(target).replace(/[^A-Za-z0-9._-]/g, "-");
     }
@@ -151,7 +170,7 @@ function createResolverClass(grpc: GrpcModule, authorities: ReadonlyMap<string, 
 
 const serviceOf = ({ path }: GrpcTarget): string => path.replace(/^\//, "");
 
-/** Both listeners of grpc-js as one. */
+/** Adapter over both listener forms of grpc-js. */
 class Listener {
   readonly #listener: ListenerObject | ListenerFunction;
   readonly #createMetadata: () => unknown;
@@ -175,13 +194,13 @@ class Listener {
   }
 }
 
-/** One channel's view of a service. */
+/** Resolves one service for one channel. */
 class Following {
   readonly #home: () => Home | undefined;
   readonly #service: string;
   readonly #listener: Listener;
   #resolver: Resolver | undefined;
-  /** The list that the channel was given last. */
+  /** The last list passed to the channel, as JSON. */
   #told: string | undefined;
   #timer: NodeJS.Timeout | undefined;
 
@@ -192,14 +211,14 @@ class Following {
   }
 
   /**
-   * Begins to follow, or does nothing: grpc-js asks for a new resolution whenever a connection fails, and whatever
-   * changes is passed on without being asked for. The listener is never called from within.
+   * Starts watching unless already started. grpc-js requests re-resolution after every connection failure, but updates
+   * are pushed anyway. Never calls the listener synchronously.
    */
   start(): void {
     if (this.#resolver !== undefined) return;
     const home = this.#home();
     if (home === undefined) {
-      process.nextTick(() => this.#listener.fail("no registry is known for this target", roundRobinConfig));
+      process.nextTick(() => this.#listener.fail("no registry is registered for this target", roundRobinConfig));
       return;
     }
     const { registry, options } = home;
@@ -208,7 +227,7 @@ class Following {
     try {
       resolver = registry.createResolver(this.#service, options);
     } catch (error) {
-      // A target without a service, for instance. What is thrown here would end the process.
+      // For example, a target without a service name. Throwing here would crash the process.
       process.nextTick(() => this.#listener.fail((error as Error).message, serviceConfig));
       return;
     }
@@ -218,7 +237,7 @@ class Following {
       clearTimeout(this.#timer);
       this.#show(resolver, serviceConfig, options.near);
     };
-    // First the state as it is, whatever it is; from then on every change of it.
+    // Report the initial list, even if it is empty, and then every change.
     resolver.whenReady(
       () => {
         show();
@@ -229,19 +248,16 @@ class Following {
       },
     );
     this.#timer = setTimeout(async () => {
-      // Where there is a list from earlier, `show` hears of it.
+      // If a cached list exists, it reaches the channel through `whenReady`.
       if ((await resolver.useSaved()) || this.#resolver !== resolver) return;
-      const reason = disconnection(registry.client)?.message ?? "no answer yet";
-      this.#listener.fail(
-        `${this.#service}: the cluster does not say where its instances are: ${reason}`,
-        serviceConfig,
-      );
+      const reason = connectionError(registry.client)?.message ?? "no response from the cluster";
+      this.#listener.fail(`failed to resolve ${this.#service}: ${reason}`, serviceConfig);
     }, savedAfterMs);
-    // Then calls are told that there is no list yet, instead of waiting on. They may come again.
+    // When the timer fires, calls fail with UNAVAILABLE instead of waiting, and can be retried.
     this.#timer.unref();
   }
 
-  /** Ends it. `start` may begin it anew: a channel that was idle for long does that. */
+  /** Stops watching. `start` may be called again, which happens when an idle channel is reused. */
   stop(): void {
     clearTimeout(this.#timer);
     const resolver = this.#resolver;
@@ -251,27 +267,26 @@ class Following {
   }
 
   #show(resolver: Resolver, serviceConfig: object, near: Locality | undefined): void {
-    const groups = byNearness(resolver.list.flatMap(toGrpcEndpoint), near);
+    const groups = byLocality(resolver.list.flatMap(toGrpcEndpoint), near);
     const endpoints = (isPickFirst(serviceConfig) ? groups : groups.slice(0, 1)).flatMap(repeatByWeight);
     const text = JSON.stringify(endpoints);
-    // grpc-js begins its round anew with each list: it gets none that says the same.
-    const isNews = text !== this.#told;
+    // grpc-js restarts its round robin on every update, so unchanged lists are not sent.
+    const isChanged = text !== this.#told;
     const hadSome = this.#told !== undefined && this.#told !== nobody;
     this.#told = text;
-    if (isNews && (text !== nobody || hadSome)) this.#listener.show([...endpoints], serviceConfig);
-    // After an empty list alone, grpc-js's round_robin would let calls wait for ever; after an error it fails them.
+    if (isChanged && (text !== nobody || hadSome)) this.#listener.show([...endpoints], serviceConfig);
+    // With only an empty list, the round_robin policy of grpc-js queues calls forever. An error makes it fail them.
     if (text === nobody) this.#listener.fail(`${this.#service} has no instances`, serviceConfig);
   }
 }
 
-/** An empty list, as it is told. */
 const nobody = "[]";
 
-/** Whether a channel tries its addresses in their order instead of using all of them. */
+/** Returns whether the service config selects the `pick_first` policy. */
 function isPickFirst(serviceConfig: object): boolean {
   const { loadBalancingConfig } = serviceConfig as { readonly loadBalancingConfig?: unknown };
   const [policy] = Array.isArray(loadBalancingConfig) ? (loadBalancingConfig as readonly unknown[]) : [];
-  // Without a policy grpc-js takes this one.
+  // `pick_first` is the default of grpc-js.
   return policy === undefined || (typeof policy === "object" && policy !== null && "pick_first" in policy);
 }
 
@@ -281,7 +296,7 @@ interface LocatedEntry {
   readonly zone: string | undefined;
 }
 
-/** An address without a port cannot be connected to and is left out. */
+/** Converts an endpoint. TCP addresses without a port are unusable and omitted. */
 function toGrpcEndpoint({ address, host, port, weight, zone }: Endpoint): LocatedEntry[] {
   const weighted = (of: GrpcAddress) => [{ entry: { addresses: [of] }, weight, zone }];
   if (address.startsWith("unix:")) return weighted({ path: address.replace(/^unix:(\/\/)?/, "") });

@@ -1,16 +1,18 @@
-// Weights for grpc-js, whose round_robin knows none: it calls the entries of a list in turn, and an entry may be there more
-// than once. All of an address share one connection.
+// Emulates weights for the round_robin policy of grpc-js by repeating list entries. Entries with the same address share
+// one connection.
 
-/** Largest number of entries that weights may blow a list up to; a longer list of instances has each of them once. */
+/** Maximum list length after repetition. If there are more instances than this, each appears once. */
 const entriesMax = 1250;
-/** Entries of the lightest instance at most: enough for every count to be as exact as this. Shares are then within 10 %. */
+/**
+ * Maximum repetitions of the lightest instance. Enough to round every count within `maxError`, and shares within 10%.
+ */
 const stepsMax = 12;
-const errorMax = 0.045;
+const maxError = 0.045;
 
 /**
- * Repeats entries in proportion to their weights, evenly spread. Weight 0 gets nothing unless all have it. Shares are right
- * within 10 %, as long as the lightest instance wants at least a hundredth of the calls; beyond that it gets more than it
- * wants.
+ * Repeats entries in proportion to their weights, evenly interleaved. Entries of weight 0 are omitted unless all have
+ * weight 0. Shares are accurate to 10% if the lightest instance has at least 1% of the total weight; below that it
+ * receives more than its share.
  */
 export function repeatByWeight<E>(weighted: readonly { readonly entry: E; readonly weight: number }[]): readonly E[] {
   const wanted = weighted.filter(({ weight }) => weight > 0);
@@ -28,7 +30,7 @@ export function repeatByWeight<E>(weighted: readonly { readonly entry: E; readon
 function countsFor(weights: readonly number[]): readonly number[] {
   const lightest = Math.min(...weights);
   let best: { readonly counts: readonly number[]; readonly error: number } | undefined;
-  for (let steps = 1; steps <= stepsMax && (best?.error ?? 1) > errorMax; steps++) {
+  for (let steps = 1; steps <= stepsMax && (best?.error ?? 1) > maxError; steps++) {
     const exact = weights.map((weight) => (weight / lightest) * steps);
     const counts = exact.map(Math.round);
     if (counts.reduce((sum, count) => sum + count, 0) > Math.max(entriesMax, weights.length)) break;
@@ -37,7 +39,7 @@ function countsFor(weights: readonly number[]): readonly number[] {
   }
   if (best !== undefined) return best.counts;
   const total = weights.reduce((sum, weight) => sum + weight, 0);
-  // One is kept back for each, so that those who want less than one have it.
+  // Reserve one entry per instance for those whose share rounds down to zero.
   const shared = entriesMax - weights.length;
   return weights.map((weight) => Math.max(1, Math.floor((weight / total) * shared)));
 }

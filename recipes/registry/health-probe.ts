@@ -1,19 +1,22 @@
-// Asks an instance's own check again and again, and says when its answer has changed for good.
+// Runs an instance's health check periodically and reports transitions between healthy and unhealthy.
+
 import { type Duration, toMs } from "../../sdk/index.ts";
-import { followSignals, sleep, timerMsMax } from "../internal/waiting.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { maxTimerMs, sleep } from "../../sdk/internal/sleep.ts";
+import { anySignal } from "../internal/waiting.ts";
 
 export interface HealthCheck {
-  /** Returns or resolves for "use me", throws or returns `false` for "do not". */
+  /** The check. It fails if it throws, rejects or returns `false`, and passes otherwise. `signal` aborts on timeout. */
   readonly run: (context: { readonly signal: AbortSignal }) => unknown;
-  /** Time between two answers. Default 5 s. */
+  /** Delay between the end of one check and the start of the next. Default: `"5s"`. */
   readonly interval?: Duration;
-  /** Time that one answer may take; later counts as failed. Default 2 s. */
+  /** Time after which a running check counts as failed. Default: `"2s"`. */
   readonly timeout?: Duration;
-  /** Failures in a row after which the instance is taken off the list. Default 2. */
+  /** Number of consecutive failures after which the instance is deregistered. Default: 2. */
   readonly failureThreshold?: number;
 }
 
-/** Runs a check until it is closed. `onChange` hears `true` at the first success and whenever the answer turns. */
+/** Runs a check until closed. `onChange` is called on the first success and on every later transition. */
 export class HealthProbe {
   readonly #check: HealthCheck;
   readonly #onChange: (isHealthy: boolean) => void;
@@ -25,6 +28,7 @@ export class HealthProbe {
   #failure: unknown;
 
   constructor(check: HealthCheck, onChange: (isHealthy: boolean) => void) {
+    checkOptions(check, ["run", "interval", "timeout", "failureThreshold"], "check");
     this.#check = check;
     this.#onChange = onChange;
     this.#intervalMs = toMs(check.interval ?? "5s", "check.interval");
@@ -32,7 +36,7 @@ export class HealthProbe {
     this.#failureThreshold = check.failureThreshold ?? 2;
   }
 
-  /** Why the last answer was no, as far as the check has said. */
+  /** The error of the last check; `undefined` if it passed. */
   get failure(): unknown {
     return this.#failure;
   }
@@ -57,29 +61,29 @@ export class HealthProbe {
         this.#isHealthy = isHealthy;
         this.#onChange(isHealthy);
       }
-      await sleep(this.#intervalMs, signal, false);
+      await sleep(this.#intervalMs, signal, { ref: false });
     }
   }
 
-  /** Returns why the instance should not be used; `undefined` when it may be. */
+  /** Runs the check once. Returns its error, or `undefined` if it passed. */
   async #ask(): Promise<unknown> {
     const late = new AbortController();
     const timer = setTimeout(
-      () => late.abort(new Error(`no answer within ${this.#timeoutMs} ms`)),
-      Math.min(this.#timeoutMs, timerMsMax),
+      () => late.abort(new Error(`health check timed out after ${this.#timeoutMs} ms`)),
+      Math.min(this.#timeoutMs, maxTimerMs),
     );
     timer.unref();
-    const scope = followSignals(late.signal, this.#ending.signal);
+    const scope = anySignal(late.signal, this.#ending.signal);
     const over = new Promise<unknown>((resolve) =>
       scope.signal.addEventListener("abort", () => resolve(scope.signal.reason), { once: true }),
     );
     const asked = (async () => {
-      if ((await this.#check.run({ signal: scope.signal })) === false) throw new Error("it said no");
+      if ((await this.#check.run({ signal: scope.signal })) === false) throw new Error("health check returned false");
     })();
     try {
       return await Promise.race([asked, over]);
     } catch (error) {
-      return error ?? new Error("it failed without saying why");
+      return error ?? new Error("health check failed without an error");
     } finally {
       asked.catch(() => undefined);
       clearTimeout(timer);

@@ -1,39 +1,39 @@
-// One look at the stored instances of a service: what resolvers make of them, and what else is known.
+// A one-time read of a service's stored instances and their leases.
 import type { Client, LeaseInfo, ListResult } from "../../sdk/index.ts";
-import { Patience, untilRead, type WaitOptions, whileWaiting } from "../internal/waiting.ts";
+import { keepProcessAlive, retryRead, WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
 import { checkedService, type EndpointRecord, isInstanceOf, maybeEndpoint, servicePrefix } from "./endpoint-record.ts";
 
-/** A registered process. Several may share an address; resolvers show those as one endpoint. */
+/** A registered process. Resolvers merge processes that share an address into one endpoint. */
 export interface InstanceInspection {
   readonly key: string;
-  /** Drawn by its registration, see {@link Registration.instanceId}; `undefined` for what other languages have registered. */
+  /** See {@link Registration.instanceId}; `undefined` if another client library registered the instance. */
   readonly instanceId: string | undefined;
   readonly address: string;
   readonly zone: string | undefined;
   readonly metadata: unknown;
   readonly weight: number;
-  /** `leaving`: it has said farewell and will be gone in a moment. */
+  /** `leaving` if the instance is deregistering or has been asked to drain. */
   readonly state: "listed" | "leaving";
-  /** When it registered, by the clock of its own machine. `undefined` for what other languages have registered. */
+  /** Registration time according to the instance's clock; `undefined` if another client library registered it. */
   readonly since: Date | undefined;
-  /** The lease that it lives and dies with; `0n` for none. */
+  /** The lease that the key is attached to; `0n` for none. */
   readonly leaseId: bigint;
-  /** Time after which it goes unless it gives a sign of life, in milliseconds; `undefined` without a lease. */
+  /** Milliseconds until the lease expires unless it is renewed; `undefined` without a lease. */
   readonly remainingMs: number | undefined;
-  /** What a sign of life gives it, in milliseconds: the time to live of its lease. `undefined` without a lease. */
+  /** Granted TTL of the lease in milliseconds; `undefined` without a lease. */
   readonly ttlMs: number | undefined;
-  /** Revision of its last change. */
+  /** Revision of the last change. */
   readonly revision: bigint;
 }
 
-/** Every instance, in the order of the keys. */
+/** Returns all instances of a service, sorted by key. */
 export async function inspectInstances(
   client: Client,
   service: string,
   options: WaitOptions,
 ): Promise<readonly InstanceInspection[]> {
   const prefix = servicePrefix(checkedService(service));
-  const patience = new Patience(`inspection of ${service}`, options);
+  const deadline = new WaitDeadline(`the instances of ${service}`, options);
   const look = async (signal: AbortSignal): Promise<readonly InstanceInspection[]> => {
     const { items } = await client.kv.list({ prefix }, { codec: maybeEndpoint, signal });
     const instances = items
@@ -42,7 +42,7 @@ export async function inspectInstances(
     const leases = await leasesOf(client, new Set(instances.map(({ leaseId }) => leaseId)), signal);
     return instances.flatMap(({ key, value, leaseId, modRevision: revision }) => {
       const lease = leases.get(leaseId);
-      // Its lease has ended since.
+      // The lease expired after the keys were read.
       if (leaseId !== 0n && lease === undefined) return [];
       const { address, zone, metadata, instance } = value;
       const { weight = 1, state = "listed", since, id: instanceId } = instance ?? {};
@@ -52,13 +52,13 @@ export async function inspectInstances(
     });
   };
   try {
-    return await whileWaiting(untilRead(patience, look));
+    return await keepProcessAlive(retryRead(deadline, look));
   } finally {
-    patience.dispose();
+    deadline.dispose();
   }
 }
 
-/** Leases that are asked for at the same time. */
+/** Maximum number of concurrent lease lookups. */
 const callsMax = 32;
 
 type Item<T> = ListResult<T>["items"][number];

@@ -1,7 +1,7 @@
-// What the store has of a service, followed by a watch: read at one revision and followed from the next. It knows records
-// and keys; what of it is shown, and for how long, is the resolver's.
+// Mirrors the stored instances of a service with a list and watch. Filtering and staleness policy belong to the
+// resolver.
 import type { Client, ClientError, Codec, InvalidEvent, KeyValue, WatchBatch } from "../../sdk/index.ts";
-import { FollowedRange } from "../internal/list-watch.ts";
+import { ListWatch } from "../internal/list-watch.ts";
 import { type EndpointRecord, isInstanceOf, placeKeyOf, readEndpoint, servicePrefix } from "./endpoint-record.ts";
 
 export type StoredInstance<M> = Pick<
@@ -9,11 +9,11 @@ export type StoredInstance<M> = Pick<
   "key" | "value" | "createRevision" | "modRevision" | "leaseId"
 >;
 
-/** A list as it was earlier. */
+/** A list loaded from the endpoint cache. */
 export interface SavedList<M> {
   readonly instances: readonly StoredInstance<M>[];
   readonly revision: bigint;
-  /** When it was last known to be true. */
+  /** When the list was last known to be up to date. */
   readonly savedAt: Date;
 }
 
@@ -21,26 +21,26 @@ export interface InstanceState<M> {
   readonly instances: readonly StoredInstance<M>[];
   readonly revision: bigint;
   /**
-   * Places whose last instance went with this change without a farewell. Its lease ran out, or another hand removed it, or
-   * how it went is forgotten.
+   * Keys of endpoints that lost an instance in this change without a graceful deregistration: the lease expired,
+   * another client deleted the key, or the history was compacted.
    */
   readonly vanished: ReadonlySet<string>;
-  /** Set while the store has said nothing yet, and this is what it had earlier. */
+  /** Set if the list comes from the endpoint cache and the cluster has not responded yet. */
   readonly savedAt: Date | undefined;
 }
 
 export interface InstanceListOptions<M> {
   readonly service: string;
   readonly codec: Codec<EndpointRecord<M>, never>;
-  /** Whether what others have registered deeper down belongs to the service. */
+  /** Whether keys nested deeper under the prefix also belong to the service. */
   readonly nested: boolean;
-  /** The list is as the store has it. */
+  /** Called with the full list after each change. */
   readonly onChange: (state: InstanceState<M>) => void;
-  /** Something that is no endpoint was stored, or one that the codec refuses. Its last good version stays. */
+  /** Called for a malformed record or one that the codec rejects. The key's last valid version is kept. */
   readonly onInvalid: (key: string, error: Error) => void;
-  /** Following failed; it is begun anew. */
+  /** Called when the watch fails. The watch is then retried. */
   readonly onError: (error: ClientError) => void;
-  /** The client was closed. */
+  /** Called when the client is closed. */
   readonly onEnd: () => void;
 }
 
@@ -49,15 +49,14 @@ export class InstanceList<M> {
   readonly #prefix: string;
   readonly #instances = new Map<string, StoredInstance<M>>();
   #hasAnswer = false;
-  /** What the store has below the service's name. */
-  readonly range: FollowedRange<EndpointRecord<M>>;
+  readonly range: ListWatch<EndpointRecord<M>>;
 
   constructor(client: Client, options: InstanceListOptions<M>) {
     const { codec, onError, onEnd } = options;
     this.#options = options;
     this.#prefix = servicePrefix(options.service);
-    this.range = new FollowedRange(client, {
-      prefix: this.#prefix,
+    this.range = new ListWatch(client, {
+      range: { prefix: this.#prefix },
       codec,
       onBatch: (batch) => this.#apply(batch),
       onError,
@@ -65,7 +64,10 @@ export class InstanceList<M> {
     });
   }
 
-  /** Begins with an earlier list, unless the store has said something by now. What of it has gone since counts as vanished. */
+  /**
+   * Seeds the list from the cache, unless the cluster has already responded. Cached instances that no longer exist are
+   * later reported as vanished.
+   */
   begin({ instances, revision, savedAt }: SavedList<M>): boolean {
     if (this.#hasAnswer) return false;
     for (const instance of instances) {
@@ -110,9 +112,9 @@ export class InstanceList<M> {
     return this.#options.nested || isInstanceOf(key.slice(this.#prefix.length), record);
   }
 
-  /** Whether something that was refused was meant for this service. */
+  /** Returns whether an invalid record belongs to this service. */
   #concerns({ key, kv }: InvalidEvent): boolean {
-    // A folder, as browsers of keys make them.
+    // Skip the directory markers that key browsers create.
     if (kv.value.length === 0 && key.endsWith("/")) return false;
     const record = readEndpoint(kv.value);
     return record === undefined

@@ -1,16 +1,16 @@
-// Stored instances of many services, each counted for the one that it belongs to. The store keeps no list of services, so they
-// are found by reading the endpoints themselves.
+// Groups stored instances by service. The store has no index of services, so they are derived from the endpoint
+// records.
 import type { WatchBatch } from "../../sdk/index.ts";
 import { type EndpointRecord, placeKeyOf, serviceOf } from "./endpoint-record.ts";
 import type { StoredInstance } from "./instance-list.ts";
 
-/** What a change did to one service. */
+/** How a change affected one service. */
 export interface ServiceDelta {
-  /** Revision of its last change. */
+  /** Revision of the service's last change. */
   readonly revision: bigint;
-  /** Keys of places whose last process has gone without a farewell. */
+  /** Keys of endpoints whose last process disappeared without a graceful deregistration. */
   readonly vanished: ReadonlySet<string>;
-  /** Those of them that had no lease which could have ended: somebody has removed them. */
+  /** The subset of `vanished` that had no lease, and therefore was deleted explicitly. */
   readonly removed: ReadonlySet<string>;
 }
 
@@ -23,16 +23,16 @@ interface Touching {
 type Instances = Map<string, StoredInstance<unknown>>;
 
 export class InstancesByService {
-  readonly #isShown: (service: string) => boolean;
+  readonly #isIncluded: (service: string) => boolean;
   readonly #serviceByKey = new Map<string, string>();
   readonly #services = new Map<string, Instances>();
 
-  /** Only services for which `isShown` returns `true`. */
-  constructor(isShown: (service: string) => boolean) {
-    this.#isShown = isShown;
+  /** Tracks only services for which `isIncluded` returns `true`. */
+  constructor(isIncluded: (service: string) => boolean) {
+    this.#isIncluded = isIncluded;
   }
 
-  /** Services that have instances, in no order. */
+  /** Names of the services that have instances, unsorted. */
   get names(): IterableIterator<string> {
     return this.#services.keys();
   }
@@ -41,7 +41,7 @@ export class InstancesByService {
     return [...(this.#services.get(service)?.values() ?? [])];
   }
 
-  /** Takes over what the store says, and returns the services that it concerns. */
+  /** Applies a watch batch and returns the affected services. */
   apply(batch: WatchBatch<EndpointRecord | undefined>): ReadonlyMap<string, ServiceDelta> {
     const touched = new Map<string, Touching>();
     const touch = (service: string, revision: bigint): Touching => {
@@ -50,17 +50,17 @@ export class InstancesByService {
       touched.set(service, touching);
       return touching;
     };
-    const remove = (key: string, revision: bigint, isFarewell: boolean): void => {
+    const remove = (key: string, revision: bigint, isGraceful: boolean): void => {
       const service = this.#serviceByKey.get(key);
       if (service === undefined) return;
       const instances = this.#services.get(service)!;
       const { vanished, removed } = touch(service, revision);
       const { value, leaseId } = instances.get(key)!;
       const place = placeKeyOf(key, value);
-      // Where the whole was read anew, the store may have lost it.
+      // A key that is missing from a full snapshot may have been lost by the store rather than deleted.
       if (leaseId === 0n && !batch.isFullState) removed.add(place);
       else removed.delete(place);
-      if (isFarewell) vanished.delete(place);
+      if (isGraceful) vanished.delete(place);
       else vanished.add(place);
       this.#serviceByKey.delete(key);
       instances.delete(key);
@@ -76,7 +76,7 @@ export class InstancesByService {
       const modRevision = batch.kind === "resync" ? batch.revision : event.modRevision;
       const record = event.type === "put" ? event.kv.value : undefined;
       const service = record === undefined || record.instance?.state === "leaving" ? undefined : serviceOf(key, record);
-      if (event.type !== "put" || record === undefined || service === undefined || !this.#isShown(service)) {
+      if (event.type !== "put" || record === undefined || service === undefined || !this.#isIncluded(service)) {
         remove(key, modRevision, event.type === "put");
         continue;
       }

@@ -1,6 +1,7 @@
-// Keeps one key as it should be, under a lease, whatever happens: writes it, writes it again under a new session when the
-// old one is lost or the key was removed, takes it away when it is no longer wanted. Each write demands the version that
-// was last seen, so none can undo a newer one, and what became of a write without an answer is found out before the next.
+// Reconciles one leased key with its desired state: writes it, recreates it after a lost session or an external delete,
+// and deletes it when unpublished. Each write is conditional on the last seen revision, so it cannot undo a newer one,
+// and an unknown outcome is resolved before the next write.
+
 import {
   bytes,
   ClientError,
@@ -12,48 +13,45 @@ import {
   op,
   type Watch,
 } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { RecipeError, SessionLostError } from "../errors.ts";
-import { AwaitedState } from "../internal/condition.ts";
-import { type Turn, takeTurnNow } from "../internal/ownership/local-queue.ts";
+import { Condition } from "../internal/condition.ts";
+import { type LocalLock, tryAcquireLocalLock } from "../internal/ownership/local-queue.ts";
 import { throwIfNoLease } from "../internal/ownership/session-retry.ts";
-import { followSignals, mayPass, pauseMs, sleep, untilAborted } from "../internal/waiting.ts";
+import { anySignal, isRetryable, raceAbort, retryDelayMs } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
-import { isFinal, Statements } from "./desired-value.ts";
+import { DesiredValue, isPermanent } from "./desired-value.ts";
 
-/** How a stored value relates to what is kept. */
+/** Whether a stored value is our current write, an earlier write of ours, or another process's. */
 export type Authorship = "this" | "earlier" | "foreign";
 
-export interface KeptKeyOptions<C> {
+export interface ReconcilerOptions<C> {
   readonly sessions: Sessions;
   readonly key: string;
-  /**
-   * Deleted with the first write: what others have written, who may be dead. Whoever lives keeps its key, and so writes it
-   * again.
-   */
+  /** Ranges deleted with the first write: keys of processes that may have crashed. Live processes recreate theirs. */
   readonly others: readonly KeyRange[];
-  /** What the key says at first, see {@link KeptKey.say}. */
+  /** The initial content. */
   readonly content: C;
-  /** The value to write for a content: `epoch` counts the times it had to be made anew, `version` the writes. */
+  /** Encodes the content. `epoch` counts recreations of the key and `version` counts writes. */
   readonly value: (content: C, epoch: number, version: number) => string;
   /**
-   * What is written last, right before the key is deleted, so that whoever follows it can tell a farewell from a lease that
-   * ran out. Without the content: that may be as large as a server takes, and this is a little more.
+   * Encodes the value written just before the delete, which marks a graceful removal. It omits the content, which may
+   * already be at the request size limit.
    */
-  readonly farewell: (epoch: number, version: number) => string;
-  /** Whether a stored value is the one of this epoch and version, an earlier one of ours, or somebody else's. */
+  readonly tombstone: (epoch: number, version: number) => string;
   readonly authorOf: (value: Uint8Array, epoch: number, version: number) => Authorship;
-  /** The key is as it should be. */
+  /** Called after each successful write. */
   readonly onWritten: (session: Session, revision: bigint) => void;
-  /** The key is gone and nobody asked for it; it will be made anew. */
+  /** Called when the key was deleted externally. It is then recreated. */
   readonly onVanished: (session: Session) => void;
-  /** Another hand has written the key in our name: it may want something. */
-  readonly onAddressed: (value: Uint8Array) => void;
-  /** Somebody else has written the key. It is left to them, for good. */
+  /** Called when another client writes the key with our ID. */
+  readonly onExternalWrite: (value: Uint8Array) => void;
+  /** Called when another process has taken over the key. Final. */
   readonly onReplaced: () => void;
-  /** Something failed; it will be tried again. */
+  /** Called on an error that will be retried. */
   readonly onError: (error: unknown) => void;
-  /** Something failed that trying again will not mend. Nothing more will happen. */
+  /** Called on a permanent error. Final. */
   readonly onFailed: (error: unknown) => void;
 }
 
@@ -63,35 +61,35 @@ interface Written {
   readonly modRevision: bigint;
 }
 
-export class KeptKey<C> {
-  readonly #options: KeptKeyOptions<C>;
+export class LeasedKeyReconciler<C> {
+  readonly #options: ReconcilerOptions<C>;
   readonly #ending = new AbortController();
   readonly #running: Promise<void>;
   #isWanted = false;
   #isClosing = false;
-  /** The last change of what the key says: one after the other, so that none is refused for another's sake. */
-  #saying: Promise<unknown> = Promise.resolve();
+  /** Serializes content changes, so that a rejection is attributed to the right one. */
+  #updating: Promise<unknown> = Promise.resolve();
   #refused: { readonly version: number; readonly error: unknown } | undefined;
-  readonly #statements: Statements<C>;
+  readonly #desired: DesiredValue<C>;
   #epoch = 1;
-  /** The next write begins a new incarnation. */
-  #isAnew = false;
-  #turn: { readonly session: Session; readonly turn: Turn } | undefined;
+  /** The next write starts a new epoch. */
+  #isNewEpoch = false;
+  #turn: { readonly session: Session; readonly turn: LocalLock } | undefined;
   #written: Written | undefined;
-  /** The session that the key is under must not be ended on the server before another one has taken it over. */
+  /** Delays revoking the key's lease until the key has moved to a new session. */
   #retained: { readonly session: Session; readonly release: () => void } | undefined;
-  /** Revision of our last write, `0n` before the first. */
+  /** Revision of our last write; `0n` before the first. */
   #lastRevision = 0n;
   #isReplaced = false;
   #watch: Watch<Uint8Array> | undefined;
   #wake: (() => void) | undefined;
-  #isNews = false;
+  #isChanged = false;
   #failure: unknown;
-  readonly #state = new AwaitedState();
+  readonly #state = new Condition();
 
-  constructor(options: KeptKeyOptions<C>) {
+  constructor(options: ReconcilerOptions<C>) {
     this.#options = options;
-    this.#statements = new Statements(options.content);
+    this.#desired = new DesiredValue(options.content);
     this.#running = this.#run();
   }
 
@@ -99,52 +97,51 @@ export class KeptKey<C> {
     return this.#epoch;
   }
 
-  /** What the key says, or is about to. */
+  /** The desired content. */
   get content(): C {
-    return this.#statements.content;
+    return this.#desired.content;
   }
 
-  /** True once the key has been written. */
   get hasBeenOurs(): boolean {
     return this.#lastRevision > 0n;
   }
 
-  /** Waits until the key is written, without asking for it. */
+  /** Waits until the key is written, without publishing it. */
   async untilWritten(signal?: AbortSignal): Promise<void> {
     await this.#until(() => this.#written !== undefined, signal);
   }
 
-  /** Has the key written, or written anew. Returns once it is. */
-  async want(signal?: AbortSignal): Promise<void> {
+  /** Publishes or rewrites the key and resolves once it is written. */
+  async publish(signal?: AbortSignal): Promise<void> {
     this.#throwIfClosing();
     this.#isWanted = true;
-    this.#state.look();
+    this.#state.notifyAll();
     this.#renew();
-    const { version } = this.#statements;
-    await this.#until(() => this.#hasSaid(version), signal);
+    const { version } = this.#desired;
+    await this.#until(() => this.#hasWritten(version), signal);
   }
 
   /**
-   * Changes what the key says. Returns once it is written, or at once while the key is not wanted. Rejects if that content is
-   * refused; then the key goes on saying what it said before. Whoever gives up waiting has changed it all the same.
+   * Changes the content. Resolves once it is written, or immediately while unpublished. If the server rejects it, the
+   * previous content is restored. Aborting `signal` does not undo the change.
    */
-  say(change: (content: C) => C, signal?: AbortSignal): Promise<void> {
-    const saying = this.#saying.then(() => this.#say(change));
-    this.#saying = saying.catch(() => undefined);
-    return untilAborted(saying, signal);
+  setValue(change: (content: C) => C, signal?: AbortSignal): Promise<void> {
+    const updating = this.#updating.then(() => this.#setValue(change));
+    this.#updating = updating.catch(() => undefined);
+    return raceAbort(updating, signal);
   }
 
-  async #say(change: (content: C) => C): Promise<void> {
+  async #setValue(change: (content: C) => C): Promise<void> {
     this.#throwIfClosing();
-    const content = change(this.#statements.content);
-    // What cannot be written at all changes nothing.
-    this.#options.value(content, this.#epoch, this.#statements.version);
-    this.#statements.change(content);
-    this.#tell();
-    const { version } = this.#statements;
-    const isRefused = (): boolean => (this.#refused?.version ?? 0) >= version;
-    await this.#until(() => isRefused() || this.#hasSaid(version), undefined);
-    if (isRefused()) throw this.#refused?.error;
+    const content = change(this.#desired.content);
+    // Encode first, so that unserializable content changes nothing.
+    this.#options.value(content, this.#epoch, this.#desired.version);
+    this.#desired.change(content);
+    this.#notify();
+    const { version } = this.#desired;
+    const isRejected = (): boolean => (this.#refused?.version ?? 0) >= version;
+    await this.#until(() => isRejected() || this.#hasWritten(version), undefined);
+    if (isRejected()) throw this.#refused?.error;
     if ((this.#written?.version ?? 0) < version) this.#throwIfClosing();
   }
 
@@ -152,36 +149,38 @@ export class KeptKey<C> {
     if (this.#isClosing) throw new ClosedError(`${this.#options.key} is closed`);
   }
 
-  /** Has what the key says written again. */
+  /** Requests a rewrite of the current content. */
   #renew(): void {
-    this.#statements.renew();
-    this.#tell();
+    this.#desired.renew();
+    this.#notify();
   }
 
-  /** Who does not want it any more waits for nothing. */
-  #hasSaid(version: number): boolean {
+  /** An unpublished key has no write to wait for. */
+  #hasWritten(version: number): boolean {
     return (this.#written?.version ?? 0) >= version || (!this.#isWanted && this.#failure === undefined);
   }
 
-  /** Has the key taken away. Returns once it is gone, or somebody else's. Rejects if it is wanted again before that. */
-  async unwant(signal?: AbortSignal): Promise<void> {
+  /**
+   * Deletes the key. Resolves once it is gone or belongs to another process. Rejects if it is published again first.
+   */
+  async unpublish(signal?: AbortSignal): Promise<void> {
     this.#isWanted = false;
-    // Whoever waits for it to be written need not wait for the cluster any more.
-    this.#state.look();
-    this.#tell();
+    // Wake callers that are waiting for a write.
+    this.#state.notifyAll();
+    this.#notify();
     await this.#until(() => this.#isGone || this.#isWanted, signal);
-    if (this.#isWanted) throw new RecipeError("CONFLICT", `${this.#options.key} was put back meanwhile`);
+    if (this.#isWanted) throw new RecipeError("CONFLICT", `${this.#options.key} was resumed concurrently`);
   }
 
-  /** Takes the key away and ends. `patience` bounds the waiting; then the work goes on until the session ends. */
-  async close(patience?: AbortSignal): Promise<void> {
+  /** Deletes the key and stops. `deadline` only limits the wait; the delete is retried until the session ends. */
+  async close(deadline?: AbortSignal): Promise<void> {
     this.#isClosing = true;
     try {
-      await this.unwant(patience);
+      await this.unpublish(deadline);
     } finally {
       if (this.#isGone) await this.#end();
       else
-        void this.unwant().then(
+        void this.unpublish().then(
           () => this.#end(),
           () => undefined,
         );
@@ -195,41 +194,41 @@ export class KeptKey<C> {
   async #end(): Promise<void> {
     this.#retain(undefined);
     this.#ending.abort();
-    this.#tell();
+    this.#notify();
     await this.#watch?.close();
     await this.#running;
   }
 
-  /** Rejects when that cannot be any more, or `signal` aborts. */
+  /** Rejects on a permanent failure or when `signal` aborts. */
   #until(isReached: () => boolean, signal: AbortSignal | undefined): Promise<void> {
     return this.#state.until(isReached, signal, () => this.#failure);
   }
 
-  #tell(): void {
-    this.#isNews = true;
+  #notify(): void {
+    this.#isChanged = true;
     this.#wake?.();
   }
 
-  // --- the loop ---
+  // --- reconciliation ---
 
   async #run(): Promise<void> {
     const { signal } = this.#ending;
     for (let attempt = 1; !signal.aborted; ) {
       try {
-        this.#isNews = false;
+        this.#isChanged = false;
         await this.#reconcile();
         attempt = 1;
-        this.#state.look();
-        await this.#untilNews();
+        this.#state.notifyAll();
+        await this.#untilChanged();
       } catch (error) {
         if (signal.aborted) return;
-        if (isFinal(error)) {
+        if (isPermanent(error)) {
           this.#fail(error);
           this.#options.onFailed(error);
         }
         if (this.#failure !== undefined) return;
         this.#options.onError(error);
-        await this.#pause(pauseMs(attempt++));
+        await this.#pause(retryDelayMs(attempt++));
       }
     }
   }
@@ -247,7 +246,7 @@ export class KeptKey<C> {
     this.#written = undefined;
     this.#turn?.turn.leave();
     this.#turn = undefined;
-    this.#state.look();
+    this.#state.notifyAll();
   }
 
   async #reconcile(): Promise<void> {
@@ -255,26 +254,26 @@ export class KeptKey<C> {
     if (!this.#isWanted) return this.#remove();
     const session = await this.#session();
     if (!this.#isWanted) return this.#remove();
-    await this.#takeTurn(session);
+    await this.#acquireLocalLock(session);
     const written = this.#written;
-    if (written?.session === session && written.version >= this.#statements.version) {
+    if (written?.session === session && written.version >= this.#desired.version) {
       if (this.#watch === undefined) void this.#follow(session, written.modRevision + 1n);
       return;
     }
-    // A new session is a new incarnation, though the key may still be there from the old one.
-    if (written !== undefined && written.session !== session) this.#isAnew = true;
-    const { content, version } = this.#statements;
+    // A new session starts a new epoch, even if the key still exists under the old one.
+    if (written !== undefined && written.session !== session) this.#isNewEpoch = true;
+    const { content, version } = this.#desired;
     try {
       await this.#write(session, content, version);
     } catch (error) {
-      const instead = isFinal(error) ? this.#statements.withdraw(content) : "none";
+      const instead = isPermanent(error) ? this.#desired.withdraw(content) : "none";
       if (instead === "none") throw error;
       this.#refused = { version, error };
       this.#options.onError(error);
       this.#renew();
-      // It is still there, unless the session is another one.
+      // The accepted content is still stored, unless the session has changed.
       const isThere = instead === "accepted" && this.#written?.session === session;
-      if (isThere) this.#written = { ...this.#written!, version: this.#statements.version };
+      if (isThere) this.#written = { ...this.#written!, version: this.#desired.version };
     }
   }
 
@@ -282,20 +281,20 @@ export class KeptKey<C> {
     try {
       return await this.#options.sessions.get(this.#ending.signal, this.#options.onError);
     } catch (error) {
-      // The one session that it may use, and there will be no other.
+      // A fixed session cannot be replaced, so this is permanent.
       if (error instanceof SessionLostError) throw new RecipeError("SESSION_LOST", error.message, { cause: error });
       throw error;
     }
   }
 
-  /** One key of one session has one keeper in a process: two would undo each other's work. */
-  async #takeTurn(session: Session): Promise<void> {
+  /** Allows one reconciler per key and session; two would undo each other's writes. */
+  async #acquireLocalLock(session: Session): Promise<void> {
     if (this.#turn?.session === session) return;
     this.#turn?.turn.leave();
     this.#turn = undefined;
-    const turn = await takeTurnNow(session, this.#options.key);
+    const turn = await tryAcquireLocalLock(session, this.#options.key);
     if (turn === undefined) {
-      throw new RecipeError("CONFLICT", `${this.#options.key} is registered already by this process`);
+      throw new RecipeError("CONFLICT", `${this.#options.key} is already registered by this process`);
     }
     this.#turn = { session, turn };
   }
@@ -307,14 +306,14 @@ export class KeptKey<C> {
     let expected: bigint;
     if (this.#written !== undefined) expected = this.#written.modRevision;
     else {
-      // First contact: whoever registered the key before gives way, unless it was us.
+      // The first write replaces any earlier owner. Later writes yield to a successor.
       const there = await client.kv.get(key, { codec: bytes, signal: session.signal });
       if (this.#isSuccessor(there)) return this.#onReplaced();
       expected = there?.modRevision ?? 0n;
     }
     for (;;) {
-      if (this.#isAnew && this.hasBeenOurs) this.#epoch += 1;
-      this.#isAnew = false;
+      if (this.#isNewEpoch && this.hasBeenOurs) this.#epoch += 1;
+      this.#isNewEpoch = false;
       const epoch = this.#epoch;
       const attempt = client
         .txn()
@@ -325,12 +324,12 @@ export class KeptKey<C> {
       if (result.succeeded) return this.#onWritten(session, content, version, result.revision);
       this.#written = undefined;
       const now = result.responses[0];
-      // A write without an answer that was carried out after all.
+      // An earlier attempt with an unknown outcome was applied.
       if (now !== undefined && authorOf(now.value, epoch, version) === "this") {
         return this.#onWritten(session, content, version, now.modRevision);
       }
       if (this.#isSuccessor(now)) return this.#onReplaced();
-      // Whatever is there now is what the next try demands.
+      // Retry against the current revision.
       expected = now?.modRevision ?? 0n;
     }
   }
@@ -341,42 +340,41 @@ export class KeptKey<C> {
   }
 
   #isForeign(now: KeyValue<Uint8Array> | undefined): boolean {
-    return now !== undefined && this.#options.authorOf(now.value, this.#epoch, this.#statements.version) === "foreign";
+    return now !== undefined && this.#options.authorOf(now.value, this.#epoch, this.#desired.version) === "foreign";
   }
 
-  /** Says farewell and deletes the key, if it is ours. */
+  /** Writes the tombstone and deletes the key, if it is ours. */
   async #remove(): Promise<void> {
     const { key } = this.#options;
     const held = this.#turn;
     if (held === undefined) return;
     const { session, turn } = held;
-    // Where a write got no answer, what is there decides; what may still come is the sweeper's.
-    const isOpen = turn.isTainted && session.lost === undefined;
+    // After an unknown outcome, read the key. The orphan key cleaner handles writes that arrive later.
+    const isOpen = turn.hasUnknownWrite && session.lost === undefined;
     const known = this.#written?.modRevision ?? (isOpen ? await this.#revisionOfOwn(session) : undefined);
-    await this.#ifOwn(session, await this.#sayFarewell(session, known), op.delete(key));
+    await this.#ifOwn(session, await this.#writeTombstone(session, known), op.delete(key));
     this.#retain(undefined);
     this.#written = undefined;
-    this.#isAnew = true;
+    this.#isNewEpoch = true;
     this.#turn = undefined;
     turn.leave();
   }
 
-  /** Returns where the key stands then; `undefined` when it is gone or somebody else's. */
-  async #sayFarewell(session: Session, known: bigint | undefined): Promise<bigint | undefined> {
-    const { key, farewell } = this.#options;
+  /** Returns the key's new revision, or `undefined` if it is gone or belongs to another process. */
+  async #writeTombstone(session: Session, known: bigint | undefined): Promise<bigint | undefined> {
+    const { key, tombstone } = this.#options;
     try {
-      const text = farewell(this.#epoch, this.#statements.version);
+      const text = tombstone(this.#epoch, this.#desired.version);
       return await this.#ifOwn(session, known, op.put(key, text, { leaseId: session.id }));
     } catch (error) {
-      // A store that is full takes no more words, but it does delete.
+      // A store that is out of space rejects puts but accepts deletes.
       if (error instanceof ClientError && error.code === "NO_SPACE") return known;
       throw error;
     }
   }
 
   /**
-   * Does something to the key, which was last seen at `known`, provided that it is ours. Returns the revision of that;
-   * `undefined` when it is gone or somebody else's.
+   * Applies `step` if the key, last seen at revision `known`, is ours. Returns the new revision, or `undefined` if not.
    */
   async #ifOwn(session: Session, known: bigint | undefined, step: Op<unknown>): Promise<bigint | undefined> {
     const { key } = this.#options;
@@ -395,24 +393,24 @@ export class KeptKey<C> {
     return this.#isForeign(now) ? undefined : now?.modRevision;
   }
 
-  /** Commits until there is an answer. Repeating is safe: each of these demands the version that it replaces. */
+  /** Commits with retries, which is safe because each transaction is conditional on the revision it replaces. */
   async #send<T>(txn: { commit(options: { signal: AbortSignal }): Promise<T> }, session: Session): Promise<T> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await txn.commit({ signal: session.signal });
       } catch (error) {
-        if (error instanceof ClientError && error.outcome === "unknown") this.#turn?.turn.taint();
+        if (error instanceof ClientError && error.outcome === "unknown") this.#turn?.turn.markUnknownWrite();
         throwIfNoLease(session, error);
         session.throwIfLost();
-        if (!mayPass(error)) throw error;
+        if (!isRetryable(error)) throw error;
         this.#options.onError(error);
-        await sleep(pauseMs(attempt), session.signal, false);
+        await sleep(retryDelayMs(attempt), session.signal, { ref: false });
       }
     }
   }
 
   #onWritten(session: Session, content: C, version: number, modRevision: bigint): void {
-    this.#statements.accept(content);
+    this.#desired.accept(content);
     this.#written = { session, version, modRevision };
     this.#retain(session);
     this.#lastRevision = modRevision;
@@ -423,10 +421,10 @@ export class KeptKey<C> {
   #onReplaced(): void {
     this.#isReplaced = true;
     this.#options.onReplaced();
-    this.#fail(new RecipeError("REPLACED", `${this.#options.key} was registered by somebody else`));
+    this.#fail(new RecipeError("REPLACED", `${this.#options.key} was replaced by another process`));
   }
 
-  // --- what happens to the key ---
+  // --- watching the key ---
 
   async #follow(session: Session, startRevision: bigint): Promise<void> {
     const watch = session.client.watch(this.#options.key, { startRevision, codec: bytes, ref: false });
@@ -443,9 +441,9 @@ export class KeptKey<C> {
       }
     } catch (error) {
       if (this.#ending.signal.aborted) return;
-      // Without it a removal by another hand goes unnoticed: it is begun anew in a moment.
+      // Restart the watch after a delay; without it, external deletes go unnoticed.
       this.#options.onError(error);
-      void sleep(pauseMs(10), this.#ending.signal, false).then(() => this.#tell());
+      void sleep(retryDelayMs(10), this.#ending.signal, { ref: false }).then(() => this.#notify());
     } finally {
       this.#watch = undefined;
     }
@@ -454,29 +452,28 @@ export class KeptKey<C> {
   #onPut(kv: KeyValue<Uint8Array>): void {
     if (kv.modRevision <= (this.#written?.modRevision ?? 0n)) return;
     const isForeign = this.#isForeign(kv);
-    if (!isForeign) this.#options.onAddressed(kv.value);
+    if (!isForeign) this.#options.onExternalWrite(kv.value);
     if (!isForeign || !this.#isWanted) return;
     this.#onReplaced();
-    this.#tell();
+    this.#notify();
   }
 
   #onDeleted(revision: bigint): void {
     const written = this.#written;
     if (written === undefined || revision <= written.modRevision || !this.#isWanted) return;
     this.#written = undefined;
-    this.#isAnew = true;
+    this.#isNewEpoch = true;
     this.#renew();
     this.#options.onVanished(written.session);
-    // The session may have ended without our knowing; then everything else under it should know, too.
+    // The lease may have expired unnoticed, which affects all users of the session.
     void written.session.doubt();
   }
 
-  /** Waits until there is something to do. */
-  async #untilNews(): Promise<void> {
-    const scope = followSignals(this.#ending.signal, this.#turn?.session.signal);
+  async #untilChanged(): Promise<void> {
+    const scope = anySignal(this.#ending.signal, this.#turn?.session.signal);
     try {
       await new Promise<void>((resolve) => {
-        if (this.#isNews || scope.signal.aborted) return resolve();
+        if (this.#isChanged || scope.signal.aborted) return resolve();
         this.#wake = resolve;
         scope.signal.addEventListener("abort", () => resolve(), { once: true });
       });
@@ -489,8 +486,8 @@ export class KeptKey<C> {
   async #pause(ms: number): Promise<void> {
     const woken = new AbortController();
     this.#wake = () => woken.abort();
-    const scope = followSignals(woken.signal, this.#ending.signal);
-    await sleep(ms, scope.signal, false);
+    const scope = anySignal(woken.signal, this.#ending.signal);
+    await sleep(ms, scope.signal, { ref: false });
     scope.stop();
     this.#wake = undefined;
   }

@@ -1,8 +1,8 @@
-// Which instances a caller prefers because they are close to it.
+// Zone-aware endpoint selection.
 
-/** Where the caller is. */
+/** The caller's location, used to prefer nearby instances. */
 export interface Locality {
-  /** Its zone, or several, the nearest first. */
+  /** The caller's zone, or several zones in order of preference. */
   readonly zone: string | readonly string[];
 }
 
@@ -13,10 +13,7 @@ interface Located {
 
 export const zonesOf = ({ zone }: Locality): readonly string[] => (typeof zone === "string" ? [zone] : zone);
 
-/**
- * Those of the nearest zone that has somebody left; where none has, all. An instance of weight 0 wants no calls, so it alone
- * does not hold a caller in its zone.
- */
+/** Returns the instances of the nearest zone that has one with a positive weight, or all instances if no zone has. */
 export function nearest<T extends Located>(instances: readonly T[], near: Locality | undefined): readonly T[] {
   for (const name of near === undefined ? [] : zonesOf(near)) {
     const there = instances.filter(({ zone }) => zone === name);
@@ -25,8 +22,8 @@ export function nearest<T extends Located>(instances: readonly T[], near: Locali
   return instances;
 }
 
-/** All of them in groups, the nearest first; those of no named zone come last. */
-export function byNearness<T extends Located>(
+/** Groups instances by preference, nearest zone first. Instances outside the preferred zones come last. */
+export function byLocality<T extends Located>(
   instances: readonly T[],
   near: Locality | undefined,
 ): readonly (readonly T[])[] {

@@ -1,34 +1,35 @@
-// Which of several endpoints the next call goes to. Strategies know nothing of failures: they are shown only endpoints
-// that may be used just now.
-import { createHash } from "node:crypto";
+// Client-side load-balancing strategies. Strategies do not handle failures: they only see endpoints that are usable.
 
-/** What a strategy sees of an endpoint. */
+import { createHash } from "node:crypto";
+import { backoffMs } from "../../sdk/internal/backoff.ts";
+
+/** The properties of an endpoint that a {@link PickStrategy} can use. */
 export interface Candidate {
-  /** Stable over updates of the same instance. */
+  /** The endpoint's key, stable across updates of the same instance. */
   readonly key: string;
   readonly weight: number;
-  /** Calls that were given to it and have not ended. */
+  /** Number of calls in flight. */
   readonly pending: number;
 }
 
-/** Chooses one of at least one candidate. Made anew for each resolver, so it may remember what it chose before. */
+/** A load-balancing strategy. It may keep state, so create one per resolver. */
 export interface PickStrategy {
   pick<C extends Candidate>(candidates: readonly C[], affinity: string | undefined): C;
 }
 
-/** One after the other. */
+/** Picks the endpoints in turn, ignoring weights. */
 export function roundRobin(): PickStrategy {
-  // A random start: clients that begin together do not all begin with the same instance.
+  // Start at a random offset, so that clients that start together do not all pick the same instance.
   let turn = Math.floor(Math.random() * 2 ** 20);
   return { pick: (candidates) => candidates[turn++ % candidates.length]! };
 }
 
-/** Any, with equal chances. */
+/** Picks an endpoint uniformly at random, ignoring weights. */
 export function random(): PickStrategy {
   return { pick: (candidates) => candidates[Math.floor(Math.random() * candidates.length)]! };
 }
 
-/** The one with the fewest calls under way for its weight; among equals, the next in turn. */
+/** Picks the endpoint with the fewest in-flight calls relative to its weight. Ties are broken by round robin. */
 export function leastPending(): PickStrategy {
   const turns = roundRobin();
   const load = ({ pending, weight }: Candidate): number => (pending + 1) / Math.max(weight, Number.MIN_VALUE);
@@ -44,11 +45,11 @@ export function leastPending(): PickStrategy {
 }
 
 /**
- * In proportion to the weights, and evenly spread: 5, 1, 1 gives `a a b a c a a` rather than `a a a a a b c`. Weight 0
- * gets nothing unless all have it.
+ * Smooth weighted round robin: weights 5, 1, 1 give `a a b a c a a` rather than `a a a a a b c`. Endpoints of weight 0
+ * are not picked unless all have weight 0.
  */
 export function weighted(): PickStrategy {
-  // Each turn every candidate gains its weight; the richest is chosen and pays for all.
+  // On each pick, every candidate's credit grows by its weight. The highest wins and is reduced by the total weight.
   const credits = new Map<string, number>();
   return {
     pick: (candidates) => {
@@ -72,12 +73,12 @@ function forgetOthers(credits: Map<string, number>, candidates: readonly Candida
 }
 
 /**
- * The same one for the same affinity, for as long as it is there; when it goes, only what it had moves. Without an
- * affinity in the call: the same one for everything from this process.
+ * Consistent hashing: the same `affinity` maps to the same endpoint, and removing an endpoint only remaps its own
+ * affinities. Calls without an affinity all go to one endpoint, chosen per strategy instance.
  */
 export function sticky(): PickStrategy {
   const own = String(Math.random());
-  // Highest random weight: each pair has a draw of its own, and the greatest wins.
+  // Weighted rendezvous hashing: each (affinity, endpoint) pair has a score, and the highest wins.
   const draw = (affinity: string, { key, weight }: Candidate): number => {
     const digest = createHash("sha1").update(affinity).update("\0").update(key).digest();
     const uniform = (digest.readUIntBE(0, 6) + 1) / (2 ** 48 + 1);
@@ -100,39 +101,43 @@ export function sticky(): PickStrategy {
 }
 
 export interface FailureBackoff {
-  /** Time for which an endpoint is passed over after its first failure; doubled with each further one in a row. Default 500 ms. */
+  /**
+   * Milliseconds for which an endpoint is skipped after its first failure. Doubles with each consecutive failure, with
+   * 20% jitter. Default: 500.
+   */
   readonly initialMs?: number;
-  /** Longest such time. Default 30 s. */
+  /** Upper bound of that time before jitter, in milliseconds. Default: 30000. */
   readonly maxMs?: number;
 }
 
-/** Remembers which endpoints have failed lately. Passive: it learns from calls, it makes none of its own. */
-export class FailureLedger {
-  readonly #firstMs: number;
+/** Passive outlier detection: tracks endpoints whose calls failed recently. */
+export class FailureTracker {
+  readonly #initialMs: number;
   readonly #maxMs: number;
   readonly #failures = new Map<string, { count: number; untilMs: number }>();
 
   constructor({ initialMs = 500, maxMs = 30_000 }: FailureBackoff = {}) {
-    this.#firstMs = initialMs;
+    this.#initialMs = initialMs;
     this.#maxMs = maxMs;
   }
 
   failed(incarnation: string, nowMs: number): void {
     const count = (this.#failures.get(incarnation)?.count ?? 0) + 1;
-    const backoffMs = Math.min(this.#maxMs, this.#firstMs * 2 ** Math.min(count - 1, 30)) * (0.8 + Math.random() * 0.4);
-    this.#failures.set(incarnation, { count, untilMs: nowMs + backoffMs });
+    const skipMs =
+      backoffMs({ initialMs: this.#initialMs, maxMs: this.#maxMs }, count, () => 1) * (0.8 + Math.random() * 0.4);
+    this.#failures.set(incarnation, { count, untilMs: nowMs + skipMs });
   }
 
   succeeded(incarnation: string): void {
     this.#failures.delete(incarnation);
   }
 
-  /** Until when it is passed over; 0 if it is not. */
+  /** Returns the time until which the endpoint is skipped; 0 if it has no recorded failure. */
   untilMs(incarnation: string): number {
     return this.#failures.get(incarnation)?.untilMs ?? 0;
   }
 
-  /** Forgets all but these: a new incarnation of an instance starts with a clean slate. */
+  /** Drops the state of all other incarnations, so that a restarted instance has no failure history. */
   keepOnly(incarnations: ReadonlySet<string>): void {
     for (const incarnation of this.#failures.keys()) {
       if (!incarnations.has(incarnation)) this.#failures.delete(incarnation);
@@ -140,8 +145,8 @@ export class FailureLedger {
   }
 
   /**
-   * Those that may be used now. When all have failed lately it is the one whose time is up first: to call nobody would
-   * turn a bad moment into an outage.
+   * Returns the candidates that are not backing off. If all are, returns the one whose backoff ends first, because
+   * picking none would turn a brief failure into an outage.
    */
   usable<C extends { readonly incarnation: string }>(candidates: readonly C[], nowMs: number): readonly C[] {
     const free = candidates.filter(({ incarnation }) => this.untilMs(incarnation) <= nowMs);

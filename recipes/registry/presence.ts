@@ -1,96 +1,100 @@
-// Something of this process that the store shows to others for as long as the process lives: a registration, a membership. It
-// joins a kept key with the session that the key is under, and with what its owner wants to hear: is it there or not, and why.
+// The part shared by registrations and group memberships: combines a leased key with the state of its session, and
+// reports whether the key is present.
 import type { Client } from "../../sdk/index.ts";
 import { reasonOf, UnconfirmedError } from "../errors.ts";
-import { disconnection, followSignals, settleMs, timeLimit } from "../internal/waiting.ts";
+import { anySignal, cleanupTimeoutMs, connectionError, timeoutSignal } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
-import { KeptKey, type KeptKeyOptions } from "./leased-key-reconciler.ts";
+import { LeasedKeyReconciler, type ReconcilerOptions } from "./leased-key-reconciler.ts";
 
-/** What became of taking something off its list. */
+/** Result of deregistering an instance or leaving a group. */
 export type RemovalResult =
   | { readonly removed: true }
   /**
-   * The cluster has not confirmed it in time. It is still being tried, and at the latest it goes with its session: until then
-   * others may take it for present.
+   * The cluster did not confirm the removal in time. It is retried in the background, and the key expires with its
+   * session at the latest. Until then other clients may still see it.
    */
   | { readonly removed: false; readonly error: UnconfirmedError };
 
 /**
- * - `replaced`: somebody else has written the key;
- * - `failed`: refused for good;
- * - `closed`: taken away by its owner.
+ * Why a presence ended.
+ * - `replaced`: another process overwrote the key.
+ * - `failed`: a permanent error occurred.
+ * - `closed`: its owner closed it.
  */
 export type PresenceEnd = "replaced" | "failed" | "closed";
 
-type Layout<C> = Pick<KeptKeyOptions<C>, "sessions" | "key" | "others" | "content" | "value" | "farewell" | "authorOf">;
+type Layout<C> = Pick<
+  ReconcilerOptions<C>,
+  "sessions" | "key" | "others" | "content" | "value" | "tombstone" | "authorOf"
+>;
 
 export interface PresenceOptions<C> extends Layout<C> {
   readonly client: Client;
-  /** Another hand has written the key in our name: it may want something. Default: nobody listens. */
-  readonly onAddressed?: (value: Uint8Array) => void;
-  /** `state` or `end` may have changed; with the error that ended it. */
+  /** Called when another client writes the key with our instance ID, such as a drain request. */
+  readonly onExternalWrite?: (value: Uint8Array) => void;
+  /** Called when `state` or `end` may have changed, with the error that ended the presence, if any. */
   readonly onChange: (error: unknown) => void;
-  /** Something failed and will be tried again, or a change of what it says was refused. */
+  /** Called when an operation failed and will be retried, or when a content change was rejected. */
   readonly onError: (error: unknown) => void;
 }
 
 export class Presence<C> {
-  readonly kept: KeptKey<C>;
+  readonly reconciler: LeasedKeyReconciler<C>;
   readonly #options: PresenceOptions<C>;
   #session: Session | undefined;
-  /** What has failed since the key was last as it should be. */
-  #trouble: unknown;
+  /** The last error since the last successful write. */
+  #lastError: unknown;
   #isListed = false;
-  /** The key was removed, and will be there again in a moment. */
+  /** The key was deleted externally and is being recreated. */
   #isMissing = false;
   #end: PresenceEnd | undefined;
   readonly #onSession = (): void => this.#options.onChange(undefined);
 
   constructor(options: PresenceOptions<C>) {
-    const { sessions, key, others, content, value, farewell, authorOf } = options;
+    const { sessions, key, others, content, value, tombstone, authorOf } = options;
     this.#options = options;
-    this.kept = new KeptKey({
-      ...{ sessions, key, others, content, value, farewell, authorOf },
+    this.reconciler = new LeasedKeyReconciler({
+      ...{ sessions, key, others, content, value, tombstone, authorOf },
       onWritten: (session) => this.#onWritten(session),
-      // Written again at once, as after each start of another process at an address: nobody has to know of that.
+      // Not reported unless the rewrite fails: this happens whenever another process starts at the same address.
       onVanished: () => {
         this.#isMissing = true;
       },
-      onAddressed: (value) => options.onAddressed?.(value),
+      onExternalWrite: (value) => options.onExternalWrite?.(value),
       onReplaced: () => this.finish("replaced", undefined),
       onError: (error) => this.#onError(error),
       onFailed: (error) => this.finish("failed", error),
     });
   }
 
-  /** `suspended`: there, but the cluster does not answer; if that lasts, it will be taken away. */
+  /** `suspended` means that the key exists but keepalives are failing. */
   get state(): "absent" | "present" | "suspended" {
     if (!this.#isListed || this.#session === undefined) return "absent";
     const { state } = this.#session;
     return state === "held" ? "present" : state === "suspended" ? "suspended" : "absent";
   }
 
-  /** Why it is over, if it is. */
+  /** Why the presence ended; `undefined` while it is active. */
   get end(): PresenceEnd | undefined {
     return this.#end;
   }
 
-  /** The session that it is under now. */
+  /** The session of the last successful write. */
   get session(): Session | undefined {
     return this.#session;
   }
 
-  /** Why it is not as it should be; `undefined` where nobody knows. */
-  get trouble(): unknown {
-    return this.#trouble ?? disconnection(this.#options.client);
+  /** Why the key is not in its desired state, if known. */
+  get lastError(): unknown {
+    return this.#lastError ?? connectionError(this.#options.client);
   }
 
-  /** Its owner does not want it to be seen: from now on it counts as absent, whatever the store still shows. */
+  /** Reports the key as absent from now on, even before it is deleted. */
   hide(): void {
     this.#isListed = false;
   }
 
-  /** The first end counts, except that whatever has ended can still be closed. */
+  /** Records the end. The first reason wins, except that `closed` overrides the others. */
   finish(end: PresenceEnd, error: unknown): void {
     if (this.#end === "closed" || (this.#end !== undefined && end !== "closed")) return;
     this.#end = end;
@@ -99,29 +103,30 @@ export class Presence<C> {
     this.#options.onChange(error);
   }
 
-  /** Closes it. Never rejects: whoever ends must be able to while the cluster is away. */
+  /** Deletes the key and stops. Never rejects, so that shutdown works while the cluster is unavailable. */
   async close(given: AbortSignal | undefined): Promise<RemovalResult> {
     this.finish("closed", undefined);
-    return this.remove(given, (signal) => this.kept.close(signal));
+    return this.remove(given, (signal) => this.reconciler.close(signal));
   }
 
-  /** Waits for `work`, which takes the key away, for 3 s at most. */
+  /** Waits at most 3 s for `work`, which deletes the key. */
   async remove(given: AbortSignal | undefined, work: (signal: AbortSignal) => Promise<void>): Promise<RemovalResult> {
-    const limit = timeLimit(settleMs);
-    const patience = followSignals(limit.signal, given);
+    const limit = timeoutSignal(cleanupTimeoutMs);
+    const deadline = anySignal(limit.signal, given);
     try {
-      await work(patience.signal);
+      await work(deadline.signal);
       return { removed: true };
     } catch (error) {
-      const isLate = patience.signal.aborted;
-      const cause = isLate ? this.trouble : error;
-      const state = isLate
-        ? "the cluster has not confirmed that it is off the list; still trying"
-        : "it is on the list";
+      const isLate = deadline.signal.aborted;
+      const cause = isLate ? this.lastError : error;
+      const state = isLate ? "no confirmation from the cluster, retrying in the background" : "it is still registered";
       const reason = cause === undefined ? "" : `: ${reasonOf(cause)}`;
-      return { removed: false, error: new UnconfirmedError(`${this.#options.key}: ${state}${reason}`, { cause }) };
+      return {
+        removed: false,
+        error: new UnconfirmedError(`failed to deregister ${this.#options.key}: ${state}${reason}`, { cause }),
+      };
     } finally {
-      patience.stop();
+      deadline.stop();
       limit.dispose();
     }
   }
@@ -134,12 +139,12 @@ export class Presence<C> {
     }
     this.#isListed = true;
     this.#isMissing = false;
-    this.#trouble = undefined;
+    this.#lastError = undefined;
     this.#options.onChange(undefined);
   }
 
   #onError(error: unknown): void {
-    this.#trouble = error;
+    this.#lastError = error;
     if (this.#isMissing) this.#isListed = false;
     this.#options.onChange(undefined);
     this.#options.onError(error);

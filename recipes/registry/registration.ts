@@ -1,74 +1,76 @@
-// One registered instance of a service. It stays registered as long as the process lives and can reach the cluster, and
-// comes back by itself after an outage: the opposite of a lock, which must never do that.
+// A registered service instance. Unlike a lock, a registration is restored automatically after an outage.
+
 import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import { type Client, type Duration, toMs } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { registrationChannel } from "../diagnostics.ts";
 import { reasonOf, WaitTimeoutError } from "../errors.ts";
-import { surface } from "../internal/safe-emit.ts";
-import { sleep, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
+import { type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import type { Session } from "../session/session.ts";
 import type { Sessions } from "../session/session-source.ts";
 import { advertisedAddress } from "./address.ts";
 import {
   checkedId,
   checkedService,
+  type DrainRequest,
   encodeEndpoint,
   type Instance,
-  type InstanceOrder,
   metadataWithZone,
   readEndpoint,
   servicePrefix,
   sharedKey,
 } from "./endpoint-record.ts";
 import { type HealthCheck, HealthProbe } from "./health-probe.ts";
-import type { Authorship, KeptKey } from "./leased-key-reconciler.ts";
+import type { Authorship, LeasedKeyReconciler } from "./leased-key-reconciler.ts";
 import { Presence, type RemovalResult } from "./presence.ts";
 
 export interface RegisterOptions {
   /**
-   * Name of the service. Its instances are stored below `<service>/`. Names may have slashes: `user` and `user/admin` are
-   * two services, and neither sees the other's instances. (Go's resolver for `user` does.)
+   * Service name. Instances are stored under `<service>/`. Names may contain slashes: `user` and `user/admin` are
+   * separate services, although Go's resolver for `user` sees the instances of both.
    */
   readonly service: string;
   /**
-   * Where others reach the instance: `host:port`, a host alone, or `unix:PATH`. Not what a server binds to: `0.0.0.0` leads
-   * nowhere.
+   * The address that clients connect to: `host:port`, `host` or `unix:PATH`. Wildcard addresses such as `0.0.0.0` are
+   * rejected.
    */
   readonly address: string;
-  /** The port, where `address` has none. */
+  /** The port, if `address` does not include one. */
   readonly port?: number | undefined;
-  /** What others should know of it; anything that JSON can say. */
+  /** Metadata for clients. Must be JSON-serializable. */
   readonly metadata?: unknown;
   /**
-   * Where the instance runs, such as a data centre or an availability zone, for those who resolve with `near`. It is kept as
-   * `metadata.zone`, which programs in other languages can read and write as well.
+   * The instance's availability zone or data center, used by resolvers with `near`. Stored as `metadata.zone`, so other
+   * client libraries can read and write it.
    */
   readonly zone?: string | undefined;
-  /** Share of the calls, relative to the other instances'. Default 1. */
+  /** Relative load-balancing weight, 0 or greater. Default: 1. */
   readonly weight?: number;
   /**
-   * A name for its place in the list, without slashes. Whoever registers it later takes the place over, and the earlier one is
-   * `replaced`.
+   * Instance ID, without slashes. If another process later registers the same ID, this registration becomes `replaced`.
    *
-   * Default: the place is the address, and processes may share it, such as the workers of `node:cluster` or pm2. Clients see
-   * one instance with the sum of their weights, as long as one of them lives. A process that is started at the address of one
-   * that crashed takes its place at once.
+   * Default: the address. Several processes, such as `node:cluster` or pm2 workers, can then share it, and clients see
+   * one endpoint with the sum of their weights. A process that starts at the address of a crashed one replaces it
+   * immediately.
    */
   readonly id?: string;
-  /** Asked again and again whether the instance should be used; while it should not, it is not listed. */
+  /** A periodic health check. The instance is registered only while it is healthy. Default: none. */
   readonly check?: HealthCheck;
 }
 
 /**
- * - `registering`: not listed yet, or not any more after an outage, and about to be listed again;
- * - `registered`: listed;
- * - `suspended`: listed, but the cluster does not answer; if that lasts, the server will take it off the list;
- * - `unhealthy`: taken off the list because its check failed;
- * - `drained`: taken off the list by `drain()`, or by somebody who asked for that with {@link Registry.drain};
- * - `replaced`: another process has registered the same id. Final;
- * - `failed`: refused for good, for want of a permission for instance. Final;
- * - `closed`: final.
+ * State of a {@link Registration}.
+ * - `registering`: not yet registered, or registering again after an outage.
+ * - `registered`: visible to resolvers.
+ * - `suspended`: registered, but keepalives are failing. The registration expires if this continues.
+ * - `unhealthy`: deregistered because the health check failed.
+ * - `drained`: deregistered by {@link Registration.drain} or {@link Registry.drain}.
+ * - `replaced`: another process registered the same ID. Final.
+ * - `failed`: a permanent error occurred, such as permission denied. Final.
+ * - `closed`: {@link Registration.close} was called. Final.
  */
 export type RegistrationState =
   | "registering"
@@ -82,37 +84,37 @@ export type RegistrationState =
 
 export interface RegistrationEvents {
   state: [state: RegistrationState, previous: RegistrationState];
-  /** Something failed and will be tried again. */
+  /** An operation failed and is being retried, or an update was rejected. */
   warning: [error: unknown];
 }
 
-/** What can be changed of an instance. */
+/** The mutable fields of a registration. */
 interface Content {
   readonly metadata: unknown;
   readonly weight: number;
 }
 
 /**
- * A registered instance, from {@link Registry.register}.
+ * A registered instance, returned by {@link Registry.register}.
  *
- * It is bound to a session: when the process dies, the cluster takes it off the list within the session's TTL (plus what
- * the server allows for clocks that differ). When the session is lost although the process lives, it registers again
- * under a new one, with a higher `epoch`.
+ * The registration is attached to a session. If the process crashes, the instance is removed within the session TTL
+ * plus the server's allowance for clock drift. If the session is lost while the process is alive, the instance
+ * registers again with a new session and a higher `epoch`.
  *
- * Close it before its client, as `await using` does. A client that closes first ends the session without a farewell, and
- * those who resolve the service may show its last instance for a minute.
+ * Close the registration before its client, as `await using` does. Closing the client first looks like a crash, so
+ * resolvers may keep the service's last instance for a minute.
  */
 export class Registration extends EventEmitter<RegistrationEvents> implements AsyncDisposable {
   readonly service: string;
   readonly address: string;
   readonly key: string;
-  /** Drawn for this registration; stored with it. */
+  /** A random UUID that identifies this registration. Stored in its record. */
   readonly instanceId: string = randomUUID();
-  /** Its part of the key, after the service's. */
+  /** The part of the key after the service name, without the per-process suffix. */
   readonly #place: string;
   readonly #presence: Presence<Content>;
   readonly #probe: HealthProbe | undefined;
-  /** When it was first written. */
+  /** Time of the first write. */
   #since: Date | undefined;
   readonly #zone: string | undefined;
   #isHealthy: boolean;
@@ -142,11 +144,11 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
         weight: checkedWeight(options.weight),
       },
       value: (content, epoch, version) => this.#encode(content, epoch, version, "listed"),
-      farewell: (epoch, version) => this.#encode({ metadata: undefined, weight: 0 }, epoch, version, "leaving"),
+      tombstone: (epoch, version) => this.#encode({ metadata: undefined, weight: 0 }, epoch, version, "leaving"),
       authorOf: (value, epoch, version) => this.#authorOf(value, epoch, version),
-      onAddressed: (value) => this.#follow(readEndpoint(value)?.instance?.ask),
+      onExternalWrite: (value) => this.#follow(readEndpoint(value)?.instance?.ask),
       onChange: (error) => this.#report(error),
-      onError: (error) => surface(() => this.emit("warning", error)),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
     });
     this.#probe = options.check === undefined ? undefined : new HealthProbe(options.check, (ok) => this.#onHealth(ok));
   }
@@ -155,43 +157,44 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     const { end, state } = this.#presence;
     if (end !== undefined) return end;
     if (this.#isDrained) return "drained";
-    if (!this.#isHealthy) return state !== "absent" || this.#kept.hasBeenOurs ? "unhealthy" : "registering";
+    if (!this.#isHealthy) return state !== "absent" || this.#reconciler.hasBeenOurs ? "unhealthy" : "registering";
     return states[state];
   }
 
-  get #kept(): KeptKey<Content> {
-    return this.#presence.kept;
+  get #reconciler(): LeasedKeyReconciler<Content> {
+    return this.#presence.reconciler;
   }
 
-  /** Counts how often it had to be made anew; 1 at first. */
+  /** Starts at 1 and is incremented each time the instance registers again. */
   get epoch(): number {
-    return this.#kept.epoch;
+    return this.#reconciler.epoch;
   }
 
-  /** The session that it is registered under now. */
+  /** The session that the key is attached to; `undefined` before the first write. */
   get session(): Session | undefined {
     return this.#presence.session;
   }
 
-  /** Why its check says no, as far as that has said so; `undefined` while it says yes, or where there is none. */
+  /** The error of the last health check; `undefined` if it passed or there is no check. */
   get checkFailure(): unknown {
     return this.#probe?.failure;
   }
 
   get metadata(): unknown {
-    return this.#kept.content.metadata;
+    return this.#reconciler.content.metadata;
   }
 
   get weight(): number {
-    return this.#kept.content.weight;
+    return this.#reconciler.content.weight;
   }
 
   /**
-   * Changes what is said about the instance. Resolves once that is stored, or will be when the instance is listed again. What
-   * is left out stays, and so does the zone. If it is refused, what was said before stays. When `timeout` is over because the
-   * cluster is away, the change is still made later.
+   * Updates the metadata or weight. Omitted fields and the zone are kept. Resolves once the change is stored, or
+   * immediately if the instance is drained or unhealthy. If the server rejects the change, the previous values are
+   * kept.
    *
-   * @throws {ClosedError} after `close`.
+   * @throws {WaitTimeoutError} `timeout` elapsed. The change is still applied later.
+   * @throws {ClosedError} The registration is closed.
    */
   async update(
     change: { readonly metadata?: unknown; readonly weight?: number },
@@ -201,46 +204,50 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       ...(change.weight === undefined ? {} : { weight: checkedWeight(change.weight) }),
       ...("metadata" in change ? { metadata: metadataWithZone(change.metadata, this.#zone) } : {}),
     };
-    await this.#waitFor(options, (signal) => this.#kept.say((content) => ({ ...content, ...changed }), signal));
+    await this.#waitFor(options, (signal) =>
+      this.#reconciler.setValue((content) => ({ ...content, ...changed }), signal),
+    );
   }
 
   /**
-   * Takes the instance off the list while it goes on serving, so that nothing new comes while what has begun is
-   * finished. Resolves once the store has confirmed it, or has not done so for 3 s, and `timeout` has passed, which is for
-   * clients to notice and for calls to end. It never rejects: a service must be able to end while the cluster is away.
+   * Deregisters the instance while it keeps serving, so that it receives no new requests. Waits up to 3 s for the
+   * cluster to confirm, and then for `drainDelay` (default: 0), which gives clients time to notice and requests time to
+   * finish. Cluster errors are returned rather than thrown, so that shutdown works during an outage.
    *
-   * See {@link gracefulShutdown} for all that belongs to an orderly end.
+   * See {@link gracefulShutdown} for the complete shutdown sequence.
    *
    * @example
    * const { removed } = await registration.drain({ drainDelay: "2s" });
-   * if (!removed) console.warn("clients may not know yet");
+   * if (!removed) console.warn("deregistration was not confirmed");
    */
   async drain(
     options: { readonly drainDelay?: Duration | undefined; readonly signal?: AbortSignal | undefined } = {},
   ): Promise<RemovalResult> {
+    checkOptions(options, ["drainDelay", "signal"], "drain");
     const waitMs = toMs(options.drainDelay ?? 0, "drainDelay");
     this.#isDrained = true;
     this.#presence.hide();
     this.#report(undefined);
-    const result = await this.#presence.remove(options.signal, (signal) => this.#kept.unwant(signal));
+    const result = await this.#presence.remove(options.signal, (signal) => this.#reconciler.unpublish(signal));
     await sleep(waitMs, options.signal);
     return result;
   }
 
   /**
-   * Puts a drained instance back on the list.
+   * Registers a drained instance again. An unhealthy instance is registered once its health check passes.
    *
-   * @throws {ClosedError} after `close`.
+   * @throws {WaitTimeoutError} `timeout` elapsed.
+   * @throws {ClosedError} The registration is closed.
    */
   async resume(options: WaitOptions = {}): Promise<void> {
     this.#isDrained = false;
     this.#report(undefined);
-    if (this.#isHealthy) await this.#waitFor(options, (signal) => this.#kept.want(signal));
+    if (this.#isHealthy) await this.#waitFor(options, (signal) => this.#reconciler.publish(signal));
   }
 
   /**
-   * Takes the instance off the list for good, provided that what is stored is still this registration's. Resolves once the
-   * store has confirmed it, or has not done so for 3 s. It never rejects. Closing twice is fine.
+   * Deregisters the instance permanently, unless another process has replaced it. Resolves once the cluster confirms
+   * the removal, or after 3 s. Never rejects. Idempotent.
    */
   async close(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<RemovalResult> {
     this.#probe?.close();
@@ -251,13 +258,13 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     await this.close();
   }
 
-  /** @internal Resolves once it is listed for the first time. */
+  /** @internal Resolves once the instance is registered for the first time. */
   async start(options: WaitOptions): Promise<void> {
     this.#probe?.start();
     try {
-      // With a check it is wanted as soon as that passes; here one only waits for it.
+      // With a health check, `#onHealth` publishes the key after the first success.
       await this.#waitFor(options, (signal) =>
-        this.#isHealthy ? this.#kept.want(signal) : this.#kept.untilWritten(signal),
+        this.#isHealthy ? this.#reconciler.publish(signal) : this.#reconciler.untilWritten(signal),
       );
     } catch (error) {
       await this.close();
@@ -266,7 +273,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
   }
 
   async #waitFor(options: WaitOptions, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
-    const subject = `registration of ${this.service} at ${this.address}`;
+    const subject = `the registration of ${this.service} at ${this.address}`;
     try {
       await waitForCluster(
         subject,
@@ -277,18 +284,17 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     } catch (error) {
       if (!(error instanceof WaitTimeoutError) || this.#isHealthy) throw error;
       throw new WaitTimeoutError(
-        subject,
+        `the health check of ${this.service} at ${this.address}`,
         toMs(options.timeout!, "timeout"),
         this.#probe?.failure,
-        "its check did not pass",
       );
     }
   }
 
-  /** Why it is not as it should be yet. */
+  /** Returns why the instance is not registered yet. */
   #obstacle(): unknown {
-    if (!this.#isHealthy) return new Error(`its check has not passed yet: ${reasonOf(this.#probe?.failure)}`);
-    return this.#presence.trouble ?? new Error("it has not answered yet");
+    if (!this.#isHealthy) return new Error(`health check has not passed: ${reasonOf(this.#probe?.failure)}`);
+    return this.#presence.lastError ?? new Error("no response from the cluster");
   }
 
   #encode({ metadata, weight }: Content, epoch: number, version: number, state: Instance["state"]): string {
@@ -304,8 +310,8 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     return instance.epoch === epoch && instance.version === version ? "this" : "earlier";
   }
 
-  /** Somebody asks from outside, see `drain.ts`. The state tells what became of it. */
-  #follow(order: InstanceOrder | undefined): void {
+  /** Handles a drain or resume request from another process; see `drain.ts`. The outcome is visible in `state`. */
+  #follow(order: DrainRequest | undefined): void {
     if (order === undefined || this.#presence.end !== undefined) return;
     if (order === "drain") void this.drain();
     else this.resume().catch(() => undefined);
@@ -316,8 +322,8 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
     if (this.#presence.end !== undefined || this.#isDrained) return;
     if (!isHealthy) this.#presence.hide();
     this.#report(undefined);
-    // Whether it worked out shows in the state; the loop goes on trying in either case.
-    (isHealthy ? this.#kept.want() : this.#kept.unwant()).catch(() => undefined);
+    // The outcome is visible in `state`, and the reconciler keeps retrying.
+    (isHealthy ? this.#reconciler.publish() : this.#reconciler.unpublish()).catch(() => undefined);
   }
 
   #report(error: unknown): void {
@@ -329,7 +335,7 @@ export class Registration extends EventEmitter<RegistrationEvents> implements As
       const { service, key, epoch } = this;
       registrationChannel.publish({ service, key, state, epoch, error });
     }
-    surface(() => this.emit("state", state, previous));
+    safeEmit(() => this.emit("state", state, previous));
   }
 }
 
@@ -337,7 +343,7 @@ const states = { absent: "registering", present: "registered", suspended: "suspe
 
 function checkedWeight(weight = 1): number {
   if (!(weight >= 0 && Number.isFinite(weight))) {
-    throw new RangeError(`weight: expected a number from 0 on, found ${weight}`);
+    throw new RangeError(`invalid weight: expected a finite number of at least 0, got ${weight}`);
   }
   return weight;
 }

@@ -1,35 +1,39 @@
-// Where services are found: instances register, clients resolve. The layout is that of Go's naming/endpoints, so Go's
-// gRPC resolver sees what we register and we see what Go registers.
+// Service registration and discovery. The layout matches Go's naming/endpoints, so both sides see each other's
+// instances.
+
 import type { Client, SchemaOutput, StandardSchema } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, type Sessions, sessionsOf } from "../session/session-source.ts";
 import { Catalog, type CatalogOptions, type ServicesOptions } from "./catalog.ts";
-import { askToDrain, askToResume, type DrainResult, type InstanceRef } from "./drain.ts";
+import { type DrainResult, type InstanceRef, requestDrain, requestResume } from "./drain.ts";
 import { type InstanceInspection, inspectInstances } from "./inspection.ts";
 import { type RegisterOptions, Registration } from "./registration.ts";
 import { type ResolveOptions, Resolver } from "./resolver.ts";
 import { ServiceList } from "./service-list.ts";
 
 export interface RegistryOptions {
-  /** The session to register under. Default: the one that the recipes of the client share. */
+  /** The session that registrations are attached to. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
   /**
-   * Folder that keeps the last list of each service that was resolved, for programs that start while the cluster is away: then
-   * `resolve` takes it from there after 5 s, or what `timeout` says, with a warning; `savedAt` and `staleForMs()` tell its age.
-   * Give each cluster, and each namespace, a folder of its own, and connect the client with `lazy: true`, or it does not start
-   * without the cluster. Default: none.
+   * Directory that caches the last list of each resolved service, for starting while the cluster is unavailable.
+   * `resolve` falls back to the cache after `timeout` (default: 5 s) and emits a process warning; `savedAt` and
+   * `staleForMs()` report the age of the list.
+   *
+   * Use a separate directory per cluster and namespace, and connect with `lazy: true` so that the client can start
+   * without the cluster. Default: no cache.
    */
   readonly cacheDir?: string | undefined;
 }
 
 /**
- * Registers and resolves instances of services.
+ * A service registry: registers instances and resolves services to endpoints.
  *
- * @example
+ * @example Server
  * const registry = new Registry(client);
  * await using registration = await registry.register({ service: "billing", address: "10.0.0.7", port: 8443 });
  *
- * @example Elsewhere
+ * @example Client
  * await using billing = await registry.resolve("billing");
  * console.log(billing.endpoints.map(({ address }) => address));
  */
@@ -39,24 +43,31 @@ export class Registry {
   readonly #cacheDir: string | undefined;
 
   constructor(client: Client, options: RegistryOptions = {}) {
+    checkOptions(options, ["session", "cacheDir"], "Registry");
     this.client = client;
     this.#sessions = sessionsOf(client, options.session);
     this.#cacheDir = options.cacheDir;
   }
 
-  /** @internal A resolver that may have no list yet. */
+  /** @internal Creates a resolver without waiting for its initial list. */
   createResolver(service: string, options: ResolveOptions): Resolver {
     return new Resolver(this.client, service, options, this.#cacheDir);
   }
 
   /**
-   * Lists an instance. Resolves once it is listed, with a `check` once that has passed for the first time. What was
-   * registered under the same id before is replaced.
+   * Registers an instance, replacing any earlier registration with the same ID. Resolves once it is stored, which with
+   * a `check` is after the first successful health check.
    *
-   * @throws {WaitTimeoutError} after `timeout`, with what was in the way; without it, it waits as long as it takes. Nothing
-   *   stays listed.
+   * @throws {WaitTimeoutError} `timeout` elapsed; the instance is not left registered. By default the call waits
+   *   indefinitely.
+   * @throws {InvalidArgumentError} The service name, address, ID or zone is invalid.
    */
   async register(options: RegisterOptions & WaitOptions): Promise<Registration> {
+    checkOptions(
+      options,
+      ["service", "address", "port", "metadata", "zone", "weight", "id", "check", "signal", "timeout"],
+      "register",
+    );
     const { signal, timeout, ...rest } = options;
     const registration = new Registration(this.client, this.#sessions, rest);
     await registration.start({ signal, timeout });
@@ -64,10 +75,9 @@ export class Registry {
   }
 
   /**
-   * A live list of a service's instances. Resolves with the first list, be it empty.
+   * Returns a live list of a service's instances once it has loaded, even if it is empty.
    *
-   * @throws {WaitTimeoutError} after `timeout`, with what was in the way; without it, it waits for the cluster as long as it
-   *   takes.
+   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
    */
   async resolve<S extends StandardSchema>(
     service: string,
@@ -75,64 +85,69 @@ export class Registry {
   ): Promise<Resolver<SchemaOutput<S>>>;
   async resolve(service: string, options?: Omit<ResolveOptions, "metadata"> & WaitOptions): Promise<Resolver>;
   async resolve(service: string, options: ResolveOptions & WaitOptions = {}): Promise<Resolver> {
+    checkOptions(
+      options,
+      ["metadata", "whenEmpty", "nested", "filter", "near", "maxStale", "strategy", "backoff", "signal", "timeout"],
+      "resolve",
+    );
     const { signal, timeout, ...rest } = options;
     return started(this.createResolver(service, rest), { signal, timeout });
   }
 
-  /**
-   * One look at who is registered for a service and for how long yet, for people and their tools: every process by itself,
-   * with its lease.
-   */
+  /** Returns each registered process of a service with its lease, sorted by key. Intended for operators and tools. */
   async inspect(service: string, options: WaitOptions = {}): Promise<readonly InstanceInspection[]> {
     return inspectInstances(this.client, service, options);
   }
 
   /**
-   * Has an instance taken off its list from outside, while its process goes on serving: for people who look after a program
-   * that is not theirs. `instance` comes from {@link inspect}. Waits for the answer of its process, for 3 s or what `timeout` says.
+   * Asks an instance in another process to deregister while it keeps serving. `instance` comes from {@link inspect}.
+   * Waits up to `timeout` (default: 3 s) for that process to confirm.
    *
-   * It stays off the list until {@link resume}, or until the program registers anew, as it does when it is started again.
+   * The instance stays deregistered until {@link resume} is called or it registers again, for example after a restart.
    *
    * @example
    * const [first] = await registry.inspect("billing");
    * if (first !== undefined) console.log(await registry.drain(first));
    */
   async drain(instance: InstanceRef, options: WaitOptions = {}): Promise<DrainResult> {
-    return askToDrain(this.client, instance, options);
+    checkOptions(options, ["signal", "timeout"], "drain");
+    return requestDrain(this.client, instance, options);
   }
 
-  /** Has an instance put back that {@link drain} took off its list. `instance` is what was given there. */
+  /** Asks an instance that was drained with {@link drain} to register again. Waits up to `timeout` (default: 3 s). */
   async resume(instance: InstanceRef, options: WaitOptions = {}): Promise<DrainResult> {
-    return askToResume(this.client, instance, options);
+    return requestResume(this.client, instance, options);
   }
 
   /**
-   * A live list of the services that have instances. Resolves with the first list, be it empty. A role needs to read
-   * everything below `prefix`.
+   * Returns a live list of the services that have instances once it has loaded, even if it is empty. Requires read
+   * permission on `prefix`.
    *
-   * @throws {WaitTimeoutError} as {@link resolve}.
+   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
    */
   async services(options: ServicesOptions & WaitOptions = {}): Promise<ServiceList> {
+    checkOptions(options, ["prefix", "signal", "timeout"], "services");
     return started(new ServiceList(this.client, options), options);
   }
   /**
-   * The live instances of all services, for programs that answer for every service: one watch, however many there are.
-   * Resolves with the first list, be it empty. A role needs to read everything below `prefix`.
+   * Returns a live view of the instances of all services once it has loaded. Uses one watch regardless of the number of
+   * services. Requires read permission on `prefix`.
    *
-   * @throws {WaitTimeoutError} as {@link resolve}.
+   * @throws {WaitTimeoutError} `timeout` elapsed. By default the call waits indefinitely.
    */
   async catalog(options: CatalogOptions & WaitOptions = {}): Promise<Catalog> {
+    checkOptions(options, ["prefix", "includeParent", "signal", "timeout"], "catalog");
     return started(new Catalog(this.client, options), options);
   }
 }
 
-/** What follows the store, once it has answered. */
+/** Waits for the initial list, and closes the view if that fails. */
 async function started<T extends { start(options: WaitOptions): Promise<void>; close(): Promise<void> }>(
   follower: T,
   options: WaitOptions,
 ): Promise<T> {
   try {
-    await follower.start(options);
+    await follower.start({ signal: options.signal, timeout: options.timeout });
   } catch (error) {
     await follower.close();
     throw error;

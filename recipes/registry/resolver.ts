@@ -1,5 +1,6 @@
-// The instances of a service as they are now, kept up to date by a watch. The list is read at one revision and followed
-// from the next. A lost connection never empties it: what was good last stays, and its age is told.
+// A live list of a service's instances, with client-side load balancing. A lost connection never empties the list: the
+// last state is kept and its age is reported.
+
 import { EventEmitter } from "node:events";
 import {
   type Client,
@@ -10,51 +11,54 @@ import {
   type StandardSchema,
   toMs,
 } from "../../sdk/index.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { maxTimerMs } from "../../sdk/internal/sleep.ts";
 import { type ResolutionDiagnostics, resolutionChannel } from "../diagnostics.ts";
 import { RecipeError, reasonOf, WaitTimeoutError } from "../errors.ts";
 import { LiveValue } from "../internal/live-value.ts";
-import { surface } from "../internal/safe-emit.ts";
-import { disconnection, monotonicMs, timerMsMax, type WaitOptions } from "../internal/waiting.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
+import { connectionError, type WaitOptions } from "../internal/waiting.ts";
 import { type Endpoint, toEndpoints } from "./endpoint.ts";
-import { ListFile } from "./endpoint-cache.ts";
+import { EndpointCache } from "./endpoint-cache.ts";
 import { checkedService, type EndpointRecord, endpointCodec } from "./endpoint-record.ts";
 import { InstanceList, type InstanceState } from "./instance-list.ts";
 import { type Locality, nearest } from "./locality.ts";
-import { type Candidate, type FailureBackoff, FailureLedger, type PickStrategy, roundRobin } from "./pick.ts";
+import { type Candidate, type FailureBackoff, FailureTracker, type PickStrategy, roundRobin } from "./pick.ts";
 
 /**
- * What to show when the last instances have gone without a farewell, which may mean that they died or be the aftermath of an
- * outage that took all their leases. Instances that were drained or closed are believed to be gone. A lost connection is no
- * such case: then the list always stays.
- * - `{ keepLast }` (default, with 60 s): those that went silently, for so long; {@link Resolver.staleForMs} says since when;
- * - `empty`: the empty list, at once;
- * - `error`: the empty list, at once, and reading it is an error.
+ * What a resolver does when the last instances disappear without deregistering. They may have crashed, or a cluster
+ * outage may have expired all leases. Drained or closed instances are always removed immediately, and a lost connection
+ * never changes the list.
+ * - `{ keepLast }` (default, 60 s): keep those instances for this long; {@link Resolver.staleForMs} reports the age.
+ * - `empty`: empty the list immediately.
+ * - `error`: empty the list immediately, and throw `NO_ENDPOINTS` when `endpoints` is read.
  */
 export type WhenEmpty = { readonly keepLast: Duration } | "empty" | "error";
 
 export interface ResolveOptions<S extends StandardSchema = StandardSchema> {
-  /** Schema that the metadata of each instance must fit. An instance whose metadata does not keeps its last good one. */
+  /**
+   * Standard Schema that validates instance metadata. If an update fails it, the instance's last valid version is kept.
+   */
   readonly metadata?: S;
   readonly whenEmpty?: WhenEmpty;
   /**
-   * `true`: also what programs in other languages have registered deeper down, such as `billing/eu/10.0.0.7:80` for
-   * `billing`, and what belongs to services further down, such as `billing/admin`. Go's resolver shows all of that.
-   * Default `false`.
+   * Also include keys nested deeper under the service, as Go's resolver does: for `billing`, both
+   * `billing/eu/10.0.0.7:80` and the instances of `billing/admin`. Default: `false`.
    */
   readonly nested?: boolean | undefined;
-  /** Only instances for which it returns `true` are shown and picked. It is asked again when an instance changes. */
+  /** Only endpoints for which this returns `true` are listed and picked. Evaluated again on every change. */
   filter?(endpoint: Endpoint<SchemaOutput<S>>): boolean;
   /**
-   * Where the caller is: `{ zone: "eu-1" }`. `pick` takes instances of that zone for as long as one is left there that wants
-   * calls (`weight` above 0) and has not failed lately, see `backoff`; then any. With several zones they are tried in their
-   * order. The list shows all instances.
+   * The caller's zone, such as `{ zone: "eu-1" }`. `pick` prefers endpoints in that zone as long as one has a positive
+   * weight and is not backing off. Several zones are tried in order, and then all endpoints. `endpoints` is not
+   * affected.
    */
   readonly near?: Locality | undefined;
-  /** Age from which on `pick` refuses a list that is not kept up to date any more. Default: never. */
+  /** `pick` throws `STALE` once {@link Resolver.staleForMs} exceeds this. Default: no limit. */
   readonly maxStale?: Duration;
-  /** How `pick` chooses. Default: {@link roundRobin}. */
+  /** The load-balancing strategy of `pick`. Default: {@link roundRobin}. */
   readonly strategy?: PickStrategy;
-  /** How long `pick` passes over instances that have failed. */
+  /** How long `pick` skips endpoints after a failure. */
   readonly backoff?: FailureBackoff;
 }
 
@@ -68,22 +72,25 @@ export interface ResolutionChange<M = unknown> {
 
 export interface ResolverEvents<M> {
   change: [change: ResolutionChange<M>];
-  /** Something that is no endpoint, or whose metadata does not fit, was stored. It is passed over. */
+  /** A key holds a malformed record or metadata that fails the schema. The update is ignored. */
   invalid: [key: string, error: Error];
-  /** Following the list failed; it is begun anew. */
+  /** The watch failed and is being retried. */
   warning: [error: ClientError];
 }
 
-/** A pick that is under way. Say how it ended; disposing of it without a word counts as neither good nor bad. */
+/**
+ * An endpoint picked for one call. Report the outcome with `succeed` or `fail`. Disposing of it without either ends the
+ * call without affecting the endpoint's failure history.
+ */
 export interface PickResult<M = unknown> extends Disposable {
   readonly endpoint: Endpoint<M>;
-  /** The call worked: earlier failures are forgotten. */
+  /** Reports success and resets the endpoint's backoff. */
   succeed(): void;
-  /** The call failed because of the instance: it is passed over for a while, longer each time. */
+  /** Reports a failure caused by the endpoint, which is then skipped with exponential backoff. */
   fail(): void;
 }
 
-/** An endpoint and the calls it has. They go on being counted when only its description changes. */
+/** An endpoint with its count of in-flight calls. The count survives updates of the same incarnation. */
 class Tracked<M> implements Candidate {
   readonly endpoint: Endpoint<M>;
   readonly #calls: { pending: number };
@@ -122,17 +129,17 @@ class Tracked<M> implements Candidate {
   }
 }
 
-/** Where one of several processes at an address goes, the newest revision may stay. */
+/** The revision alone is not enough: it may stay the same when one of several processes at an address leaves. */
 const isSame = (a: Endpoint, b: Endpoint): boolean =>
   a.revision === b.revision && a.weight === b.weight && a.incarnation === b.incarnation;
 
-/** Time that the cluster has to answer before the last list is taken from disk. */
+/** How long to wait for the cluster before falling back to the endpoint cache. */
 export const savedAfterMs = 5000;
 
 const keepLastDefault: WhenEmpty = { keepLast: "60s" };
 
 /**
- * A live list of a service's instances, from {@link Registry.resolve}.
+ * A live list of a service's instances with client-side load balancing, returned by {@link Registry.resolve}.
  *
  * @example
  * await using billing = await registry.resolve("billing");
@@ -149,18 +156,18 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   readonly #strategy: PickStrategy;
   readonly #near: Locality | undefined;
   readonly #filter: ((endpoint: Endpoint<M>) => boolean) | undefined;
-  readonly #ledger: FailureLedger;
+  readonly #ledger: FailureTracker;
   readonly #list = new LiveValue<readonly Endpoint<M>[]>([]);
   #tracked: ReadonlyMap<string, Tracked<M>> = new Map();
   #revision = 0n;
-  /** Instances that the filter has left out. */
+  /** Number of endpoints excluded by `filter`. */
   #refused = 0;
-  readonly #file: ListFile<M> | undefined;
-  /** What the store said last. */
+  readonly #file: EndpointCache<M> | undefined;
+  /** The last state received from the cluster. */
   #stored: InstanceState<M> | undefined;
-  /** Since when the list has been on disk only. */
+  /** Set while the list comes from the endpoint cache. */
   #saved: { readonly at: Date; readonly sinceMs: number } | undefined;
-  /** Since when the list is shown although the store has none. */
+  /** When the store's list became empty, while `keepLast` retains the previous endpoints. */
   #keptSinceMs: number | undefined;
   #keepTimer: NodeJS.Timeout | undefined;
 
@@ -176,36 +183,36 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     this.#strategy = options.strategy ?? roundRobin();
     this.#near = options.near;
     this.#filter = options.filter?.bind(options);
-    this.#ledger = new FailureLedger(options.backoff);
+    this.#ledger = new FailureTracker(options.backoff);
     const codec = (options.metadata === undefined ? endpointCodec() : endpointCodec(options.metadata)) as Codec<
       EndpointRecord<M>,
       never
     >;
     const nested = options.nested ?? false;
     if (cacheDir !== undefined) {
-      const isTrue = (): boolean => this.#stored !== undefined && this.staleForMs() === 0;
-      this.#file = new ListFile(cacheDir, service, nested, codec, isTrue);
+      const isFresh = (): boolean => this.#stored !== undefined && this.staleForMs() === 0;
+      this.#file = new EndpointCache(cacheDir, service, nested, codec, isFresh);
     }
     this.#instances = new InstanceList(client, {
       service,
       codec,
       nested,
       onChange: (state) => this.#onList(state),
-      onInvalid: (key, error) => surface(() => this.emit("invalid", key, error)),
-      onError: (error) => surface(() => this.emit("warning", error)),
+      onInvalid: (key, error) => safeEmit(() => this.emit("invalid", key, error)),
+      onError: (error) => safeEmit(() => this.emit("warning", error)),
       onEnd: () => void this.close(),
     });
   }
 
-  /** Resolves with the first list. It waits for the cluster as long as it takes; rejects when it is closed before. */
+  /** Resolves once the initial list has loaded, without a timeout. Rejects if the resolver is closed first. */
   get ready(): Promise<void> {
     return this.#list.ready;
   }
 
-  /** @internal Waits for the cluster's first word, or, where there is one, takes the last list from disk. */
+  /** @internal Waits for the initial list, falling back to the endpoint cache if there is one. */
   async start(options: WaitOptions): Promise<void> {
     const { range } = this.#instances;
-    const subject = `resolution of ${this.service}`;
+    const subject = `the endpoints of ${this.service}`;
     if (this.#file === undefined) return range.untilFirst(subject, options);
     try {
       await range.untilFirst(subject, { ...options, timeout: options.timeout ?? savedAfterMs });
@@ -217,55 +224,59 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     }
   }
 
-  /** @internal Takes the last list from disk while the cluster has said nothing. Returns whether there is a list then. */
+  /** @internal Loads the cached list if the cluster has not responded yet. Returns whether a list is available. */
   async useSaved(): Promise<boolean> {
     if (this.#file === undefined) return false;
     const { path } = this.#file;
-    const reason = disconnection(this.#client)?.message ?? "it has not answered yet";
+    const reason = connectionError(this.#client)?.message ?? "no response from the cluster";
     try {
       const saved = await this.#file.load();
       if (saved === undefined || saved.instances.length === 0) return false;
       if (!this.#instances.begin(saved)) return true;
       const seconds = Math.round(this.staleForMs() / 1000);
-      const found = `${saved.instances.length} instances, last known to be true ${seconds} s ago`;
-      this.#warn(`the cluster does not answer: using the list in ${path} (${found}): ${reason}`);
+      const found = `${saved.instances.length} instances, ${seconds} s old`;
+      this.#warn(`cluster unavailable, using the endpoint cache ${path} (${found}): ${reason}`);
       this.#publish("last-good");
       return true;
     } catch (error) {
-      this.#warn(`the list in ${path} cannot be used: ${reasonOf(error)}`);
+      this.#warn(`failed to read the endpoint cache ${path}: ${reasonOf(error)}`);
       return false;
     }
   }
 
-  /** The instances, in the order of their keys. With `whenEmpty: "error"` reading an empty list throws. */
+  /**
+   * The endpoints, sorted by key.
+   *
+   * @throws {RecipeError} `NO_ENDPOINTS` if the list is empty and `whenEmpty` is `"error"`.
+   */
   get endpoints(): readonly Endpoint<M>[] {
     if (this.#isEmptyAnError && this.list.length === 0) throw this.#nobody();
     return this.list;
   }
 
-  /** @internal As {@link endpoints}, without the opinion on an empty list. */
+  /** @internal Like {@link endpoints}, but never throws. */
   get list(): readonly Endpoint<M>[] {
     return this.#list.current;
   }
 
-  /** @internal As {@link ready}, but it does not keep the process alive. */
+  /** @internal Like {@link ready}, but does not keep the process alive. */
   whenReady(onReady: () => void, onNever: (error: Error) => void): void {
     this.#list.whenReady(onReady, onNever);
   }
 
-  /** Revision of the store that the list shows. */
+  /** The store revision that the list reflects. */
   get revision(): bigint {
     return this.#revision;
   }
 
-  /** Set while the list is the one that was kept on disk: when it was last known to be true. */
+  /** When the cached list was last known to be up to date; `undefined` unless the list comes from `cacheDir`. */
   get savedAt(): Date | undefined {
     return this.#saved?.at;
   }
 
   /**
-   * Milliseconds since the list was last known to be true: since the connection was lost, or since the store began to
-   * say that there is nobody while the last list is shown, or for a list from disk since long before. 0 while all is well.
+   * Milliseconds since the list was last known to be up to date; 0 while it is. Nonzero while the connection is lost,
+   * while `keepLast` retains expired instances, and while the list comes from `cacheDir`.
    */
   staleForMs(): number {
     if (this.#saved !== undefined) return monotonicMs() - this.#saved.sinceMs;
@@ -274,9 +285,10 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   /**
-   * Chooses an instance for one call. `affinity` is what the strategy `sticky` keeps together, such as a customer's name.
+   * Picks an endpoint for one call. With the {@link sticky} strategy, calls with the same `affinity`, such as a
+   * customer ID, go to the same endpoint.
    *
-   * @throws {RecipeError} `NO_ENDPOINTS` when there is none, `STALE` when the list is older than `maxStale`.
+   * @throws {RecipeError} `NO_ENDPOINTS` if there is no endpoint; `STALE` if the list is older than `maxStale`.
    *
    * @example
    * using pick = billing.pick();
@@ -287,8 +299,8 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   pick(options: { readonly affinity?: string } = {}): PickResult<M> {
     const staleMs = this.staleForMs();
     if (staleMs > this.#staleMaxMs) {
-      const cause = disconnection(this.#client);
-      const text = `${this.service}: the list is ${Math.round(staleMs)} ms old, more than \`maxStale\` allows`;
+      const cause = connectionError(this.#client);
+      const text = `failed to pick an endpoint of ${this.service}: the list is ${Math.round(staleMs)} ms old, which exceeds \`maxStale\``;
       throw new RecipeError("STALE", cause === undefined ? text : `${text}: ${cause.message}`, { cause });
     }
     const nowMs = monotonicMs();
@@ -312,8 +324,8 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   /**
-   * Runs `call` with an instance and remembers how it ended. It is made once: whether a failed call may be repeated only
-   * the caller knows.
+   * Picks an endpoint, runs `call` with it and records the outcome. A failed call is not retried, because only the
+   * caller knows whether it is idempotent. Throws like {@link pick}.
    */
   async run<T>(call: (endpoint: Endpoint<M>) => Promise<T>, options: { readonly affinity?: string } = {}): Promise<T> {
     const pick = this.pick(options);
@@ -327,15 +339,15 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     }
   }
 
-  /** The list now and after every change. A slow reader gets the newest list, not every one. Ends with the resolver. */
+  /** Yields the current endpoints and then each new list. A slow reader skips to the latest. Ends on {@link close}. */
   changes(): AsyncIterableIterator<readonly Endpoint<M>[]> {
     return this.#list.changes();
   }
 
-  /** Stops following. The list stays as it is. Closing twice is fine. */
+  /** Stops watching. The list keeps its last state. Idempotent. */
   async close(): Promise<void> {
     clearTimeout(this.#keepTimer);
-    this.#list.end("the resolver");
+    this.#list.end("resolver");
     await this.#file?.close();
     await this.#instances.range.close();
   }
@@ -345,7 +357,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
   }
 
   #nobody(): RecipeError {
-    const others = this.#refused === 0 ? "" : ` that \`filter\` lets pass; it refuses ${this.#refused}`;
+    const others = this.#refused === 0 ? "" : ` that match \`filter\` (${this.#refused} excluded)`;
     return new RecipeError("NO_ENDPOINTS", `${this.service} has no instances${others}`);
   }
 
@@ -354,7 +366,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     this.#publish("failure");
   }
 
-  // --- what is shown ---
+  // --- list updates ---
 
   #onList(state: InstanceState<M>): void {
     const { instances, revision, vanished, savedAt } = state;
@@ -368,7 +380,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     this.#revision = revision;
     if (endpoints.length === 0) {
       if (this.#keptSinceMs !== undefined) return;
-      // Who said farewell is believed. Only leases that ran out look like an outage.
+      // Graceful deregistrations take effect immediately. Only expired leases can indicate an outage.
       const missed = this.list.filter(({ key }) => vanished.has(key));
       if (missed.length > 0 && this.#keepLastMs > 0) {
         this.#keepLast();
@@ -382,20 +394,20 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     this.#show(endpoints);
   }
 
-  /** Only what is believed is kept for later: not that all have vanished at once. */
+  /** Updates the endpoint cache. Not called while `keepLast` is active, so an outage does not empty the cache. */
   #save(): void {
     if (this.#stored !== undefined) this.#file?.save(this.#stored.instances, this.#stored.revision);
   }
 
   #isWanted(endpoint: Endpoint<M>): boolean {
     let isWanted = false;
-    surface(() => {
+    safeEmit(() => {
       isWanted = this.#filter!(endpoint);
     });
     return isWanted;
   }
 
-  /** The store says that nobody is left. For a while that is not believed. */
+  /** Starts the `keepLast` period, after which the list is emptied. */
   #keepLast(): void {
     this.#keptSinceMs = monotonicMs();
     this.#keepTimer = setTimeout(
@@ -404,7 +416,7 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
         this.#save();
         this.#show([]);
       },
-      Math.min(this.#keepLastMs, timerMsMax),
+      Math.min(this.#keepLastMs, maxTimerMs),
     );
     this.#keepTimer.unref();
   }
@@ -426,11 +438,11 @@ export class Resolver<M = unknown> extends EventEmitter<ResolverEvents<M>> imple
     const removed = [...before.values()].map(({ endpoint }) => endpoint).filter(({ key }) => !tracked.has(key));
     this.#tracked = tracked;
     this.#ledger.keepOnly(new Set(endpoints.map(({ incarnation }) => incarnation)));
-    const isNews = added.length + updated.length + removed.length > 0;
-    this.#list.show(endpoints, isNews);
-    if (!isNews) return;
+    const isChanged = added.length + updated.length + removed.length > 0;
+    this.#list.show(endpoints, isChanged);
+    if (!isChanged) return;
     this.#publish("change");
-    surface(() => this.emit("change", { revision: this.#revision, endpoints, added, removed, updated }));
+    safeEmit(() => this.emit("change", { revision: this.#revision, endpoints, added, removed, updated }));
   }
 
   #warn(text: string): void {

@@ -1,17 +1,17 @@
-// Which services there are, and how many instances each has.
+// A live list of services and their instance counts.
 import { EventEmitter } from "node:events";
 import type { Client, ClientError } from "../../sdk/index.ts";
 import { LiveValue } from "../internal/live-value.ts";
-import { surface } from "../internal/safe-emit.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { Catalog, type CatalogChange, type ServicesOptions } from "./catalog.ts";
 
 /** A service that has instances. */
 export interface ServiceSummary {
   readonly name: string;
-  /** As a resolver counts them: processes that share an address are one. */
+  /** Number of endpoints. Processes that share an address count as one. */
   readonly instances: number;
-  /** Revision of the last change to its instances. Departures from before the list was begun are not known to it. */
+  /** Revision of the last change to its instances. Deletions before the list was opened are not reflected. */
   readonly revision: bigint;
 }
 
@@ -25,13 +25,13 @@ export interface ServicesChange {
 
 export interface ServiceListEvents {
   change: [change: ServicesChange];
-  /** Following the list failed; it is begun anew. */
+  /** The watch failed and is being retried. */
   warning: [error: ClientError];
 }
 
 /**
- * A live list of services, from {@link Registry.services}. It shows what the store has: a service whose last instance has
- * gone is gone, however that came.
+ * A live list of services, returned by {@link Registry.services}. It mirrors the store: a service is removed as soon as
+ * its last instance deregisters or expires.
  *
  * @example
  * await using shop = await registry.services({ prefix: "shop/" });
@@ -40,7 +40,7 @@ export interface ServiceListEvents {
  */
 export class ServiceList extends EventEmitter<ServiceListEvents> implements AsyncDisposable {
   readonly prefix: string;
-  readonly #catalogue: Catalog;
+  readonly #catalog: Catalog;
   readonly #list = new LiveValue<readonly ServiceSummary[]>([]);
   #summaries: ReadonlyMap<string, ServiceSummary> = new Map();
 
@@ -48,45 +48,45 @@ export class ServiceList extends EventEmitter<ServiceListEvents> implements Asyn
   constructor(client: Client, { prefix = "" }: ServicesOptions = {}) {
     super();
     this.prefix = prefix;
-    this.#catalogue = new Catalog(client, { prefix });
-    this.#catalogue.on("change", (change) => this.#show(change));
-    this.#catalogue.on("warning", (error) => surface(() => this.emit("warning", error)));
-    this.#catalogue.on("close", () => void this.close());
+    this.#catalog = new Catalog(client, { prefix });
+    this.#catalog.on("change", (change) => this.#show(change));
+    this.#catalog.on("warning", (error) => safeEmit(() => this.emit("warning", error)));
+    this.#catalog.on("close", () => void this.close());
   }
 
-  /** In the order of their names. */
+  /** The services, sorted by name. */
   get services(): readonly ServiceSummary[] {
     return this.#list.current;
   }
 
-  /** Revision of the store that the list shows. */
+  /** The store revision that the list reflects. */
   get revision(): bigint {
-    return this.#catalogue.revision;
+    return this.#catalog.revision;
   }
 
-  /** Milliseconds since the list was last known to be true; 0 while it is. */
+  /** Milliseconds since the list was last known to be up to date; 0 while it is. */
   staleForMs(): number {
-    return this.#catalogue.staleForMs();
+    return this.#catalog.staleForMs();
   }
 
-  /** The list now and after every change. A slow reader gets the newest list, not every one. Ends with the list. */
+  /** Yields the current services and then each new list. A slow reader skips to the latest. Ends on {@link close}. */
   changes(): AsyncIterableIterator<readonly ServiceSummary[]> {
     return this.#list.changes();
   }
 
-  /** Stops following. The list stays as it is. Closing twice is fine. */
+  /** Stops watching. The list keeps its last state. Idempotent. */
   async close(): Promise<void> {
-    this.#list.end("the list of services");
-    await this.#catalogue.close();
+    this.#list.end("service list");
+    await this.#catalog.close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
 
-  /** @internal Waits for the cluster's first word. */
+  /** @internal Waits for the initial list. */
   async start(options: WaitOptions): Promise<void> {
-    await this.#catalogue.start(options);
+    await this.#catalog.start(options);
   }
 
   #show({ revision: shownRevision, services: touched }: CatalogChange): void {
@@ -94,7 +94,7 @@ export class ServiceList extends EventEmitter<ServiceListEvents> implements Asyn
     const [added, removed, updated]: [ServiceSummary[], ServiceSummary[], ServiceSummary[]] = [[], [], []];
     for (const [name, { revision }] of touched) {
       const before = this.#summaries.get(name);
-      const instances = this.#catalogue.endpoints(name).length;
+      const instances = this.#catalog.endpoints(name).length;
       if (instances === 0) {
         summaries.delete(name);
         if (before !== undefined) removed.push(before);
@@ -112,6 +112,6 @@ export class ServiceList extends EventEmitter<ServiceListEvents> implements Asyn
     const services = [...summaries.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
     this.#list.show(services, true);
     const change = { revision: shownRevision, services, added, removed, updated };
-    surface(() => this.emit("change", change));
+    safeEmit(() => this.emit("change", change));
   }
 }

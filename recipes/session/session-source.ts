@@ -1,37 +1,39 @@
-// Which session a recipe works under: one that it was given, or the one that the recipes of a client share. A lost session is
-// not replaced under what was built on it; the next thing to be built gets a new one.
+// Selects the session that a recipe uses: a given one, or one shared by the recipes of a client. Existing locks are
+// never moved to a new session; after a loss, only new operations get one.
 
 import { inspect } from "node:util";
 import { type Client, InvalidArgumentError, toMs } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { ttlToMs } from "../../sdk/internal/ttl.ts";
-import { mayPass, pauseMs, sleep, untilAborted } from "../internal/waiting.ts";
+import { isRetryable, raceAbort, retryDelayMs } from "../internal/waiting.ts";
 import { openSession, Session, type SessionOptions, ttlDefault } from "./session.ts";
 
-type OnTrouble = (error: unknown) => void;
+type OnError = (error: unknown) => void;
 
-/** What a recipe needs of wherever its session comes from. */
+/** Provides sessions to a recipe. */
 export interface Sessions {
   /**
-   * The session to build on. While the cluster cannot be reached this waits, until `signal` aborts; `onError` hears why
-   * each try failed.
+   * Returns a live session. Retries while the cluster is unavailable, until `signal` aborts, and passes each failure to
+   * `onError`.
    */
-  get(signal?: AbortSignal, onError?: OnTrouble): Promise<Session>;
+  get(signal?: AbortSignal, onError?: OnError): Promise<Session>;
 }
 
 /**
- * - a {@link Session}: that one, and none after it;
- * - {@link SessionOptions}: the session that all recipes of the client share which ask for the same;
- * - {@link SessionSource}: whatever that has open;
- * - left out: the one of 15 s that most of them share, see {@link sharedSession}.
+ * The `session` option of a recipe.
+ * - A {@link Session}: use exactly this session. Operations fail once it is lost.
+ * - {@link SessionOptions}: use the session shared by all recipes of the client with the same options.
+ * - A {@link SessionSource}: use its current session.
+ * - Omitted: use the client's default shared session, with a TTL of 15 s; see {@link sharedSession}.
  */
 export type SessionInit = Session | SessionOptions | SessionSource;
 
-/** Opens a session when one is needed, and another when that is lost: one at a time, for any number of users. */
+/** Opens a session on first use and a new one after each loss. Any number of recipes can share it. */
 export class SessionSource implements Sessions {
   readonly #client: Client;
   readonly #options: SessionOptions;
-  /** Those who wait for a session. When the last one has given up, opening one is given up too. */
-  readonly #waiting = new Set<OnTrouble>();
+  /** Error callbacks of the pending `get` calls. Opening is not retried once all of them have given up. */
+  readonly #waiting = new Set<OnError>();
   #current: Session | undefined;
   #opening: Promise<Session> | undefined;
 
@@ -40,20 +42,23 @@ export class SessionSource implements Sessions {
     this.#options = options;
   }
 
-  /** The session that is open now, if one is. */
+  /** The current session; `undefined` if none is open or it is lost. */
   get current(): Session | undefined {
     return this.#current?.lost === undefined ? this.#current : undefined;
   }
 
-  /** The open session, or a new one. `signal` ends the waiting only: others may wait for the same session. */
-  async get(signal?: AbortSignal, onError?: OnTrouble): Promise<Session> {
+  /**
+   * Returns the current session or opens a new one, retrying while the cluster is unavailable. `signal` cancels only
+   * this call; `onError` receives each failed attempt.
+   */
+  async get(signal?: AbortSignal, onError?: OnError): Promise<Session> {
     const { current } = this;
     if (current !== undefined) return current;
-    const waiter: OnTrouble = (error) => onError?.(error);
+    const waiter: OnError = (error) => onError?.(error);
     this.#waiting.add(waiter);
     try {
       this.#opening ??= this.#open();
-      return await untilAborted(this.#opening, signal);
+      return await raceAbort(this.#opening, signal);
     } finally {
       this.#waiting.delete(waiter);
     }
@@ -66,9 +71,9 @@ export class SessionSource implements Sessions {
           this.#current = await openSession(this.#client, this.#options);
           return this.#current;
         } catch (error) {
-          for (const tell of this.#waiting) tell(error);
-          if (!mayPass(error) || this.#waiting.size === 0) throw error;
-          await sleep(pauseMs(attempt), undefined, false);
+          for (const notify of this.#waiting) notify(error);
+          if (!isRetryable(error) || this.#waiting.size === 0) throw error;
+          await sleep(retryDelayMs(attempt), undefined, { ref: false });
         }
       }
     } finally {
@@ -78,8 +83,8 @@ export class SessionSource implements Sessions {
 }
 
 /**
- * One for each time to live that is asked for. Recipes are cheap objects that programs make wherever they need one: sessions of
- * their own would pile up until the client ends.
+ * Shared sources per client, by TTL and margin. Programs may create a recipe per request, so a session per recipe would
+ * leak leases until the client closes.
  */
 const sharedSources = new WeakMap<Client, Map<string, SessionSource>>();
 
@@ -94,20 +99,22 @@ function sharedSource(client: Client, options: SessionOptions = {}): SessionSour
 }
 
 /**
- * The session that the recipes of a client share unless they are told otherwise, with a TTL of 15 s; opened with the
- * first use. After a loss the next call opens a new one. It ends with the client.
+ * Returns the client's default shared session, which has a TTL of 15 s. It is opened on first use, replaced on the next
+ * use after a loss, and closed with the client.
  *
  * @example
  * const session = await sharedSession(client);
- * session.once("lost", (cause) => console.log("all locks of this process are gone:", cause.message));
+ * session.once("lost", (cause) => console.log("all locks of this process are lost:", cause.message));
  */
 export const sharedSession = (client: Client, options: { readonly signal?: AbortSignal } = {}): Promise<Session> =>
   sharedSource(client).get(options.signal);
 
-/** Where a recipe's sessions come from. */
+/** Resolves a recipe's `session` option. */
 export function sessionsOf(client: Client, choice: SessionInit | undefined): Sessions {
   if (typeof (client as Partial<Client> | undefined)?.txn !== "function") {
-    throw new InvalidArgumentError(`client: expected what \`connect\` returns, found ${inspect(client, { depth: 0 })}`);
+    throw new InvalidArgumentError(
+      `invalid client: expected a Client from \`connect\`, got ${inspect(client, { depth: 0 })}`,
+    );
   }
   if (choice === undefined) return sharedSource(client);
   if (choice instanceof SessionSource) return choice;

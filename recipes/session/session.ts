@@ -1,5 +1,6 @@
-// A session: one lease that is kept alive, and the word on whether what was built on it still stands. Locks,
-// leaderships and registrations live and die with one. It is never revived: whoever lost it opens another.
+// A session is a lease that is kept alive. Locks, leaderships and registrations are attached to one. A lost session
+// never recovers; open a new one instead.
+
 import { EventEmitter } from "node:events";
 import {
   type CallOptions,
@@ -12,27 +13,32 @@ import {
   type LeaseLostReason,
   type LeaseState,
 } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { SessionLostError } from "../errors.ts";
-import { surface } from "../internal/safe-emit.ts";
-import { mayPass, pauseMs, sleep } from "../internal/waiting.ts";
+import { safeEmit } from "../internal/safe-emit.ts";
+import { isRetryable, retryDelayMs } from "../internal/waiting.ts";
 
 /**
- * - `held`: the last keepalive was answered in time;
- * - `suspended`: keepalives go unanswered, but the server cannot have ended the session yet;
- * - `lost`: it is gone, or may be from now on. Final.
+ * State of a {@link Session}.
+ * - `held`: the last keepalive was acknowledged in time.
+ * - `suspended`: keepalives are failing, but the lease cannot have expired yet.
+ * - `lost`: the lease has expired, may have expired, or was revoked. Final.
  */
 export type SessionState = LeaseState;
 
 export interface SessionEvents {
   state: [state: SessionState, previous: SessionState];
-  /** Once, with the cause. By then `signal` has aborted. */
+  /** Emitted once, after `signal` has aborted. */
   lost: [cause: SessionLostError];
 }
 
 export interface SessionOptions {
-  /** Time after which the server lets go of a session that it does not hear of. Default 15 s; whole seconds, rounded up. */
+  /** Lease TTL, rounded up to whole seconds. The session expires if keepalives stop for this long. Default: `"15s"`. */
   readonly ttl?: DurationString | undefined;
-  /** How long before the server's earliest expiry the session counts as lost here. Default, and least: a quarter of the TTL. */
+  /**
+   * How long before the earliest possible expiry on the server the client treats the session as lost. Default and
+   * minimum: a quarter of the TTL.
+   */
   readonly margin?: Duration | undefined;
 }
 
@@ -40,11 +46,11 @@ export const ttlDefault: DurationString = "15s";
 const revokePauseMaxMs = 5000;
 
 /**
- * A session, made by {@link openSession}, or by the recipes themselves when they are not given one.
+ * A lease that is kept alive, created by {@link openSession} or implicitly by a recipe.
  *
- * Its clock is honest: it ends at the *send* time of the last answered keepalive plus the TTL minus a margin, on the
- * monotonic clock, which is before the server can end it. It is a failure detector, not a proof: what must not happen
- * after a loss has to be guarded by the server, see {@link HeldLock.guard}.
+ * The client treats the session as lost at the send time of the last acknowledged keepalive plus the TTL minus the
+ * margin, measured on the monotonic clock. This is before the server can expire the lease. It is a failure detector,
+ * not a guarantee: guard critical writes on the server with {@link HeldLock.guard}.
  *
  * @example
  * await using session = await openSession(client, { ttl: "10s" });
@@ -54,7 +60,7 @@ const revokePauseMaxMs = 5000;
 export class Session extends EventEmitter<SessionEvents> implements AsyncDisposable {
   readonly client: Client;
   readonly #lease: LeaseHandle;
-  readonly #honest = createDeadlineSignal(() => this.#check());
+  readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
   #lost: SessionLostError | undefined;
   #reported: SessionState = "held";
   #isAsking = false;
@@ -63,7 +69,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
   /** @internal */
   constructor(client: Client, lease: LeaseHandle) {
     super();
-    // Everything that is built on a session listens to it.
+    // Every recipe that uses the session adds a listener.
     this.setMaxListeners(0);
     this.client = client;
     this.#lease = lease;
@@ -72,12 +78,12 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     this.#check();
   }
 
-  /** The lease under which everything of this session is stored. */
+  /** ID of the session's lease. */
   get id(): bigint {
     return this.#lease.id;
   }
 
-  /** Time to live as the server granted it; it may differ from what was asked for. */
+  /** The TTL granted by the server, in milliseconds. It may exceed the requested TTL. */
   get ttlMs(): number {
     return this.#lease.ttlMs;
   }
@@ -87,18 +93,18 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     return this.#lost === undefined ? this.#lease.state : "lost";
   }
 
-  /** Aborts, with the {@link SessionLostError}, when the session is lost. Reading `aborted` looks at the clock first. */
+  /** Aborts with a {@link SessionLostError} when the session is lost. Reading `aborted` checks the deadline first. */
   get signal(): AbortSignal {
-    return this.#honest.signal;
+    return this.#deadlineSignal.signal;
   }
 
-  /** Why the session is lost, once it is. */
+  /** Why the session was lost; `undefined` while it is alive. */
   get lost(): SessionLostError | undefined {
     this.#check();
     return this.#lost;
   }
 
-  /** Milliseconds that the session can still be relied on without a further keepalive; 0 once it is lost. */
+  /** Milliseconds for which the session remains valid without another keepalive; 0 once it is lost. */
   remainingMs(): number {
     this.#check();
     return this.#lost === undefined ? this.#lease.remainingMs() : 0;
@@ -111,8 +117,8 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
   }
 
   /**
-   * Ends the session: the server deletes at once what was stored under it. From the call on it counts as lost, with the
-   * reason `released`. Closing twice is fine.
+   * Revokes the lease, which deletes all attached keys. The session immediately counts as lost, with reason `released`.
+   * Idempotent.
    */
   async close(options: CallOptions = {}): Promise<void> {
     await this.#lease.revoke(options);
@@ -123,25 +129,25 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
   }
 
   /**
-   * @internal Something that was stored under the session has vanished. Asks the server at once, so that everything else
-   * that is built on the session need not wait for the next keepalive to hear of its end.
+   * @internal Checks whether the lease still exists. Called when an attached key disappears, so that other users of the
+   *   session learn of an expiry before the next keepalive.
    */
   async doubt(): Promise<void> {
     if (this.lost !== undefined || this.#isAsking) return;
     this.#isAsking = true;
     try {
       const info = await this.client.lease.timeToLive(this.id, { signal: this.signal });
-      if (info === undefined) this.disown(`lease ${formatLeaseId(this.id)} does not exist any more`, undefined);
+      if (info === undefined) this.disown(`lease ${formatLeaseId(this.id)} not found`, undefined);
     } catch {
-      // Not known, then; the keepalive goes on asking.
+      // Inconclusive. The keepalive loop detects an expiry later.
     } finally {
       this.#isAsking = false;
     }
   }
 
   /**
-   * @internal Something that is stored under the session will be taken over by the next one, should this one be lost. Its end
-   * on the server waits for that, until the returned function is called.
+   * @internal Delays revoking the lease after a loss until the returned function is called, so that a key can first be
+   *   moved to the next session.
    */
   retain(): () => void {
     let release!: () => void;
@@ -155,7 +161,7 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     };
   }
 
-  /** @internal The server said that it does not know the lease: no need to wait for the keepalive to find out. */
+  /** @internal Marks the session as lost after the server reported that the lease does not exist. */
   disown(message: string, cause: unknown): void {
     this.#check();
     if (this.#lost === undefined) this.#markLost("notFound", message, cause);
@@ -172,16 +178,16 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     if (this.#lost !== undefined) return;
     const lost = new SessionLostError(this.id, reason, `session lost: ${message}`, { cause });
     this.#lost = lost;
-    // First of all: whoever works under this session stops before anybody else is told.
-    this.#honest.abort(lost);
+    // Abort first, so that work under this session stops before any listener runs.
+    this.#deadlineSignal.abort(lost);
     this.#report("lost");
-    surface(() => this.emit("lost", lost));
+    safeEmit(() => this.emit("lost", lost));
     if (reason === "deadline") void this.#leaveNothing();
   }
 
   /**
-   * The session is over here, and may be alive on the server for another TTL, or longer after an election: whoever waits
-   * for what is stored under it would wait for nothing. So it is ended there as soon as somebody answers.
+   * Revokes the lease as soon as the cluster is reachable. It could otherwise live for another TTL, or longer after a
+   * leader election, and needlessly block waiters.
    */
   async #leaveNothing(): Promise<void> {
     await Promise.all(this.#retained);
@@ -190,9 +196,9 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
         await this.client.lease.revoke(this.id);
         return;
       } catch (error) {
-        // It is gone already, or nobody may say: then it runs out.
-        if (!mayPass(error)) return;
-        await sleep(pauseMs(attempt, revokePauseMaxMs), undefined, false);
+        // The lease is already gone, or we may not revoke it and it will expire.
+        if (!isRetryable(error)) return;
+        await sleep(retryDelayMs(attempt, revokePauseMaxMs), undefined, { ref: false });
       }
     }
   }
@@ -201,14 +207,14 @@ export class Session extends EventEmitter<SessionEvents> implements AsyncDisposa
     const previous = this.#reported;
     if (state === previous || previous === "lost") return;
     this.#reported = state;
-    surface(() => this.emit("state", state, previous));
+    safeEmit(() => this.emit("state", state, previous));
   }
 }
 
 /**
- * Opens a session of its own. Most programs need none: recipes that are not given a session share one per client.
+ * Opens a dedicated session. Most programs do not need one, because recipes share a session per client by default.
  *
- * @throws {ClientError} `INVALID_ARGUMENT` for a TTL below four election timeouts of the cluster.
+ * @throws {ClientError} `INVALID_ARGUMENT` if the TTL is less than four election timeouts of the cluster.
  */
 export async function openSession(client: Client, options: SessionOptions & CallOptions = {}): Promise<Session> {
   const { ttl = ttlDefault, margin, ...callOptions } = options;

@@ -1,4 +1,4 @@
-// The channels of the SDK and the recipes, each with the message it carries.
+// Typed subscriptions to the diagnostics channels of the SDK and the recipes.
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { CallDiagnostics, ConnectionDiagnostics, LeaseDiagnostics, WatchDiagnostics } from "../../sdk/index.ts";
 import type {
@@ -19,7 +19,7 @@ export interface Listeners {
   readonly config?: (message: ConfigDiagnostics) => void;
 }
 
-/** Hands each message to the listener for its channel. Returns what ends it. */
+/** Subscribes each listener to its channel. Returns a function that unsubscribes them. */
 export function listen(listeners: Listeners): () => void {
   const entries = Object.entries(listeners).map(([name, listener]) => {
     const onMessage = (message: unknown): void => listener(message as never);

@@ -1,6 +1,8 @@
-// Prometheus metrics of the clients and recipes in this process. prom-client is handed in rather than imported, because the
-// metrics have to be in the very copy that the program's `/metrics` is made from.
+// Prometheus metrics for the clients and recipes in this process. The caller passes in prom-client, because the metrics
+// must be registered with the same copy that serves the program's `/metrics` endpoint.
+
 import type { LeaseLostReason } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { listen } from "./listen.ts";
 
 interface Labels {
@@ -11,7 +13,7 @@ interface MetricConfiguration {
   readonly name: string;
   readonly help: string;
   readonly labelNames: string[];
-  // Whatever the version of prom-client calls a registry: it is given its own.
+  // Typed `never` because the registry type differs between prom-client versions.
   readonly registers: never[];
   readonly buckets?: number[];
 }
@@ -20,7 +22,7 @@ interface Registry {
   removeSingleMetric(name: string): void;
 }
 
-/** What is used of the module `prom-client`. */
+/** The subset of the `prom-client` module that {@link collectMetrics} uses. */
 export interface PrometheusModule {
   readonly register: Registry;
   readonly Counter: new (configuration: MetricConfiguration) => { inc(labels: Labels, value: number): void };
@@ -29,33 +31,33 @@ export interface PrometheusModule {
 }
 
 export interface MetricsOptions {
-  /** What all names begin with. Default `quorate_`. */
+  /** Prefix of all metric names. Default: `quorate_`. */
   readonly prefix?: string;
-  /** Where the metrics go. Default: the registry that prom-client uses by itself. */
+  /** The prom-client registry to use. Default: its global registry. */
   readonly registry?: Registry;
   /**
-   * Gives the metrics of locks, registrations and resolutions a label `name`, made of the name of the lock or service. Each
-   * different answer is a set of series for as long as the process runs, so put names into few groups:
-   * `locks/orders/42` into `orders`. Default: no such label.
+   * Maps a lock or service name to the value of a `name` label on the lock, registration and resolution metrics. Every
+   * distinct value adds series for the lifetime of the process, so keep the cardinality low: map `locks/orders/42` to
+   * `orders`. Default: no `name` label.
    */
   readonly groupOf?: (name: string) => string;
 }
 
-/** From a call on the same machine to one that met its deadline. */
+/** Buckets from a loopback call to the default request timeout. */
 const callSeconds = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
-/** From a free lock to a job that takes an hour. */
+/** Buckets from an uncontended lock to a one-hour job. */
 const ownershipSeconds = [0.001, 0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 900, 3600];
 const stallSeconds = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
 
-/** Those that are trouble. An alert sees the first one only in a series that was there before, at 0. */
+/** Loss reasons whose series are initialized to 0, so that alerts can detect the first increase. */
 const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "storeMismatch"];
 
 /**
- * Counts and times what the clients and recipes of this process do, for Prometheus. Call it once, before the first client
- * connects: what was open before is not in the numbers of what is open. Without it nothing is measured and nothing is paid.
+ * Records Prometheus metrics for all clients and recipes in this process. Call it once, before the first client
+ * connects; the gauges do not include anything opened earlier. Without this call, nothing is measured.
  *
- * @param prometheus The module `prom-client`, version 15.
- * @returns Ends it and takes the metrics out of the registry.
+ * @param prometheus The `prom-client` module, version 15.
+ * @returns A function that stops collecting and removes the metrics from the registry.
  *
  * @example
  * import * as prometheus from "prom-client";
@@ -64,6 +66,7 @@ const leaseLosses: readonly LeaseLostReason[] = ["deadline", "notFound", "storeM
  * console.log(await prometheus.register.metrics());
  */
 export function collectMetrics(prometheus: PrometheusModule, options: MetricsOptions = {}): () => void {
+  checkOptions(options, ["prefix", "registry", "groupOf"], "collectMetrics");
   const { prefix = "quorate_", registry = prometheus.register, groupOf } = options;
   const names: string[] = [];
   const describe = (name: string, help: string, labelNames: readonly string[]): MetricConfiguration => {
@@ -78,7 +81,9 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
     const metric = new prometheus.Histogram({ ...describe(name, help, labelNames), buckets });
     return (labels: Labels, ms: number): void => metric.observe(labels, ms / 1000);
   };
-  /** How many there are. What began before anybody counted may end, which makes no number negative. */
+  /**
+   * Creates a gauge that is adjusted by deltas. It is clamped at 0, because objects opened before collection may close.
+   */
   const level = (name: string, help: string, ...labelNames: readonly string[]) => {
     const metric = new prometheus.Gauge(describe(name, help, labelNames));
     const values = new Map<string, number>();
@@ -92,35 +97,61 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
   const grouped = groupOf === undefined ? [] : ["name"];
   const groupLabel = (name: string): Labels => (groupOf === undefined ? {} : { name: groupOf(name) });
 
-  const onCall = counter("calls_total", "Calls, by method and code of the error or OK", "method", "code");
-  const onCallEnd = histogram("call_duration_seconds", "Time of a call with its repetitions", callSeconds, "method");
-  const onRepetition = counter("call_retries_total", "Requests that were sent again", "method");
-  const onUnknown = counter("unknown_outcomes_total", "Writes of which it is not known whether they were applied");
-  const connections = level("connections", "Open connections");
-  const onConnection = counter("connection_events_total", "Connections opened, closed, failed and refused", "event");
-  const watches = level("watches", "Watches that have not ended");
-  const onWatch = counter("watch_events_total", "Watches started, paused, resumed, resynchronized and ended", "event");
-  const leases = level("leases", "Leases kept alive");
-  const onRenewal = counter("lease_renewals_total", "Keepalives that were answered");
-  const onLate = counter("lease_renewals_late_total", "Times that a lease's keepalive was overdue");
-  const onLoss = counter("leases_lost_total", "Leases lost, but for those that were given up", "reason");
-  const onStall = histogram("event_loop_stall_seconds", "Times that the event loop stood still", stallSeconds);
+  const onCall = counter(
+    "calls_total",
+    "Total number of calls, by method and error code (OK on success)",
+    "method",
+    "code",
+  );
+  const onCallEnd = histogram(
+    "call_duration_seconds",
+    "Call latency in seconds, including retries",
+    callSeconds,
+    "method",
+  );
+  const onRetry = counter("call_retries_total", "Total number of retried requests", "method");
+  const onUnknown = counter("unknown_outcomes_total", "Total number of writes with an unknown outcome");
+  const connections = level("connections", "Number of open connections");
+  const onConnection = counter("connection_events_total", "Total number of connection events, by type", "event");
+  const watches = level("watches", "Number of active watches");
+  const onWatch = counter("watch_events_total", "Total number of watch lifecycle events, by type", "event");
+  const leases = level("leases", "Number of leases being kept alive");
+  const onRenewal = counter("lease_renewals_total", "Total number of acknowledged keepalives");
+  const onLate = counter("lease_renewals_late_total", "Total number of overdue keepalives");
+  const onLoss = counter("leases_lost_total", "Total number of lost leases, excluding released ones", "reason");
+  const onStall = histogram("event_loop_stall_seconds", "Duration of event loop stalls in seconds", stallSeconds);
   const waitLabels = ["kind", "result", ...grouped];
-  const onWaited = histogram("lock_wait_seconds", "Time waited for a lock", ownershipSeconds, ...waitLabels);
-  const onHeld = histogram("lock_held_seconds", "Time that a lock was held", ownershipSeconds, "kind", ...grouped);
-  const locks = level("locks_held", "Locks, leaderships, permits and the like that are held", "kind", ...grouped);
-  const onLockLoss = counter("locks_lost_total", "Locks lost while they were held", "kind", ...grouped);
-  const registrations = level("registrations", "Registrations, by state", "state", ...grouped);
-  const onRegistration = counter("registration_changes_total", "States that were entered", "state", ...grouped);
+  const onWaited = histogram(
+    "lock_wait_seconds",
+    "Time spent waiting for a lock in seconds",
+    ownershipSeconds,
+    ...waitLabels,
+  );
+  const onHeld = histogram(
+    "lock_held_seconds",
+    "Time a lock was held in seconds",
+    ownershipSeconds,
+    "kind",
+    ...grouped,
+  );
+  const locks = level("locks_held", "Number of held locks, leaderships and permits", "kind", ...grouped);
+  const onLockLoss = counter("locks_lost_total", "Total number of locks lost while held", "kind", ...grouped);
+  const registrations = level("registrations", "Number of registrations, by state", "state", ...grouped);
+  const onRegistration = counter(
+    "registration_changes_total",
+    "Total number of registration state changes, by new state",
+    "state",
+    ...grouped,
+  );
   const onResolution = counter(
     "resolution_events_total",
-    "Lists changed or empty, and picks failed",
+    "Total number of resolver list changes, cache fallbacks and failed picks",
     "event",
     ...grouped,
   );
   const onConfig = counter(
     "config_events_total",
-    "Configurations applied, refused, or started without the cluster",
+    "Total number of configuration updates, rejections and fallbacks",
     "event",
   );
 
@@ -134,7 +165,7 @@ export function collectMetrics(prometheus: PrometheusModule, options: MetricsOpt
       const method = path.slice(1);
       onCall({ method, code: error?.code ?? "OK" });
       onCallEnd({ method }, durationMs);
-      if (attempts > 1) onRepetition({ method }, attempts - 1);
+      if (attempts > 1) onRetry({ method }, attempts - 1);
       if (error?.outcome === "unknown") onUnknown();
     },
     connection: ({ event }) => {

@@ -1,6 +1,8 @@
-// OpenTelemetry spans for calls and locks. The API is handed in rather than imported: spans reach the program's exporters only
-// through the copy that those were registered with. Names and attributes of calls are those of the conventions for RPC.
+// OpenTelemetry spans for calls and locks. The caller passes in the API module, because spans are exported only through
+// the copy that the program's exporters are registered with. Call spans follow the RPC semantic conventions.
+
 import type { CallDiagnostics } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import type { OwnershipDiagnostics } from "../diagnostics.ts";
 import { listen } from "./listen.ts";
 
@@ -10,7 +12,7 @@ interface Attributes {
 
 interface SpanOptions {
   readonly kind: number;
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly startTime: number;
   readonly attributes: Attributes;
 }
@@ -21,7 +23,7 @@ interface Span {
   end(endTime?: number): void;
 }
 
-/** What is used of the module `@opentelemetry/api`. */
+/** The subset of the `@opentelemetry/api` module that {@link traceSpans} uses. */
 export interface OpenTelemetryModule {
   readonly trace: {
     getTracer(name: string): { startSpan(name: string, options: SpanOptions, context: never): Span };
@@ -33,14 +35,11 @@ export interface OpenTelemetryModule {
 }
 
 export interface TracingOptions {
-  /**
-   * `true`: no spans for what the SDK and the recipes do by themselves, such as looking whether a lock is still there; only
-   * within a span of the program's own. Default `false`.
-   */
+  /** Create spans only inside an active span, which omits background activity such as lock checks. Default: `false`. */
   readonly requireParentSpan?: boolean;
 }
 
-/** Names of gRPC's status codes, by number. */
+/** gRPC status names, indexed by code. */
 const statusNames = [
   ...["OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND", "ALREADY_EXISTS"],
   ...["PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE", "UNIMPLEMENTED"],
@@ -48,11 +47,10 @@ const statusNames = [
 ];
 
 /**
- * Makes spans of calls, of waiting for locks and of holding them, wherever in a trace they happen. Keys and values are in
- * none; names of locks are.
+ * Creates spans for calls, for waiting on locks and for holding them. Spans contain lock names, but no keys or values.
  *
- * @param openTelemetry The module `@opentelemetry/api`, version 1.
- * @returns Ends it. Spans of what is held then end too.
+ * @param openTelemetry The `@opentelemetry/api` module, version 1.
+ * @returns A function that stops tracing and ends the spans of locks that are still held.
  *
  * @example
  * import * as openTelemetry from "@opentelemetry/api";
@@ -60,12 +58,13 @@ const statusNames = [
  * const stop = traceSpans(openTelemetry);
  */
 export function traceSpans(openTelemetry: OpenTelemetryModule, options: TracingOptions = {}): () => void {
+  checkOptions(options, ["requireParentSpan"], "traceSpans");
   const { trace, context, SpanKind, SpanStatusCode } = openTelemetry;
   const tracer = trace.getTracer("quorate");
   const held = new Map<string, Span>();
 
   const start = (name: string, kind: number, startTime: number, attributes: Attributes): Span | undefined => {
-    // Messages are published where the work was asked for, so this is the span that it belongs to.
+    // Messages are published in the caller's async context, so the active span is the parent.
     const parent = context.active() as never;
     if (options.requireParentSpan === true && trace.getSpan(parent) === undefined) return undefined;
     return tracer.startSpan(name, { kind, startTime, attributes }, parent);
@@ -117,14 +116,14 @@ function attributesOf({ method, endpoint, attempts, error }: CallDiagnostics): A
   if (attempts > 1) attributes["quorate.attempts"] = attempts;
   if (endpoint !== undefined && URL.canParse(endpoint)) {
     const { hostname, pathname, port } = new URL(endpoint);
-    // A socket in the file system has a path and nothing else; an address of IPv6 stands in brackets.
+    // A Unix socket URL has only a path. An IPv6 host is in brackets.
     attributes["server.address"] = hostname === "" ? pathname : hostname.replace(/[[\]]/g, "");
     if (port !== "") attributes["server.port"] = Number(port);
   }
   return attributes;
 }
 
-/** A name out of a small set: the error's code where it has one, else its class. */
+/** Returns a low-cardinality error type: the error's code, or else its name. */
 function errorType(error: unknown): string {
   const { code, name } = error as { readonly code?: unknown; readonly name?: unknown };
   return typeof code === "string" ? code : String(name ?? "Error");

@@ -1,11 +1,13 @@
-// Leases that messages are published under. They are not renewed: what hangs on them shall go. One serves all who publish
-// within a quarter of the time that messages stay, whatever the topic, so messages stay up to a quarter longer.
+// The leases that expire topic messages. They are never renewed. Each lease is reused for a quarter of the retention
+// period, across topics, so messages are retained up to 25% longer than requested.
+
 import type { Client } from "../../sdk/index.ts";
-import { monotonicMs, type Patience, untilAborted, untilAnswered } from "../internal/waiting.ts";
+import { monotonicMs } from "../../sdk/internal/abort.ts";
+import { raceAbort, retry, type WaitDeadline } from "../internal/waiting.ts";
 
 interface Opened {
   readonly leaseId: bigint;
-  /** When the next one has to be opened. */
+  /** Monotonic time until which new messages may use this lease. */
   readonly untilMs: number;
 }
 
@@ -21,7 +23,7 @@ export class RetentionLeases {
     this.#retentionMs = retentionMs;
   }
 
-  /** Those that all topics of a client share which keep their messages for the same time. */
+  /** Returns the instance shared by all topics of a client with the same retention. */
   static of(client: Client, retentionMs: number): RetentionLeases {
     const ofClient = opened.get(client) ?? new Map<number, RetentionLeases>();
     opened.set(client, ofClient);
@@ -30,22 +32,22 @@ export class RetentionLeases {
     return leases;
   }
 
-  /** The lease to publish under now. */
-  async current(patience: Patience): Promise<bigint> {
+  /** Returns the lease for a new message, granting one if necessary. */
+  async current(deadline: WaitDeadline): Promise<bigint> {
     for (;;) {
       const latest = this.#latest;
-      const known = latest === undefined ? undefined : await untilAborted(latest, patience.signal);
+      const known = latest === undefined ? undefined : await raceAbort(latest, deadline.signal);
       if (this.#latest !== latest) continue;
       if (known !== undefined && monotonicMs() < known.untilMs) return known.leaseId;
-      // Whoever comes first opens the next one for all.
-      const opening = this.#open(patience);
-      // Others wait for it, and one of them tries next if this caller gives up.
+      // The first caller grants the next lease for all callers.
+      const opening = this.#open(deadline);
+      // Concurrent callers wait for this grant. If it fails, one of them tries next.
       this.#latest = opening.catch(() => undefined);
       return (await opening).leaseId;
     }
   }
 
-  /** The server does not know it any more. */
+  /** Drops a lease that the server reported as not found. */
   forget(leaseId: bigint): void {
     const latest = this.#latest;
     void latest?.then((known) => {
@@ -53,10 +55,10 @@ export class RetentionLeases {
     });
   }
 
-  async #open(patience: Patience): Promise<Opened> {
+  async #open(deadline: WaitDeadline): Promise<Opened> {
     const untilMs = monotonicMs() + this.#retentionMs / 4;
     const seconds = Math.ceil((this.#retentionMs * 1.25) / 1000);
-    const { id } = await untilAnswered(patience, (signal) => this.#client.lease.grant({ ttl: `${seconds}s`, signal }));
+    const { id } = await retry(deadline, (signal) => this.#client.lease.grant({ ttl: `${seconds}s`, signal }));
     return { leaseId: id, untilMs };
   }
 }

@@ -1,38 +1,42 @@
-// Reads a topic in the order of its messages, without gaps as long as they are kept: lists what came after its position, then
-// watches, and lists again whenever the watch could have missed something.
+// Reads a topic in order, without gaps within the retention period: lists the messages after its position, then
+// watches, and lists again whenever the watch may have missed events.
+
 import { bytes, type Client, type Codec, type KeyValue, op, type Watch } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { RecipeError, reasonOf } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
-import { mayPass, Patience, pauseMs, sleep, untilRead, whileWaiting } from "../internal/waiting.ts";
+import { isRetryable, keepProcessAlive, retryDelayMs, retryRead, WaitDeadline } from "../internal/waiting.ts";
 
 export interface ReadOptions {
   /**
-   * Name of the reader: how far it has come is kept in the store, and it goes on there. One process at a time should use it: two
-   * would both get every message. Default: none, the reader begins anew each time.
+   * Makes the reader durable: its position is stored under this name, and reading resumes from there. Use a name in one
+   * process at a time; concurrent readers would each receive every message. Default: the position is not stored.
    */
   readonly name?: string;
-  /** Where to begin when there is no position yet: with what comes from now on (default), or with the oldest that is kept. */
+  /**
+   * Where to start if there is no stored position: with new messages (`now`, the default) or the oldest retained one.
+   */
   readonly from?: "now" | "oldest";
-  /** Ends the reading. */
+  /** Ends the iteration when aborted. */
   readonly signal?: AbortSignal;
-  /** Hears of messages that the codec refuses. They are passed over. Default: a warning of the process. */
+  /** Called for messages that the codec cannot decode, which are skipped. Default: a process warning. */
   readonly onInvalid?: (error: unknown, position: bigint) => void;
 }
 
 export interface TopicMessage<T = string> {
-  /** Place in the topic: greater than that of every message before. */
+  /** The message's create revision, greater than that of every earlier message. */
   readonly position: bigint;
   readonly value: T;
 }
 
 export const messagesPrefix = (name: string): string => `${name}/messages/`;
 
-/** Messages listed in one go. */
+/** Page size for listing messages. */
 const pageMax = 500;
 
 /**
- * A running reading, from {@link Topic.read}, for `for await`. A message counts as read when the next one is asked for; so the
- * last one comes again after a crash, and after a loop that was left.
+ * An async iterator of messages, returned by {@link Topic.read}. A message is acknowledged when the next one is
+ * requested, so a named reader receives the last message again after a crash or after leaving the loop.
  */
 export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessage<T>>, AsyncDisposable {
   readonly #client: Client;
@@ -40,16 +44,19 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   readonly #codec: Codec<T>;
   readonly #options: ReadOptions;
   readonly #ending = new AbortController();
-  readonly #patience: Patience;
+  readonly #deadline: WaitDeadline;
   readonly #waiting: KeyValue<Uint8Array>[] = [];
-  /** Asked for at once: what is published after the call belongs to it. */
+  /**
+   * The start position. Requested in the constructor, so that messages published before the first `next()` are
+   * included.
+   */
   readonly #beginning: Promise<bigint>;
   #watch: Watch<Uint8Array> | undefined;
-  /** The last message that was handed out, or before which nothing is wanted. */
+  /** Position of the last message returned, or the start position. */
   #position: bigint | undefined;
-  /** The last message that counts as read. */
+  /** Position of the last acknowledged message. */
   #read = 0n;
-  /** The last message that was received. */
+  /** Position of the last message received from the server. */
   #received = 0n;
   #saved = 0n;
   #saving: Promise<void> | undefined;
@@ -61,7 +68,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#codec = codec;
     this.#options = options;
     const { signal } = options;
-    this.#patience = new Patience(name, { signal: this.#ending.signal });
+    this.#deadline = new WaitDeadline(name, { signal: this.#ending.signal });
     const onAbort = (): void => this.#ending.abort();
     if (signal?.aborted) onAbort();
     else signal?.addEventListener("abort", onAbort, { once: true });
@@ -71,29 +78,33 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   }
 
   /**
-   * Resolves when it is known where the reading begins: whatever is published from then on comes. Asking for it is not needed; the
-   * reading begins with the call of {@link Topic.read}.
+   * Resolves once the start position is known; every message published afterwards is delivered. Awaiting it is
+   * optional, because reading starts with {@link Topic.read}.
    */
   get ready(): Promise<void> {
     return this.#beginning.then(() => undefined);
   }
 
-  /** The next message; `done` once it was closed. Calls must not overlap. */
+  /**
+   * Returns the next message, or `done` after {@link close}. Calls must not overlap.
+   *
+   * @throws {RecipeError} `CONFLICT` if the position is ahead of the store, which happens after a snapshot restore.
+   */
   async next(): Promise<IteratorResult<TopicMessage<T>, undefined>> {
     try {
-      return await whileWaiting(this.#next());
+      return await keepProcessAlive(this.#next());
     } catch (error) {
       if (!this.#ending.signal.aborted) throw error;
       return this.return();
     }
   }
 
-  /** Ends the reading and keeps how far it has come. */
+  /** Saves the position of a named reader and stops reading. */
   async return(): Promise<IteratorResult<TopicMessage<T>, undefined>> {
     await this.#saving;
     await this.#save();
     this.#ending.abort();
-    this.#patience.dispose();
+    this.#deadline.dispose();
     await this.#watch?.close();
     return { done: true, value: undefined };
   }
@@ -125,17 +136,17 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       try {
         return { done: false, value: { position: kv.createRevision, value: await this.#codec.decode(kv.value) } };
       } catch (error) {
-        this.#tellInvalid(error, kv.createRevision);
+        this.#reportInvalid(error, kv.createRevision);
       }
     }
   }
 
-  #tellInvalid(error: unknown, position: bigint): void {
+  #reportInvalid(error: unknown, position: bigint): void {
     const { onInvalid } = this.#options;
     if (onInvalid !== undefined) onInvalid(error, position);
     else
       process.emitWarning(
-        `${this.#name}: message ${position} cannot be read: ${reasonOf(error)}`,
+        `failed to decode message ${position} of topic ${this.#name}: ${reasonOf(error)}`,
         "QuorateTopicWarning",
       );
   }
@@ -148,7 +159,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
   async #begin(): Promise<bigint> {
     const key = this.#readerKey;
     const look = this.#client.txn().then(op.get(key ?? `${this.#name}/readers/`, { codec: lenientText }));
-    const { responses, revision } = await untilRead(this.#patience, (signal) => look.commit({ signal }));
+    const { responses, revision } = await retryRead(this.#deadline, (signal) => look.commit({ signal }));
     const kept = key === undefined ? undefined : responses[0]?.value;
     const start = this.#options.from === "oldest" ? 0n : revision;
     this.#received = kept !== undefined && /^\d+$/.test(kept) ? BigInt(kept) : start;
@@ -156,7 +167,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     return this.#received;
   }
 
-  /** Gets at least one more message, or finds out that there is a reason to look again. */
+  /** Receives the next page or watch batch. After a retryable watch error, the next call lists again. */
   async #receive(): Promise<void> {
     if (this.#watch === undefined) {
       await this.#list();
@@ -170,8 +181,8 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
       }
       this.#ending.abort();
     } catch (error) {
-      if (this.#ending.signal.aborted || !mayPass(error)) throw error;
-      await sleep(pauseMs(1), this.#ending.signal);
+      if (this.#ending.signal.aborted || !isRetryable(error)) throw error;
+      await sleep(retryDelayMs(1), this.#ending.signal);
     }
     await this.#watch?.close();
     this.#watch = undefined;
@@ -183,10 +194,10 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#waiting.push(kv);
   }
 
-  /** Lists what came after the last message; when that is all there is, watches from there. */
+  /** Lists a page of messages after the last one received. After the last page, starts watching. */
   async #list(): Promise<void> {
     const range = { prefix: messagesPrefix(this.#name) };
-    const { items, revision, more } = await untilRead(this.#patience, (signal) =>
+    const { items, revision, more } = await retryRead(this.#deadline, (signal) =>
       this.#client.kv.list(range, {
         codec: bytes,
         createRevision: { min: this.#received + 1n },
@@ -208,7 +219,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
     this.#watch = this.#client.watch(range, { ...watching, signal: this.#ending.signal });
   }
 
-  /** Keeps the position, one write at a time; what came meanwhile goes with the next one. */
+  /** Saves the position, one write at a time. Progress made during a write is saved by the next one. */
   async #save(): Promise<void> {
     const key = this.#readerKey;
     if (key === undefined || this.#saving !== undefined || this.#read <= this.#saved) return;
@@ -218,7 +229,7 @@ export class TopicReader<T = string> implements AsyncIterableIterator<TopicMessa
         await this.#client.kv.put(key, String(position));
         this.#saved = position;
       } catch {
-        // The next message tries again; until then more of them would come twice after a crash.
+        // Retried with the next message. Until then, more messages would be redelivered after a crash.
       } finally {
         this.#saving = undefined;
       }

@@ -1,6 +1,7 @@
-// News that many hear: each message is a key of its own that stays for a while, so that whoever was away can catch up.
-//   <name>/messages/<lease>-<random>   a message, leased for as long as it is kept; its create revision is its place
-//   <name>/readers/<reader>            how far a reader has come, as a revision in text
+// Publish/subscribe. Each message is a key that is retained for a while, so that disconnected readers can catch up.
+//   <name>/messages/<lease>-<random>   a message, leased for the retention period; its create revision is its position
+//   <name>/readers/<reader>            the position of a named reader, as a decimal string
+
 import {
   bytes,
   type Client,
@@ -13,30 +14,31 @@ import {
   string,
   toMs,
 } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { checkedName, uniquePart } from "../internal/ownership/contenders.ts";
-import { type Patience, silenceOf, untilAnswered, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
+import { noResponseError, retry, type WaitDeadline, type WaitOptions, waitForCluster } from "../internal/waiting.ts";
 import { RetentionLeases } from "./retention-leases.ts";
 import { messagesPrefix, type ReadOptions, TopicReader } from "./topic-reader.ts";
 
 export interface TopicOptions<T> {
-  /** How messages are stored. Default: as text. */
+  /** Codec for message values. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
-  /** How long messages stay, and up to a quarter longer. Default 1 h. Those who publish decide. */
+  /** How long published messages are retained, at least 10 s. They may be kept up to 25% longer. Default: `"1h"`. */
   readonly retention?: Duration;
 }
 
 /**
- * A topic by name: everybody who reads it gets every message, in one order for all.
+ * A publish/subscribe topic. Every reader receives every message, in the same order.
  *
- * It is for notices, such as "these prices have changed", some hundreds a second at most. It is no event log and no queue:
- * every message is replicated, kept in the store and gone after `retention`, read or not. Work that one of many shall do
- * belongs into a {@link Queue}, state that all shall know into a {@link SharedValue}.
+ * It suits notifications such as cache invalidations, at up to a few hundred per second. Every message is replicated
+ * and is deleted after `retention`, whether or not it was read. Use a {@link Queue} to distribute work and a
+ * {@link SharedValue} to share state.
  *
- * @example Forgetting what others have changed
+ * @example Cache invalidation
  * const changes = new Topic(client, "topics/prices");
  * for await (const { value: article } of changes.read()) cache.delete(article);
  *
- * @example A reader with a name goes on where it was when it is started again
+ * @example A named reader resumes after a restart
  * const changes = new Topic(client, "topics/prices");
  * for await (const message of changes.read({ name: "search-index" })) await updateIndex(message.value);
  */
@@ -47,48 +49,55 @@ export class Topic<T = string> {
   readonly #retentionMs: number;
   readonly #leases: RetentionLeases;
 
-  /** Nothing is sent before the first call. */
+  /**
+   * Sends no requests.
+   *
+   * @throws {RangeError} `retention` is less than 10 s.
+   */
   constructor(client: Client, name: string, options: TopicOptions<T> = {}) {
+    checkOptions(options, ["codec", "retention"], "Topic");
     this.name = checkedName(name);
     this.#client = client;
     this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
     this.#retentionMs = toMs(options.retention ?? "1h", "retention");
     if (this.#retentionMs < retentionMinMs) {
-      throw new RangeError(`retention: expected at least ${retentionMinMs} ms, found ${this.#retentionMs} ms`);
+      throw new RangeError(`invalid retention: expected at least ${retentionMinMs} ms, got ${this.#retentionMs} ms`);
     }
     this.#leases = RetentionLeases.of(client, this.#retentionMs);
   }
 
   /**
-   * Publishes a message, exactly once though answers are lost. Returns its place in the topic, which grows with every message.
+   * Publishes a message exactly once, even if a response is lost.
    *
-   * @throws {WaitTimeoutError} after `timeout`, `AbortError` after `signal`: it was not published.
-   * @throws {UnconfirmedError} The cluster was away for so long that nobody can say whether it was published.
+   * @returns The message's position, which increases with every message.
+   * @throws {WaitTimeoutError} `timeout` elapsed. `AbortError` if `signal` aborted. The message was not published.
+   * @throws {UnconfirmedError} The wait ended while the outcome was unknown; the message may have been published.
    */
   async publish(value: T, options: WaitOptions = {}): Promise<bigint> {
     const encoded = encodeValue(this.#codec, value, this.name);
-    return waitForCluster(this.name, options, silenceOf(this.#client), (patience) => this.#publish(encoded, patience));
+    return waitForCluster(this.name, options, noResponseError(this.#client), (deadline) =>
+      this.#publish(encoded, deadline),
+    );
   }
 
-  /**
-   * Reads the topic: the messages from now on, or from where the reader of that name was. See {@link TopicReader}.
-   */
+  /** Starts reading new messages, or resumes a named reader. See {@link TopicReader}. */
   read(options: ReadOptions = {}): TopicReader<T> {
+    checkOptions(options, ["name", "from", "signal", "onInvalid"], "read");
     return new TopicReader(this.#client, this.name, this.#codec, options);
   }
 
-  async #publish(value: Uint8Array, patience: Patience): Promise<bigint> {
+  async #publish(value: Uint8Array, deadline: WaitDeadline): Promise<bigint> {
     for (;;) {
-      const leaseId = await this.#leases.current(patience);
+      const leaseId = await this.#leases.current(deadline);
       const key = messagesPrefix(this.name) + uniquePart(leaseId);
-      // The key is ours alone, so asking again cannot publish it twice.
+      // The key is unique to this call, so a retry cannot publish a duplicate.
       const publishing = this.#client
         .txn()
         .if(compare(key).missing())
         .then(op.put(key, value, { codec: bytes, leaseId }))
         .else(op.keys(key));
       try {
-        const result = await untilAnswered(patience, (signal) => publishing.commit({ signal }));
+        const result = await retry(deadline, (signal) => publishing.commit({ signal }));
         return result.succeeded ? result.revision : (result.responses[0][0]?.createRevision ?? result.revision);
       } catch (error) {
         if (!(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") throw error;

@@ -1,84 +1,84 @@
-// One key that is read, changed and written back, each change exactly once although answers are lost.
-//   <name>                              the value
-//   <name>/receipts/<lease>-<random>    see idempotent-writer.ts
+// Exactly-once read-modify-write on a single key, even if responses are lost.
+//   <name>                             the value
+//   <name>/receipts/<lease>-<random>   idempotency keys, see idempotent-writer.ts
+
 import { bytes, type Client, compare, type KeyValue, op } from "../../sdk/index.ts";
+import { sleep } from "../../sdk/internal/sleep.ts";
 import { checkedName } from "../internal/ownership/contenders.ts";
 import {
-  disconnection,
-  type Patience,
-  pauseMs,
-  sleep,
-  untilAborted,
-  untilRead,
+  connectionError,
+  raceAbort,
+  retryDelayMs,
+  retryRead,
+  type WaitDeadline,
   type WaitOptions,
   waitForCluster,
 } from "../internal/waiting.ts";
 import type { Sessions } from "../session/session-source.ts";
-import { ExactWriter } from "./idempotent-writer.ts";
+import { IdempotentWriter } from "./idempotent-writer.ts";
 
 type Stored = KeyValue<Uint8Array> | undefined;
 
-export class ExactCell {
+export class AtomicValue {
   readonly name: string;
   readonly #client: Client;
-  readonly #writer: ExactWriter;
-  /** What the key held when it was last seen. A wrong guess costs a round, not the truth. */
+  readonly #writer: IdempotentWriter;
+  /** The last value seen. If it is outdated, the compare fails and costs one extra round trip. */
   #guess: { readonly stored: Stored } | undefined;
-  /** One change after the other: they would only get into each other's way. */
+  /** Serializes the changes of this object, which would otherwise conflict with each other. */
   #work: Promise<unknown> = Promise.resolve();
 
   constructor(client: Client, name: string, sessions: Sessions) {
     this.name = checkedName(name);
     this.#client = client;
-    this.#writer = new ExactWriter(client, sessions, name, `${name}/receipts`);
+    this.#writer = new IdempotentWriter(client, sessions, name, `${name}/receipts`);
   }
 
-  /** How long to wait for one or several of the steps below. */
-  patiently<T>(options: WaitOptions, work: (patience: Patience) => Promise<T>): Promise<T> {
-    const missing = "had no answer, or others were faster each time,";
-    return waitForCluster(this.name, options, () => disconnection(this.#client), work, missing);
+  /** Runs `work` under one deadline, which may span several reads and changes. */
+  withDeadline<T>(options: WaitOptions, work: (deadline: WaitDeadline) => Promise<T>): Promise<T> {
+    return waitForCluster(this.name, options, () => connectionError(this.#client), work);
   }
 
-  /** What the key holds, or `undefined`. */
-  read(patience: Patience): Promise<Stored> {
-    return untilRead(patience, (signal) => this.#client.kv.get(this.name, { codec: bytes, signal }));
+  /** Reads the key. Returns `undefined` if it does not exist. */
+  read(deadline: WaitDeadline): Promise<Stored> {
+    return retryRead(deadline, (signal) => this.#client.kv.get(this.name, { codec: bytes, signal }));
   }
 
   /**
-   * Writes what `decide` makes of what is there, again and again until nobody came between. Returns the revision of the write;
-   * when `decide` returns `undefined`, nothing is written and the revision is that of what is there.
+   * Writes the result of `decide` with compare-and-swap, retrying on conflicts. Returns the revision of the write. If
+   * `decide` returns `undefined`, nothing is written and the key's current mod revision is returned.
    *
-   * @throws {UnconfirmedError} What became of the write could not be found out.
+   * @throws {UnconfirmedError} The outcome of the write could not be determined.
    */
-  change(decide: (stored: Stored) => Uint8Array | undefined, patience: Patience): Promise<bigint> {
-    const changing = untilAborted(this.#work, patience.signal).then(() => this.#change(decide, patience));
-    // Whoever gives up waiting for its turn must not let the next one in before its time.
+  change(decide: (stored: Stored) => Uint8Array | undefined, deadline: WaitDeadline): Promise<bigint> {
+    const changing = raceAbort(this.#work, deadline.signal).then(() => this.#change(decide, deadline));
+    // Also wait for the previous change: if this caller gives up early, the next one must not overtake it.
     this.#work = Promise.allSettled([this.#work, changing]);
     return changing;
   }
 
-  async #change(decide: (stored: Stored) => Uint8Array | undefined, patience: Patience): Promise<bigint> {
+  async #change(decide: (stored: Stored) => Uint8Array | undefined, deadline: WaitDeadline): Promise<bigint> {
     for (let attempt = 0; ; attempt++) {
-      // Others write at the same time: a pause lets one of them through.
-      if (attempt > 1) await sleep(pauseMs(attempt - 1), patience.signal);
-      if (patience.signal.aborted) throw patience.error;
+      // Back off under contention, so that one of the writers succeeds.
+      if (attempt > 1) await sleep(retryDelayMs(attempt - 1), deadline.signal);
+      if (deadline.signal.aborted) throw deadline.error;
       const isGuess = this.#guess !== undefined;
-      const { stored } = (this.#guess ??= { stored: await this.read(patience) });
+      const { stored } = (this.#guess ??= { stored: await this.read(deadline) });
       const next = decide(stored);
       if (next === undefined) {
         if (!isGuess) return stored?.modRevision ?? 0n;
-        // What is not written is not checked by the server either: it has to be decided on the truth.
+        // Without a write the server checks no compare, so decide again on a fresh read.
         this.#guess = undefined;
         attempt = 0;
         continue;
       }
-      const revision = await this.#write(stored, next, patience);
+      const revision = await this.#write(stored, next, deadline);
       if (revision !== undefined) return revision;
     }
   }
 
-  /** The revision of the write, or `undefined` if something else was there, or nothing came of it. */
-  async #write(stored: Stored, next: Uint8Array, patience: Patience): Promise<bigint | undefined> {
+  /** Returns the revision of the write, or `undefined` if the compare failed or the write was not applied. */
+  async #write(stored: Stored, next: Uint8Array, deadline: WaitDeadline): Promise<bigint | undefined> {
     this.#guess = undefined;
     const result = await this.#writer.write(
       {
@@ -86,11 +86,11 @@ export class ExactCell {
         writes: [op.put(this.name, next, { codec: bytes })],
         otherwise: [op.get(this.name, { codec: bytes })] as const,
       },
-      patience,
+      deadline,
     );
-    if (result.kind === "refused") this.#guess = { stored: result.responses[0] };
+    if (result.kind === "rejected") this.#guess = { stored: result.responses[0] };
     if (result.kind !== "written") return undefined;
-    // Good enough as a guess: what matters of it is its revision and its value.
+    // Only the mod revision and the value of the cached entry are used.
     const { revision } = result;
     this.#guess = { stored: { ...(stored ?? { ...noInfo, key: this.name }), modRevision: revision, value: next } };
     return revision;

@@ -1,11 +1,13 @@
-// A number that many count up and down.
+// A distributed counter.
+
 import { type Client, CodecError } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import type { WaitOptions } from "../internal/waiting.ts";
 import { type SessionInit, sessionsOf } from "../session/session-source.ts";
-import { ExactCell } from "./atomic-value.ts";
+import { AtomicValue } from "./atomic-value.ts";
 
 export interface ValueOptions {
-  /** The session under which changes leave their traces. Default: the one that the recipes of the client share. */
+  /** The session that idempotency keys are attached to. Default: the client's shared session. */
   readonly session?: SessionInit | undefined;
 }
 
@@ -19,44 +21,50 @@ const decoder = new TextDecoder();
 const encoder = new TextEncoder();
 
 /**
- * A counter by name, stored as a decimal number in text; one that does not exist is 0.
+ * A distributed counter, stored as a decimal string. A missing key counts as 0.
  *
- * Each addition counts exactly once, though connections break and answers are lost. Those that come while one is on its way
- * travel together, so one process may add thousands of times a second.
+ * Each addition is applied exactly once, even if connections break or responses are lost. Additions made while a write
+ * is in flight are batched, so one process can add thousands of times per second.
  *
  * @example
  * const orders = new Counter(client, "counters/orders");
  * const number = await orders.add();
  *
- * @example A block of numbers to hand out without asking again; what is left of it when the process ends is never used
+ * @example Reserving a block of IDs; unused ones are lost when the process exits
  * const last = await new Counter(client, "counters/orders").add(100n);
  * const block = { first: last - 99n, last };
  */
 export class Counter {
-  readonly #cell: ExactCell;
+  readonly #cell: AtomicValue;
   readonly #waiting: Addition[] = [];
   #isAdding = false;
 
-  /** Nothing is sent before the first call. */
+  /** Sends no requests. `name` is the counter's key and must not be empty. */
   constructor(client: Client, name: string, options: ValueOptions = {}) {
-    this.#cell = new ExactCell(client, name, sessionsOf(client, options.session));
+    checkOptions(options, ["session"], "Counter");
+    this.#cell = new AtomicValue(client, name, sessionsOf(client, options.session));
   }
 
   get name(): string {
     return this.#cell.name;
   }
 
-  /** What it stands at. */
+  /**
+   * Returns the current value.
+   *
+   * @throws {CodecError} The key does not hold a decimal integer.
+   * @throws {WaitTimeoutError} `timeout` elapsed.
+   */
   async get(options: WaitOptions = {}): Promise<bigint> {
-    return this.#parse((await this.#cell.patiently(options, (patience) => this.#cell.read(patience)))?.value);
+    return this.#parse((await this.#cell.withDeadline(options, (deadline) => this.#cell.read(deadline)))?.value);
   }
 
   /**
-   * Adds to it, 1 unless told otherwise, and returns what it then stands at. No two additions return the same number as long
-   * as all amounts are positive.
+   * Adds an integer `amount` (default: 1) and returns the new value. If all amounts are positive, every call returns a
+   * different value. Waits indefinitely while the cluster is unavailable.
    *
-   * @throws {CodecError} Something else than a number is stored under the name.
-   * @throws {UnconfirmedError} Whether it was counted could not be found out before the session ended.
+   * @throws {CodecError} The key does not hold a decimal integer.
+   * @throws {UnconfirmedError} The session was lost before the outcome could be determined.
    */
   add(amount: bigint | number = 1n): Promise<bigint> {
     return new Promise((resolve, reject) => {
@@ -76,7 +84,7 @@ export class Counter {
           before = this.#parse(stored?.value);
           return encoder.encode(String(before + sum));
         };
-        await this.#cell.patiently({}, (patience) => this.#cell.change(add, patience));
+        await this.#cell.withDeadline({}, (deadline) => this.#cell.change(add, deadline));
         for (const { amount, resolve } of together) {
           before += amount;
           resolve(before);
@@ -92,6 +100,6 @@ export class Counter {
     if (stored === undefined) return 0n;
     const text = decoder.decode(stored);
     if (/^-?\d+$/.test(text)) return BigInt(text);
-    throw new CodecError(`${this.name}: expected a number in text, found something else`, { key: this.name });
+    throw new CodecError(`invalid value of counter ${this.name}: expected a decimal integer`, { key: this.name });
   }
 }

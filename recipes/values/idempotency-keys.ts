@@ -1,35 +1,35 @@
-// Where exact writers keep the ids of their transactions, see idempotent-writer.ts. A key serves one writer at a time; those who
-// write to the same place under the same session take turns at few keys, and a key that nobody needs any more is deleted. So it
-// costs nothing to make a counter or a queue wherever one is needed.
+// A pool of the keys in which idempotent writers record their transaction IDs; see idempotent-writer.ts. Each key is
+// used by one writer at a time. Writers with the same session and prefix reuse keys, and idle keys are deleted, so that
+// creating many `Counter` or `Queue` objects leaks nothing.
 import { uniquePart } from "../internal/ownership/contenders.ts";
 import type { Session } from "../session/session.ts";
 
-/** One key, for as long as a writer has it. */
-export interface Receipts {
+export interface IdempotencyKey {
   readonly session: Session;
   readonly place: string;
   readonly key: string;
-  /** Revision of the last id; `0n` while there is none. */
+  /** Mod revision of the key; `0n` before its first write. */
   revision: bigint;
   /**
-   * Requests that got no answer: whether there were any, and whether it is known what became of the last one. One may still
-   * arrive. It finds the id that it demands replaced; but if the key were deleted, a first one would find what it demands.
+   * Whether a request that used this key had an unknown outcome, and whether that outcome has been determined since.
+   * Such a request may still arrive. The key must then not be deleted, or a delayed first write, which expects the key
+   * to be absent, would succeed.
    */
   unanswered: "none" | "known" | "unknown";
 }
 
 interface Idle {
-  readonly receipts: Receipts;
+  readonly receipts: IdempotencyKey;
   readonly timer: NodeJS.Timeout | undefined;
 }
 
-/** Time that a key stays for the next writer. */
+/** How long an unused key is kept for the next writer. */
 const idleMs = 5000;
 
 const idle = new WeakMap<Session, Map<string, Idle[]>>();
 
-/** A key below `place` that nobody else writes to until it is given back. */
-export function takeReceipts(session: Session, place: string): Receipts {
+/** Returns a key under `prefix` for exclusive use until it is released. */
+export function acquireIdempotencyKey(session: Session, place: string): IdempotencyKey {
   const there = idle.get(session)?.get(place);
   const found = there?.pop();
   if (there?.length === 0) idle.get(session)?.delete(place);
@@ -39,7 +39,7 @@ export function takeReceipts(session: Session, place: string): Receipts {
   );
 }
 
-export function giveBackReceipts(receipts: Receipts): void {
+export function releaseIdempotencyKey(receipts: IdempotencyKey): void {
   const { session, place, revision, unanswered } = receipts;
   if (revision === 0n || unanswered === "unknown") return;
   const ofSession = idle.get(session) ?? new Map<string, Idle[]>();
@@ -50,11 +50,11 @@ export function giveBackReceipts(receipts: Receipts): void {
   there.push({ receipts, timer });
 }
 
-function remove({ session, place, key }: Receipts): void {
+function remove({ session, place, key }: IdempotencyKey): void {
   const ofSession = idle.get(session);
   const others = (ofSession?.get(place) ?? []).filter(({ receipts }) => receipts.key !== key);
   if (others.length === 0) ofSession?.delete(place);
   else ofSession?.set(place, others);
-  // If that fails, the key goes with its session.
+  // If the delete fails, the key expires with its session.
   if (session.lost === undefined) session.client.kv.delete(key, { signal: session.signal }).catch(() => undefined);
 }

@@ -1,42 +1,44 @@
-// Transactions that are carried out exactly once although answers are lost.
-//   <place>/<lease>-<random>    the id of the last one by this writer, leased
-// Each transaction writes its id there and demands the one before. When an answer is lost, the id tells whether the
-// transaction was carried out; if it was not, the id is replaced, and then it cannot be carried out later either.
+// Applies transactions exactly once, even if responses are lost.
+//   <prefix>/<lease>-<random>   leased idempotency key: the ID of this writer's last transaction
+// Each transaction writes its ID to the key, conditional on the key's previous revision. After a lost response, the
+// stored ID shows whether the transaction was applied. If it was not, the key is overwritten, so that a delayed request
+// fails its compare.
 import { randomUUID } from "node:crypto";
 import { type Client, ClientError, type Compare, compare, type Op, type OpResults, op } from "../../sdk/index.ts";
 import { SessionLostError, UnconfirmedError } from "../errors.ts";
 import { lenientText } from "../internal/ownership/contenders.ts";
-import { persist } from "../internal/ownership/session-retry.ts";
-import { mayPass, type Patience } from "../internal/waiting.ts";
+import { retryInSession } from "../internal/ownership/session-retry.ts";
+import { isRetryable, type WaitDeadline } from "../internal/waiting.ts";
 import type { Sessions } from "../session/session-source.ts";
-import { giveBackReceipts, type Receipts, takeReceipts } from "./idempotency-keys.ts";
+import { acquireIdempotencyKey, type IdempotencyKey, releaseIdempotencyKey } from "./idempotency-keys.ts";
 
 type Ops = readonly Op<unknown>[];
 
-/** What a transaction wants: these operations if those conditions hold, or else to know something. */
-export interface ExactWrite<Else extends Ops> {
+/** A transaction: `writes` run if all `conditions` hold, and the reads in `otherwise` run if not. */
+export interface IdempotentWrite<Else extends Ops> {
   readonly conditions: readonly Compare[];
   readonly writes: Ops;
   readonly otherwise: Else;
 }
 
 /**
- * - `written`: carried out, once;
- * - `refused`: a condition does not hold; nothing was changed;
- * - `nothing`: it did not arrive, and never will. It may be made again.
+ * Outcome of a write.
+ * - `written`: applied exactly once.
+ * - `rejected`: a condition failed; nothing was changed.
+ * - `notApplied`: the request was not applied and never will be. It is safe to retry.
  */
-export type ExactResult<Else extends Ops> =
+export type WriteResult<Else extends Ops> =
   | { readonly kind: "written"; readonly revision: bigint }
-  | { readonly kind: "refused"; readonly responses: OpResults<Else> }
-  | { readonly kind: "nothing" };
+  | { readonly kind: "rejected"; readonly responses: OpResults<Else> }
+  | { readonly kind: "notApplied" };
 
-export class ExactWriter {
+export class IdempotentWriter {
   readonly #client: Client;
   readonly #sessions: Sessions;
   readonly #name: string;
   readonly #place: string;
 
-  /** `name` is for messages, `place` is where the ids are kept. */
+  /** `name` is used in error messages. Idempotency keys are stored under `prefix`. */
   constructor(client: Client, sessions: Sessions, name: string, place: string) {
     this.#client = client;
     this.#sessions = sessions;
@@ -45,24 +47,26 @@ export class ExactWriter {
   }
 
   /**
-   * @throws {UnconfirmedError} What became of it could not be found out: the session ended first, or `patience` did.
-   * @throws {ClientError} Refused for good, for want of a permission for instance.
+   * Commits the transaction and determines its outcome.
+   *
+   * @throws {UnconfirmedError} The session or `deadline` ended before the outcome could be determined.
+   * @throws {ClientError} A permanent error occurred, such as permission denied.
    */
-  async write<Else extends Ops>(wanted: ExactWrite<Else>, patience: Patience): Promise<ExactResult<Else>> {
-    const session = await this.#sessions.get(patience.signal, patience.onError);
-    const receipts = takeReceipts(session, this.#place);
+  async write<Else extends Ops>(wanted: IdempotentWrite<Else>, deadline: WaitDeadline): Promise<WriteResult<Else>> {
+    const session = await this.#sessions.get(deadline.signal, deadline.onError);
+    const receipts = acquireIdempotencyKey(session, this.#place);
     try {
-      return await this.#commit(wanted, receipts, patience);
+      return await this.#commit(wanted, receipts, deadline);
     } finally {
-      giveBackReceipts(receipts);
+      releaseIdempotencyKey(receipts);
     }
   }
 
   async #commit<Else extends Ops>(
-    wanted: ExactWrite<Else>,
-    receipts: Receipts,
-    patience: Patience,
-  ): Promise<ExactResult<Else>> {
+    wanted: IdempotentWrite<Else>,
+    receipts: IdempotencyKey,
+    deadline: WaitDeadline,
+  ): Promise<WriteResult<Else>> {
     const { session, key } = receipts;
     const id = randomUUID();
     const txn = this.#client
@@ -71,30 +75,30 @@ export class ExactWriter {
       .then(op.put(key, id, { leaseId: session.id }), ...wanted.writes)
       .else(op.keys(key), ...wanted.otherwise);
     try {
-      const result = await txn.commit({ signal: patience.settled });
+      const result = await txn.commit({ signal: deadline.cleanupSignal });
       if (result.succeeded) {
         receipts.revision = result.revision;
         return { kind: "written", revision: result.revision };
       }
       const [receipt, ...responses] = result.responses;
       receipts.revision = receipt[0]?.modRevision ?? 0n;
-      return { kind: "refused", responses: responses as unknown as OpResults<Else> };
+      return { kind: "rejected", responses: responses as unknown as OpResults<Else> };
     } catch (error) {
       if (!(error instanceof ClientError)) throw error;
-      if (error.outcome === "unknown") return this.#settle(id, receipts, patience, error);
+      if (error.outcome === "unknown") return this.#settle(id, receipts, deadline, error);
       if (error.code === "LEASE_NOT_FOUND") session.disown(error.message, error);
-      else if (!mayPass(error)) throw error;
-      else patience.onError(error);
-      return { kind: "nothing" };
+      else if (!isRetryable(error)) throw error;
+      else deadline.onError(error);
+      return { kind: "notApplied" };
     }
   }
 
   async #settle(
     id: string,
-    receipts: Receipts,
-    patience: Patience,
+    receipts: IdempotencyKey,
+    deadline: WaitDeadline,
     cause: unknown,
-  ): Promise<{ readonly kind: "written"; readonly revision: bigint } | { readonly kind: "nothing" }> {
+  ): Promise<{ readonly kind: "written"; readonly revision: bigint } | { readonly kind: "notApplied" }> {
     const { session, key } = receipts;
     receipts.unanswered = "unknown";
     const bar = this.#client
@@ -103,14 +107,14 @@ export class ExactWriter {
       .then(op.put(key, randomUUID(), { leaseId: session.id }))
       .else(op.get(key, { codec: lenientText }));
     try {
-      const result = await persist(session, patience, (signal) => bar.commit({ signal }));
+      const result = await retryInSession(session, deadline, (signal) => bar.commit({ signal }));
       const receipt = result.succeeded ? undefined : result.responses[0];
       receipts.revision = receipt?.modRevision ?? result.revision;
       receipts.unanswered = "known";
-      return receipt?.value === id ? { kind: "written", revision: receipt.modRevision } : { kind: "nothing" };
+      return receipt?.value === id ? { kind: "written", revision: receipt.modRevision } : { kind: "notApplied" };
     } catch (error) {
-      const reason = error instanceof SessionLostError ? "the session ended before that could be asked" : "no answer";
-      throw new UnconfirmedError(`${this.#name}: what became of a change is not known: ${reason}`, { cause });
+      const reason = error instanceof SessionLostError ? "session lost" : "no response from the cluster";
+      throw new UnconfirmedError(`failed to determine the outcome of a write to ${this.#name}: ${reason}`, { cause });
     }
   }
 }

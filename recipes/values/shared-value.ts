@@ -1,26 +1,33 @@
-// A value that many read, follow and change.
+// A shared value with atomic updates and change notifications.
+
 import { type Client, type Codec, decodeValue, encodeValue, type KeyValue, string } from "../../sdk/index.ts";
+import { checkOptions } from "../../sdk/internal/options.ts";
 import { LatestQueue } from "../internal/latest-queue.ts";
-import { mayPass, type Patience, pauseMs, sleep, type WaitOptions } from "../internal/waiting.ts";
+import { ListWatch } from "../internal/list-watch.ts";
+import { isRetryable, type WaitDeadline, type WaitOptions } from "../internal/waiting.ts";
 import { sessionsOf } from "../session/session-source.ts";
-import { ExactCell } from "./atomic-value.ts";
+import { AtomicValue } from "./atomic-value.ts";
 import type { ValueOptions } from "./counter.ts";
 
 export interface SharedValueOptions<T> extends ValueOptions {
-  /** How the value is stored. Default: as text. */
+  /** Codec for the value. Default: UTF-8 strings. */
   readonly codec?: Codec<T>;
 }
 
-/** What a shared value is at one moment. */
+/** A snapshot of a {@link SharedValue}. */
 export interface SharedState<T> {
-  /** `undefined`: nothing is stored. */
+  /** The value; `undefined` if the key does not exist. */
   readonly value: T | undefined;
-  /** Grows with every change. `0n` where nothing is stored. */
+  /** Mod revision of the key, which increases with every change; `0n` if the key does not exist. */
   readonly version: bigint;
 }
 
 /**
- * A value by name. Unlike a put, a change builds on what is there and counts exactly once, though answers are lost.
+ * A value stored in one key. Unlike a plain put, each update is an atomic read-modify-write that is applied exactly
+ * once, even if a response is lost.
+ *
+ * Reads and writes reject with {@link WaitTimeoutError} after `timeout`, and with `CodecError` if the codec rejects a
+ * value. Writes reject with {@link UnconfirmedError} if their outcome cannot be determined.
  *
  * @example
  * const limit = new SharedValue(client, "limits/uploads", { codec: json(z.number()) });
@@ -29,13 +36,14 @@ export interface SharedState<T> {
  */
 export class SharedValue<T = string> {
   readonly #client: Client;
-  readonly #cell: ExactCell;
+  readonly #cell: AtomicValue;
   readonly #codec: Codec<T>;
 
-  /** Nothing is sent before the first call. */
+  /** Sends no requests. `name` is the value's key and must not be empty. */
   constructor(client: Client, name: string, options: SharedValueOptions<T> = {}) {
+    checkOptions(options, ["codec", "session"], "SharedValue");
     this.#client = client;
-    this.#cell = new ExactCell(client, name, sessionsOf(client, options.session));
+    this.#cell = new AtomicValue(client, name, sessionsOf(client, options.session));
     this.#codec = options.codec ?? (string as Codec<unknown> as Codec<T>);
   }
 
@@ -43,46 +51,47 @@ export class SharedValue<T = string> {
     return this.#cell.name;
   }
 
-  /** The value as it is now. */
+  /** Returns the current value and version. */
   async get(options: WaitOptions = {}): Promise<SharedState<T>> {
-    return this.#read(await this.#cell.patiently(options, (patience) => this.#cell.read(patience)));
+    return this.#read(await this.#cell.withDeadline(options, (deadline) => this.#cell.read(deadline)));
   }
 
-  /** Replaces the value, whatever it is. */
+  /** Replaces the value unconditionally and returns the new state. */
   async set(value: T, options: WaitOptions = {}): Promise<SharedState<T>> {
     return this.update(() => value, options);
   }
 
   /**
-   * Replaces the value if it is still the one of `version`, from {@link get}; `undefined` if somebody was faster.
+   * Replaces the value if its version is still `version`, as returned by {@link get}. Returns the new state, or
+   * `undefined` if the version has changed.
    */
   async compareAndSet(version: bigint, value: T, options: WaitOptions = {}): Promise<SharedState<T> | undefined> {
     const encoded = encodeValue(this.#codec, value, this.name);
-    const changed = await this.#cell.patiently(options, (patience) => this.#replace(version, encoded, patience));
+    const changed = await this.#cell.withDeadline(options, (deadline) => this.#replace(version, encoded, deadline));
     return changed === undefined ? undefined : { value, version: changed };
   }
 
   /**
-   * Replaces the value by what `change` makes of it. When others write at the same time `change` is called again, with what
-   * they wrote. It may change and return what it was given. What is stored already is not written again.
+   * Replaces the value with the result of `change` and returns the new state. On a conflict, `change` is called again
+   * with the newer value. It may mutate and return its argument. An unchanged value is not written.
    */
   async update(change: (current: T | undefined) => T | Promise<T>, options: WaitOptions = {}): Promise<SharedState<T>> {
-    return this.#cell.patiently(options, async (patience) => {
+    return this.#cell.withDeadline(options, async (deadline) => {
       for (;;) {
-        const stored = await this.#cell.read(patience);
+        const stored = await this.#cell.read(deadline);
         const { value: current, version } = await this.#read(stored);
         const value = await change(current);
         const encoded = encodeValue(this.#codec, value, this.name);
         const isStored = stored !== undefined && Buffer.compare(encoded, stored.value) === 0;
-        const changed = isStored ? version : await this.#replace(version, encoded, patience);
+        const changed = isStored ? version : await this.#replace(version, encoded, deadline);
         if (changed !== undefined) return { value, version: changed };
       }
     });
   }
 
   /**
-   * The value now and after every change, until the loop is left or `signal` aborts. A slow reader gets the newest value, not
-   * every one, and none that the codec refuses. While the cluster is away nothing comes.
+   * Yields the current value and then each new one, until the loop exits or `signal` aborts. A slow reader skips to the
+   * latest. Values that the codec rejects are skipped. Throws on permanent errors, such as permission denied.
    */
   changes(options: { readonly signal?: AbortSignal } = {}): AsyncIterableIterator<SharedState<T>> {
     const ending = new AbortController();
@@ -93,7 +102,7 @@ export class SharedValue<T = string> {
       once: true,
     });
     if (options.signal?.aborted) queue.end();
-    else void this.#follow(queue, ending.signal);
+    else this.#watch(queue, ending.signal);
     return queue;
   }
 
@@ -102,39 +111,31 @@ export class SharedValue<T = string> {
     return { value: await decodeValue(this.#codec, stored.value, this.name), version: stored.modRevision };
   }
 
-  /** The revision of the write; `undefined` if the value is not the one of `version` any more. */
-  async #replace(version: bigint, encoded: Uint8Array, patience: Patience): Promise<bigint | undefined> {
+  /** Returns the revision of the write, or `undefined` if the version has changed. */
+  async #replace(version: bigint, encoded: Uint8Array, deadline: WaitDeadline): Promise<bigint | undefined> {
     let isSame = true;
     const changed = await this.#cell.change((stored) => {
       isSame = (stored?.modRevision ?? 0n) === version;
       return isSame ? encoded : undefined;
-    }, patience);
+    }, deadline);
     return isSame ? changed : undefined;
   }
 
-  async #follow(queue: LatestQueue<SharedState<T>>, signal: AbortSignal): Promise<void> {
-    for (let attempt = 1; !signal.aborted; attempt++) {
-      const watch = this.#client.watch(this.name, { snapshot: true, codec: this.#codec, signal, ref: false });
-      try {
-        for await (const { events, isFullState } of watch) {
-          attempt = 1;
-          const last = events.at(-1);
-          if (last === undefined) {
-            if (isFullState) queue.offer({ value: undefined, version: 0n });
-          } else if (last.type === "put") queue.offer({ value: last.kv.value, version: last.kv.modRevision });
-          else if (last.type === "delete") queue.offer({ value: undefined, version: 0n });
-        }
-        // Its client was closed.
-        queue.end();
-        return;
-      } catch (error) {
-        if (signal.aborted) return;
-        if (!mayPass(error)) {
-          queue.fail(error);
-          return;
-        }
-        await sleep(pauseMs(attempt), signal, false);
-      }
-    }
+  #watch(queue: LatestQueue<SharedState<T>>, signal: AbortSignal): void {
+    const watch = new ListWatch<T>(this.#client, {
+      range: this.name,
+      codec: this.#codec,
+      onBatch: ({ events, isFullState }) => {
+        const last = events.at(-1);
+        if (last?.type === "put") queue.offer({ value: last.kv.value, version: last.kv.modRevision });
+        else if (last === undefined ? isFullState : last.type === "delete")
+          queue.offer({ value: undefined, version: 0n });
+      },
+      onError: (error) => {
+        if (!isRetryable(error)) queue.fail(error);
+      },
+      onEnd: () => queue.end(),
+    });
+    signal.addEventListener("abort", () => void watch.close(), { once: true });
   }
 }

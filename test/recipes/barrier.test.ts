@@ -142,7 +142,7 @@ eachTarget((world) => {
 eachTarget(
   (world) => {
     for (const [round, count, isOpened, error] of [
-      ["is full", 1, false, /as many have come already/],
+      ["is full", 1, false, /already has \d+ participants/],
       ["has opened", 1, true, /history was compacted/],
       ["has a free place", 2, false, undefined],
     ] as const) {

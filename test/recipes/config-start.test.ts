@@ -45,7 +45,7 @@ eachTarget((world) => {
     assert.equal(config.origin.reason.code, "CONFIG_UNAVAILABLE");
     assert.match(
       logger.warnings.join("\n"),
-      /without the values of the cluster: no answer from cluster .*127\.0\.0\.1/,
+      /without the configuration from the cluster: no response from cluster .*127\.0\.0\.1/,
     );
     assert(!existsSync(lastGood), "nothing good was heard of the cluster");
     await cut.proxy.accept();
@@ -64,7 +64,7 @@ eachTarget((world) => {
     const options = { schema, sources: [cluster(cut.client, { prefix })], logger };
     const error = await rejection(loadConfig({ ...options, timeout: "300ms" }));
     assert(error instanceof ConfigError && error.code === "CONFIG_UNAVAILABLE", String(error));
-    assert.match(error.message, /no answer from cluster .*127\.0\.0\.1.*not enough: port/);
+    assert.match(error.message, /no response from cluster .*127\.0\.0\.1.*not sufficient: port/);
     const giveUp = new AbortController();
     const vain = loadConfig({ ...options, signal: giveUp.signal });
     const loading = loadConfig(options);

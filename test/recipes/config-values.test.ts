@@ -76,7 +76,7 @@ eachTarget((world) => {
 
   test("a prefix without its slash is refused: it would take in what belongs to others", async () => {
     const client = await world.connect();
-    assert.throws(() => cluster(client, { prefix: "config/app" }), /expected a slash at the end: "config\/app\/"/);
+    assert.throws(() => cluster(client, { prefix: "config/app" }), /expected a trailing slash, as in "config\/app\/"/);
     const own = await world.connect({ namespace: world.prefix() });
     await own.kv.put("port", "80");
     await using all = await loadConfig({ schema: anything, sources: [cluster(own, { prefix: "" })] });
@@ -98,6 +98,6 @@ eachTarget((world) => {
     config.on("rejected", ({ error }) => refused.push(error.message));
     await client.kv.put(`${prefix}http/`, "something");
     await waitFor("it is refused", () => refused.length > 0);
-    assert.match(refused[0]!, /a name is empty/);
+    assert.match(refused[0]!, /empty path segment/);
   });
 });

@@ -239,7 +239,7 @@ eachTarget((world) => {
     await waitFor("it is taken", () => config.current.http.port === 7);
     await client.kv.put(key, "[1]");
     await waitFor("it is refused", () => config.rejected !== undefined);
-    assert.match(config.rejected?.error.message ?? "", /not a JSON object/);
+    assert.match(config.rejected?.error.message ?? "", /expected a JSON object/);
     await client.kv.delete(key);
     await waitFor("the defaults are back", () => config.current.http.port === 1);
   });
@@ -270,7 +270,7 @@ eachTarget((world) => {
     ].join("\n");
     for (const secret of ["hunter2", "correct-horse", "short7!"]) assert(!shown.includes(secret), shown);
     assert.deepEqual(changes[0]?.differences, [{ path: "db.password", before: "***", after: "***" }]);
-    assert(shown.includes("db.password: is refused"));
+    assert(shown.includes("db.password: invalid value"));
   });
 
   test("a part can be followed by itself; loops get the newest state", async () => {
@@ -324,7 +324,7 @@ eachTarget((world) => {
     assert.equal(config.current.http.port, 7);
     assert(config.origin.kind === "lastGood" && config.origin.reason.code === "CONFIG_UNAVAILABLE");
     assert(
-      logger.lines.some((line) => /last good state/.test(line)),
+      logger.lines.some((line) => /last good configuration/.test(line)),
       logger.lines.join("\n"),
     );
     assert(config.staleForMs() > 0);
@@ -358,7 +358,7 @@ eachTarget((world) => {
     const stricter = z.object({ http: z.object({ port: z.number().max(5) }) });
     assert.match(
       (await rejection(loadConfig({ schema: stricter, sources, lastGood, logger }))).message,
-      /does not fit/,
+      /is also invalid/,
     );
     // Nor does a file that is none.
     writeFileSync(lastGood, "{");
@@ -366,7 +366,7 @@ eachTarget((world) => {
       ((await rejection(loadConfig({ schema, sources, lastGood, logger }))) as ConfigError).code,
       "CONFIG_INVALID",
     );
-    assert(logger.lines.some((line) => /cannot be used/.test(line)));
+    assert(logger.lines.some((line) => /failed to read the last good/.test(line)));
   });
 
   test("a store that shows less than was applied before is not believed", async () => {
@@ -384,7 +384,7 @@ eachTarget((world) => {
     await client.kv.put(`${prefix}http/port`, "8");
     await using config = await loadConfig({ schema, sources, lastGood, logger });
     assert.equal(config.current.http.port, 7);
-    assert.match(config.rejected?.error.message ?? "", /had been applied before/);
+    assert.match(config.rejected?.error.message ?? "", /was already applied/);
     // Another cluster counts for itself.
     saved.sources[0]!.clusterId = "12345";
     writeFileSync(lastGood, JSON.stringify(saved));

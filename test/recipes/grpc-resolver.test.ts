@@ -272,10 +272,10 @@ eachTarget((world) => {
     using east = new Caller(`${scheme}://east/${service}`);
     assert.equal(await east.call({ waitForReady: true }), address);
     using west = new Caller(`${scheme}://west/${service}`);
-    assert.match((await rejection(west.call())).message, /no registry is known/);
+    assert.match((await rejection(west.call())).message, /no registry is registered/);
     undo();
     using late = new Caller(`${scheme}://east/${service}`);
-    assert.match((await rejection(late.call())).message, /no registry is known/);
+    assert.match((await rejection(late.call())).message, /no registry is registered/);
     await registration.close();
   });
 

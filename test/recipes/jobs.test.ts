@@ -198,7 +198,7 @@ eachTarget((world) => {
       () => schedule(client, name, "61 * * * *", body),
       (error) => {
         assert(error instanceof RecipeError);
-        return /"61 \* \* \* \*" in UTC: expected a cron pattern/.test(error.message);
+        return /invalid cron pattern.* got "61 \* \* \* \*" in UTC/.test(error.message);
       },
     );
     assert.throws(() => schedule(client, name, "0 3 * * *", body, { timeZone: "Mars/Base" }), RecipeError);

@@ -24,7 +24,7 @@ eachTarget((world) => {
       await item.done();
     }
     assert.deepEqual(seen.sort(), ["a", "b", "later"]);
-    await assert.rejects(queue.take({ timeout: 0 }), /an item of .* was not there within 0 ms/);
+    await assert.rejects(queue.take({ timeout: 0 }), /after 0 ms waiting for an item in queue/);
     const { ready, ...rest } = await queue.inspect();
     assert.deepEqual(rest, { delayed: 0, claimed: 0, deadLetters: 0 });
     assert.deepEqual(await queue.deadLetters.list(), []);

@@ -20,7 +20,7 @@ eachTarget((world) => {
     // Under a lease, and named like one: but not like its own.
     await client.kv.put(`${name}/${formatLeaseId(leased.id + 1n)}`, "here", { leaseId: leased.id });
     const lock = await new Mutex(client, name).acquire({ timeout: "20s" });
-    const text = new RegExp(`${name}/(42|cafe) lies where the queue for ${name} is`);
+    const text = new RegExp(`${name}/(42|cafe) is stored under the prefix of lock ${name} is`);
     await waitFor("the user is warned", () => warnings.some(({ message }) => text.test(message)));
     process.off("warning", onWarning);
     const { holder, waiters } = await new Mutex(client, name).inspect();
@@ -83,7 +83,7 @@ eachTarget((world) => {
     await waitFor("it is noticed", () => cut.client.status !== "connected");
     const mutex = new Mutex(cut.client, name);
     await assert.rejects(mutex.acquire({ timeout: "1s" }), (error: Error) => {
-      assert.match(error.message, /the cluster gave no answer within 1000 ms: .*(connect|reach|unavailable)/i);
+      assert.match(error.message, /timed out after 1000 ms waiting for .*: .*(connect|reach|unavailable)/i);
       return error.cause instanceof Error;
     });
     const waiting = mutex.acquire();

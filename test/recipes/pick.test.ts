@@ -10,7 +10,7 @@ import {
   sticky,
   weighted,
 } from "../../recipes/index.ts";
-import { FailureLedger } from "../../recipes/registry/pick.ts";
+import { FailureTracker } from "../../recipes/registry/pick.ts";
 
 const candidate = (key: string, weight = 1, pending = 0): Candidate => ({ key, weight, pending });
 
@@ -79,7 +79,7 @@ test("sticky: the same for the same affinity; who goes moves only what it had; w
 });
 
 test("failures: passed over for longer each time, forgiven by a success, never all at once", () => {
-  const ledger = new FailureLedger({ initialMs: 100, maxMs: 1000 });
+  const ledger = new FailureTracker({ initialMs: 100, maxMs: 1000 });
   const list = ["a", "b"].map((incarnation) => ({ incarnation }));
   const usable = (nowMs: number): string =>
     ledger

@@ -151,7 +151,7 @@ eachTarget((world) => {
     cut.proxy.cutNext("toClient");
     await item.done(client.txn().then(op.put(`${prefix}x`, "2")));
     assert.equal((await client.kv.get(`${prefix}x`))?.version, 1n);
-    await assert.rejects(item.done(), /settled already/);
+    await assert.rejects(item.done(), /already settled/);
   });
 
   test("adding and taking with lost answers neither loses nor doubles an item", async () => {
@@ -240,7 +240,7 @@ eachTarget((world) => {
     const client = await world.connect();
     await using queue = new Queue(client, `${world.prefix()}mails`, { retryDelay: 0 });
     const largest = "x".repeat(2 ** 20);
-    await assert.rejects(queue.add(`${largest}x`), /1048577 bytes are more than .* keep it elsewhere/);
+    await assert.rejects(queue.add(`${largest}x`), /got 1048577; store the payload elsewhere/);
     await queue.add(largest);
     await (await queue.take()).fail(new Error("y".repeat(2 ** 20)));
     const again = await queue.take();

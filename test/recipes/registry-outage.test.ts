@@ -31,7 +31,10 @@ eachTarget((world) => {
     const results = await Promise.all([drained!.drain({ drainDelay: 10 }), closed!.close()]);
     for (const result of results) {
       assert(!result.removed);
-      assert.match(result.error.message, /not confirmed that it is off the list; still trying: .*127\.0\.0\.1/);
+      assert.match(
+        result.error.message,
+        /no confirmation from the cluster, retrying in the background: .*127\.0\.0\.1/,
+      );
     }
     assert.deepEqual([drained!.state, closed!.state], ["drained", "closed"]);
     await cut.proxy.accept();
@@ -49,13 +52,10 @@ eachTarget((world) => {
     await waitFor("it is cut off", () => cut.client.status !== "connected");
     const registering = await rejection(registry.register({ service, address: "a:1", timeout: "300ms" }));
     assert(registering instanceof WaitTimeoutError, String(registering));
-    assert.match(
-      registering.message,
-      /registration of .* at a:1: the cluster gave no answer within 300 ms: .*127\.0\.0\.1/,
-    );
+    assert.match(registering.message, /after 300 ms waiting for the registration of .* at a:1: .*127\.0\.0\.1/);
     const resolving = await rejection(registry.resolve(service, { timeout: "300ms" }));
     assert(resolving instanceof WaitTimeoutError, String(resolving));
-    assert.match(resolving.message, /resolution of .*: the cluster gave no answer within 300 ms: .*127\.0\.0\.1/);
+    assert.match(resolving.message, /after 300 ms waiting for the endpoints of .*: .*127\.0\.0\.1/);
   });
 
   test("who does not say how long waits as long as it takes, and a warning tells of it", async () => {
@@ -72,7 +72,7 @@ eachTarget((world) => {
       const registering = registry.register({ service, address: "a:1" });
       const resolving = registry.resolve(service);
       await waitFor("both say that they wait", () => warnings.length === 2);
-      for (const warning of warnings) assert.match(warning, /still waiting after \d+ s: .*127\.0\.0\.1/);
+      for (const warning of warnings) assert.match(warning, /still waiting for .* after \d+ s: .*127\.0\.0\.1/);
       assert(!(await isSettled(registering)) && !(await isSettled(resolving)));
       await cut.proxy.accept();
       await using resolver = await resolving;
@@ -92,7 +92,7 @@ eachTarget((world) => {
     const options = { service: `${world.prefix()}s`, address: "a:1", check: { run, interval: 10 }, timeout: 100 };
     const error = await rejection(new Registry(client).register(options));
     assert(error instanceof WaitTimeoutError, String(error));
-    assert.match(error.message, /its check did not pass within 100 ms: no database/);
+    assert.match(error.message, /after 100 ms waiting for the health check of .*: no database/);
   });
 });
 
@@ -129,7 +129,7 @@ eachTarget((world) => {
     const sources = [cluster(guest, { prefix: "config/" })];
     const refusal = await rejection(loadConfig({ schema, sources }));
     assert(refusal instanceof ConfigError && refusal.code === "CONFIG_UNAVAILABLE", String(refusal));
-    assert.match(refusal.message, /no answer from cluster config\/\* \(.*permission denied\)/);
+    assert.match(refusal.message, /no response from cluster config\/\* \(.*permission denied\)/);
     // Where there is something to start with, it says what is wrong as well.
     const warnings: string[] = [];
     const ignore = (): void => undefined;
@@ -141,7 +141,7 @@ eachTarget((world) => {
     };
     await using config = await loadConfig({ schema, sources: [defaults({ port: 80 }), ...sources], logger });
     assert.deepEqual([config.origin.kind, config.current.port], ["incomplete", 80]);
-    assert.match(warnings.join(), /without the values of the cluster: .*permission denied/);
+    assert.match(warnings.join(), /without the configuration from the cluster: .*permission denied/);
     const again = await world.connect({ credentials: { username: "root", password: "root" } });
     await again.auth.disable();
   });

@@ -46,7 +46,7 @@ test("an address that nobody can connect to is refused, with what to write inste
     assert(error instanceof InvalidArgumentError, `${address}: ${error}`);
     return error.message;
   };
-  const own = /give the one under which others reach it. This machine has \S+ \(/;
+  const own = /use an address that clients can reach. This machine has \S+ \(/;
   for (const address of [
     "0.0.0.0:3000",
     "[::]:3000",
@@ -60,17 +60,17 @@ test("an address that nobody can connect to is refused, with what to write inste
     assert.match(await refusal(address), own, address);
   }
   assert.match(await refusal("0.0.0.0", 3000), own);
-  assert.match(await refusal("http://host:80/path"), /URL; give host and port alone, "host:80"/);
-  assert.match(await refusal("host/path"), /expected a host and a port/);
-  assert.match(await refusal("host:80", 80), /leave one of them out/);
+  assert.match(await refusal("http://host:80/path"), /not a URL; use "host:80"/);
+  assert.match(await refusal("host/path"), /expected host:port/);
+  assert.match(await refusal("host:80", 80), /specify only one/);
   assert.match(await refusal("2001:db8::zz:80"), /brackets/);
   assert.match(await refusal("[host]:80"), /brackets/);
   for (const port of [0, -1, 1.5, 65_536]) assert.match(await refusal("host", port), /port from 1 to 65535/);
   for (const port of ["0", "65536", "http", "", "1.5"]) {
     assert.match(await refusal(`host:${port}`), /port from 1 to 65535/, port);
   }
-  assert.match(await refusal("unix:"), /path is missing/);
-  assert.match(await refusal("unix:/run/x.sock", 80), /no port/);
+  assert.match(await refusal("unix:"), /missing socket path/);
+  assert.match(await refusal("unix:/run/x.sock", 80), /cannot have a port/);
 });
 
 eachTarget((world) => {

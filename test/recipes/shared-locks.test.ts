@@ -119,7 +119,7 @@ eachTarget((world) => {
     const next = await waiting;
     await waitFor("the loss is known", () => permit.signal.aborted);
     assert(permit.lost instanceof LockLostError);
-    assert.match(permit.lost.message, /^permit of .*exports \(token \d+\) is lost/);
+    assert.match(permit.lost.message, /^permit of semaphore .*exports \(token \d+\) was lost/);
     await assert.rejects(permit.commit(mine.txn().then(op.put(`${name}-x`, "late"))), LockLostError);
     await next.release();
   });
@@ -229,7 +229,7 @@ eachTarget((world) => {
     assert((await rejection(locks.acquireAll(["a", "b", "a"], { timeout: 200 }))) instanceof WaitTimeoutError);
     assert.deepEqual(await keysBelow(mine, `${prefix}a/`), []);
     await taken.release();
-    await assert.rejects(acquireAll([new Mutex(mine, `${prefix}a`), new Mutex(mine, `${prefix}a`)]), /asked for twice/);
+    await assert.rejects(acquireAll([new Mutex(mine, `${prefix}a`), new Mutex(mine, `${prefix}a`)]), /listed twice/);
     await assert.rejects(acquireAll([]), RecipeError);
   });
 

@@ -1,71 +1,72 @@
-// From a wish to own a name to a place in the queue that owns it: session, turn inside the process, queue on the server.
-// Locks and elections begin the same way and differ in what they make of it.
+// The acquisition steps shared by locks and elections: get a session, take the in-process lock on the key, and wait in
+// the queue on the server.
 
+import { monotonicMs } from "../../../sdk/internal/abort.ts";
 import { ownershipChannel } from "../../diagnostics.ts";
 import type { OwnershipKind } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
 import type { Sessions } from "../../session/session-source.ts";
-import { followSignals, monotonicMs, Patience, type WaitOptions, whileWaiting } from "../waiting.ts";
-import { type Seats, type Turn, takeTurn, takeTurnNow } from "./local-queue.ts";
+import { anySignal, keepProcessAlive, WaitDeadline, type WaitOptions } from "../waiting.ts";
+import { acquireLocalLock, type LocalLimit, type LocalLock, tryAcquireLocalLock } from "./local-queue.ts";
 import { QueueEntry } from "./queue-entry.ts";
-import type { Place } from "./waiter-spec.ts";
+import type { WaiterSpec } from "./waiter-spec.ts";
 
 export interface Claim {
   readonly kind: OwnershipKind;
   readonly name: string;
   readonly sessions: Sessions;
-  /** Where to queue, under which lease. */
-  readonly place: (leaseId: bigint) => Place;
-  /** Where several may be in: how many places under one session are taken on the server at most. */
-  readonly seats?: Seats;
-  /** Value of the key, made when the queue is joined. */
+  /** Returns the waiter's key and queue for a lease. */
+  readonly place: (leaseId: bigint) => WaiterSpec;
+  /** For shared resources: limits how many keys one session may have in the queue. */
+  readonly seats?: LocalLimit;
+  /** Returns the value of the key. Called when joining the queue. */
   readonly value: () => string;
-  /** Throws what is known to be wrong before anybody has to wait. */
+  /** Throws errors that can be detected before waiting. */
   readonly check?: (session: Session) => void;
-  /** What has to be settled with the others before one joins the queue, such as how many may be in. */
-  readonly prepare?: (session: Session, turn: Turn, patience: Patience) => Promise<void>;
-  /** What has to happen once the place is taken; tells the revision at which it had. */
-  readonly complete?: (entry: QueueEntry, patience: Patience) => Promise<bigint>;
+  /** Runs before joining the queue, for example to agree on the number of permits. */
+  readonly prepare?: (session: Session, turn: LocalLock, deadline: WaitDeadline) => Promise<void>;
+  /** Runs after reaching the head of the queue. Returns the revision at which the acquisition completed. */
+  readonly complete?: (entry: QueueEntry, deadline: WaitDeadline) => Promise<bigint>;
 }
 
 export interface Acquired {
   readonly entry: QueueEntry;
-  /** Revision at which the name was seen to be owned. */
+  /** Revision at which ownership was observed. */
   readonly revision: bigint;
 }
 
-/** Waits for the name. Rejects as {@link QueueEntry.waitForTurn} does. */
+/** Waits for ownership. Rejects like {@link QueueEntry.waitForTurn}. */
 export function acquire(claim: Claim, options: WaitOptions): Promise<Acquired> {
-  return whileWaiting(waitFor(claim, options));
+  return keepProcessAlive(waitFor(claim, options));
 }
 
 async function waitFor(claim: Claim, options: WaitOptions): Promise<Acquired> {
   const startMs = monotonicMs();
-  const patience = new Patience(claim.name, options);
+  const deadline = new WaitDeadline(`${claim.kind} ${claim.name}`, options);
   let entry: QueueEntry | undefined;
   try {
-    const session = await claim.sessions.get(patience.signal, patience.onError);
+    const session = await claim.sessions.get(deadline.signal, deadline.onError);
     claim.check?.(session);
-    const scope = followSignals(session.signal, patience.signal);
+    const scope = anySignal(session.signal, deadline.signal);
     const place = claim.place(session.id);
-    const turn = await takeTurn(session, place.key, scope.signal, claim.seats).finally(() => scope.stop());
-    await prepared(claim, session, turn, patience);
+    const turn = await acquireLocalLock(session, place.key, scope.signal, claim.seats).finally(() => scope.stop());
+    await prepared(claim, session, turn, deadline);
     entry = new QueueEntry(session, turn, place, claim.value());
-    let revision = await entry.waitForTurn(patience);
-    if (claim.complete !== undefined) revision = await completed(claim.complete, entry, patience);
+    let revision = await entry.waitForTurn(deadline);
+    if (claim.complete !== undefined) revision = await completed(claim.complete, entry, deadline);
     publish(claim, "held", entry.token, startMs, undefined);
     return { entry, revision };
   } catch (error) {
     publish(claim, "failed", entry?.token ?? 0n, startMs, error);
     throw error;
   } finally {
-    patience.dispose();
+    deadline.dispose();
   }
 }
 
-async function prepared(claim: Claim, session: Session, turn: Turn, patience: Patience): Promise<void> {
+async function prepared(claim: Claim, session: Session, turn: LocalLock, deadline: WaitDeadline): Promise<void> {
   try {
-    await claim.prepare?.(session, turn, patience);
+    await claim.prepare?.(session, turn, deadline);
   } catch (error) {
     turn.leave();
     throw error;
@@ -75,37 +76,37 @@ async function prepared(claim: Claim, session: Session, turn: Turn, patience: Pa
 async function completed(
   complete: NonNullable<Claim["complete"]>,
   entry: QueueEntry,
-  patience: Patience,
+  deadline: WaitDeadline,
 ): Promise<bigint> {
   try {
-    return await complete(entry, patience);
+    return await complete(entry, deadline);
   } catch (error) {
-    throw await entry.abandon(error, patience);
+    throw await entry.abandon(error, deadline);
   }
 }
 
-/** Takes the name if it is free and nobody waits for it; `undefined` otherwise. */
+/** Acquires ownership only if there is no blocking holder or waiter. Returns `undefined` otherwise. */
 export function tryAcquire(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
-  return whileWaiting(takeIfFree(claim, options));
+  return keepProcessAlive(takeIfFree(claim, options));
 }
 
 async function takeIfFree(claim: Claim, options: WaitOptions): Promise<Acquired | undefined> {
   const startMs = monotonicMs();
-  const patience = new Patience(claim.name, options);
+  const deadline = new WaitDeadline(`${claim.kind} ${claim.name}`, options);
   try {
-    const session = await claim.sessions.get(patience.signal, patience.onError);
+    const session = await claim.sessions.get(deadline.signal, deadline.onError);
     claim.check?.(session);
     const place = claim.place(session.id);
-    const turn = await takeTurnNow(session, place.key, claim.seats);
+    const turn = await tryAcquireLocalLock(session, place.key, claim.seats);
     if (turn === undefined) return undefined;
-    await prepared(claim, session, turn, patience);
+    await prepared(claim, session, turn, deadline);
     const entry = new QueueEntry(session, turn, place, claim.value());
-    const revision = await entry.takeIfFree(patience);
+    const revision = await entry.takeIfFree(deadline);
     if (revision === undefined) return undefined;
     publish(claim, "held", entry.token, startMs, undefined);
     return { entry, revision };
   } finally {
-    patience.dispose();
+    deadline.dispose();
   }
 }
 

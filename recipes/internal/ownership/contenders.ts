@@ -1,25 +1,22 @@
-// The keys of a lock or an election, the way etcd's clients lay them out: `<name>/<lease id in hex>`, one per contender,
-// and whoever's key was created first owns the name. This file knows the layout and nothing of how to wait.
+// Key layout of locks and elections, as in etcd's clients: one key `<name>/<lease ID in hex>` per contender. The key
+// with the lowest create revision is the owner.
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 import { type Client, type Codec, formatLeaseId, type KeyValue } from "../../../sdk/index.ts";
 import { RecipeError } from "../../errors.ts";
-import type { KeyWithLease, Place } from "./waiter-spec.ts";
+import type { KeyWithLease, WaiterSpec } from "./waiter-spec.ts";
 
-/** The prefix that holds the contenders for a name. */
 export const queuePrefix = (name: string): string => `${name}/`;
 
-/** The key of a contender. */
 export const contenderKey = (name: string, leaseId: bigint): string => queuePrefix(name) + formatLeaseId(leaseId);
 
 /**
- * Whether a key below the prefix belongs to a contender for this very name: it carries the lease that it is named after, in
- * decimal digits where it is a candidate of npm's `etcd3`.
- * Keys of longer names (`orders/42/694d…` below `orders`) and data (`orders/42`, `orders/cafe`) lie below the same prefix
- * and are none of its business.
+ * Returns whether a key under the prefix is a contender for exactly this name: it is attached to the lease that it is
+ * named after, in hex or, for candidates of npm's `etcd3`, in decimal. Keys of nested names (`orders/42/694d…` under
+ * `orders`) and plain data (`orders/42`, `orders/cafe`) share the prefix and are ignored.
  *
- * Go's client and etcdctl do not look: they wait for every older key there. Behind a longer name that costs them time;
- * behind data they wait for ever.
+ * Go's client and etcdctl do not make this distinction and wait for every older key under the prefix. A nested lock
+ * delays them, and data blocks them forever.
  */
 export function isContender(name: string, { key, leaseId, version }: KeyWithLease): boolean {
   const prefix = queuePrefix(name);
@@ -35,34 +32,34 @@ const uniqueSuffix = /[/-][0-9a-f]{1,16}-[0-9a-f]{16}$/;
 export const isSessionKey = ({ key, leaseId, version }: KeyWithLease): boolean =>
   leaseId !== 0n || (version > 1n && uniqueSuffix.test(key));
 
-/** The place of a contender for a name that one may own at a time. */
-export const placeOf = (name: string, leaseId: bigint): Place => ({
+/** Returns the waiter spec of a mutex or election. */
+export const waiterSpecOf = (name: string, leaseId: bigint): WaiterSpec => ({
   name,
   key: contenderKey(name, leaseId),
-  rivals: { prefix: queuePrefix(name) },
-  isRival: (info) => isContender(name, info),
+  waiters: { prefix: queuePrefix(name) },
+  isWaiter: (info) => isContender(name, info),
   capacity: 1,
 });
 
-/** The end of a key that no other acquisition has, under the same lease or another. */
+/** Returns a key suffix that is unique to one acquisition. */
 export const uniquePart = (leaseId: bigint): string => `${formatLeaseId(leaseId)}-${randomBytes(8).toString("hex")}`;
 
-/** A name must lead to keys of its own. */
+/** Rejects the empty name, whose keys would not have a prefix of their own. */
 export function checkedName(name: string): string {
-  if (name === "") throw new RecipeError("CONFLICT", "name: expected at least one character, found none");
+  if (name === "") throw new RecipeError("CONFLICT", "invalid name: expected a non-empty string");
   return name;
 }
 
-/** Who holds a lock or waits for it, as far as it said so. */
+/** Self-reported information about a lock holder or waiter. */
 export interface HolderInfo {
   readonly host: string;
   readonly pid: number;
-  /** When it began to wait, by its own clock. For people to read; nothing is decided by it. */
+  /** When it started waiting, in ISO 8601 by its own clock. Informational only. */
   readonly since: string;
   readonly label?: string;
 }
 
-/** The value of a lock's key. Other clients store nothing there and ignore what others store. */
+/** Returns the value of a lock key. Other clients store an empty value and ignore this one. */
 export const describeHolder = (label: string | undefined): string =>
   JSON.stringify({
     host: hostname(),
@@ -71,7 +68,9 @@ export const describeHolder = (label: string | undefined): string =>
     ...(label === undefined ? {} : { label }),
   } satisfies HolderInfo);
 
-/** What a lock's key says about its holder; `undefined` where it says nothing that we understand. */
+/**
+ * Parses the value of a lock key. Returns `undefined` if it is not a {@link HolderInfo}, as with other clients' locks.
+ */
 export function parseHolder(value: string): HolderInfo | undefined {
   let parsed: unknown;
   try {
@@ -86,11 +85,11 @@ export function parseHolder(value: string): HolderInfo | undefined {
   return { host, pid, since, ...(typeof label === "string" ? { label } : {}) };
 }
 
-/** One key of a queue. */
+/** A key in a wait queue. */
 export interface Contender {
   readonly key: string;
   readonly leaseId: bigint;
-  /** The key's create revision: the place in the queue, and the fencing token once it is first. */
+  /** The key's create revision: its position in the queue, and the fencing token once it is the owner. */
   readonly token: bigint;
   readonly value: string;
 }
@@ -104,14 +103,14 @@ export const toContender = (kv: KeyValue): Contender => ({
 
 const decoder = new TextDecoder();
 
-/** Text, with U+FFFD where it is none: other clients may store anything, and one odd value must not hide the queue. */
+/** Decodes invalid UTF-8 as U+FFFD, so that one binary value from another client does not make a whole read fail. */
 export const lenientText: Codec<string> = {
   name: "text",
   encode: (value) => new TextEncoder().encode(value),
   decode: (stored) => decoder.decode(stored),
 };
 
-/** The contenders for a name, the owner first, as of one revision. */
+/** Lists the contenders for a name at one revision, owner first. */
 export async function listContenders(
   client: Client,
   name: string,
@@ -124,7 +123,7 @@ export async function listContenders(
 const listQueue = (client: Client, prefix: string, { signal }: { readonly signal?: AbortSignal | undefined }) =>
   client.kv.list({ prefix }, { codec: lenientText, sort: { by: "createRevision" }, signal });
 
-/** Everything below a prefix, first created first, as of one revision: the key, and what it says of who stands there. */
+/** Lists all keys under a prefix at one revision, oldest first, with their holder information. */
 export async function listKeys(
   client: Client,
   prefix: string,
@@ -137,13 +136,13 @@ export async function listKeys(
   return { revision, keys: items.map((item) => ({ info: item, contender: toLockContender(toContender(item)) })) };
 }
 
-/** Who is in the queue for a lock. */
+/** A holder of a lock, or a waiter. */
 export interface LockContender {
   readonly key: string;
   readonly leaseId: bigint;
-  /** Place in the queue; of the holder: the fencing token. */
+  /** The key's create revision: its position in the queue, and the holder's fencing token. */
   readonly token: bigint;
-  /** What it says about itself; `undefined` for other clients, which say nothing. */
+  /** Host, process and label; `undefined` for other client libraries, which do not store them. */
   readonly info: HolderInfo | undefined;
 }
 

@@ -1,20 +1,19 @@
-// Takes turns inside one process. A session has one key per name, so two acquisitions of one name under one session
-// would be one and the same contender; here they wait for each other first, in the order in which they came. Where several may
-// be in, a session has as many places on the server as there are permits, and the others wait here too: each place there is
-// looked at by all who wait behind it.
+// In-process FIFO locks on keys. A session has one key per lock name, so concurrent acquisitions under one session
+// would be the same contender on the server; they queue here first. For semaphores, a session has at most `permits`
+// keys on the server and further acquisitions also wait here, because each key is read by every waiter behind it.
 import type { Session } from "../../session/session.ts";
-import { StraySweeper } from "./orphan-key-cleaner.ts";
+import { OrphanKeyCleaner } from "./orphan-key-cleaner.ts";
 
-/** One key's queue. */
+/** The in-process wait queue of one key. */
 interface Line {
   readonly waiting: (() => void)[];
-  /** Turns that are taken at the moment. */
+  /** Number of current holders. */
   taken: number;
-  /** A write of this key got no answer: it may still be carried out, at any time until the session ends. */
-  isTainted: boolean;
-  /** See {@link Turn.agreed}. */
+  /** A write of this key has an unknown outcome and may still be applied at any time until the session ends. */
+  hasUnknownWrite: boolean;
+  /** See {@link LocalLock.permits}. */
   agreed: number | undefined;
-  sweeper: StraySweeper | undefined;
+  cleaner: OrphanKeyCleaner | undefined;
 }
 
 const lines = new WeakMap<Session, Map<string, Line>>();
@@ -27,34 +26,34 @@ function lineOf(session: Session, key: string): Line {
   }
   let line = ofSession.get(key);
   if (line === undefined) {
-    line = { waiting: [], taken: 0, isTainted: false, agreed: undefined, sweeper: undefined };
+    line = { waiting: [], taken: 0, hasUnknownWrite: false, agreed: undefined, cleaner: undefined };
     ofSession.set(key, line);
   }
   return line;
 }
 
-/** The right to use a key of a session, until `leave`. */
-export class Turn {
+/** The in-process right to use a session's key, until `release`. */
+export class LocalLock {
   readonly #session: Session;
   readonly #key: string;
   readonly #line: Line;
-  readonly #seat: Turn | undefined;
+  readonly #seat: LocalLock | undefined;
   #isOver = false;
 
-  /** @internal Use {@link takeTurn}. */
-  constructor(session: Session, key: string, line: Line, seat: Turn | undefined) {
+  /** @internal Use {@link acquireLocalLock}. */
+  constructor(session: Session, key: string, line: Line, seat: LocalLock | undefined) {
     this.#seat = seat;
     this.#session = session;
     this.#key = key;
     this.#line = line;
   }
 
-  /** True once a write of the key got no answer. What is found under it may then be our own. */
-  get isTainted(): boolean {
-    return this.#line.isTainted;
+  /** `true` once a write of the key had an unknown outcome. An existing key may then be our own. */
+  get hasUnknownWrite(): boolean {
+    return this.#line.hasUnknownWrite;
   }
 
-  /** A number that all who have seats in a line have to agree on. It is forgotten when the last one leaves. */
+  /** The semaphore's stored permit count, cached until the last local holder releases. */
   get agreed(): number | undefined {
     return this.#seat === undefined ? this.#line.agreed : this.#seat.agreed;
   }
@@ -64,12 +63,11 @@ export class Turn {
     else this.#seat.agree(number);
   }
 
-  /** Remembers that a write of the key got no answer. */
-  taint(): void {
-    this.#line.isTainted = true;
+  markUnknownWrite(): void {
+    this.#line.hasUnknownWrite = true;
   }
 
-  /** Hands the key to the next in line. The caller has made sure that the key does not exist, or the session is lost. */
+  /** Passes the key to the next local waiter. The caller must ensure that the key is deleted or the session is lost. */
   leave(): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -82,38 +80,42 @@ export class Turn {
     }
     line.taken -= 1;
     if (line.taken > 0 || this.#session.lost !== undefined) return;
-    if (line.isTainted) line.sweeper = new StraySweeper(this.#session, this.#key);
+    if (line.hasUnknownWrite) line.cleaner = new OrphanKeyCleaner(this.#session, this.#key);
     else lines.get(this.#session)?.delete(this.#key);
   }
 }
 
-/** A line that several may be in at a time, before they take a key of their own. */
-export interface Seats {
+/** Limits how many acquisitions of a shared resource may create keys at the same time. */
+export interface LocalLimit {
   readonly name: string;
   readonly count: number;
 }
 
-/** See {@link Turn.agreed}; `undefined` where nobody has a seat. */
+/** See {@link LocalLock.permits}. Returns `undefined` if there is no local holder. */
 export const agreedIn = (session: Session, line: string): number | undefined => lines.get(session)?.get(line)?.agreed;
 
 const takenOf = (session: Session, line: string): number => lines.get(session)?.get(line)?.taken ?? 0;
 
-/** Takes the key if nobody in this process uses it or waits for it; `undefined` otherwise. */
-export async function takeTurnNow(session: Session, key: string, seats?: Seats): Promise<Turn | undefined> {
+/** Acquires the local lock without waiting. Returns `undefined` if it is held or `limit` is reached. */
+export async function tryAcquireLocalLock(
+  session: Session,
+  key: string,
+  seats?: LocalLimit,
+): Promise<LocalLock | undefined> {
   const isFull = takenOf(session, key) > 0 || (seats !== undefined && takenOf(session, seats.name) >= seats.count);
-  return isFull ? undefined : takeTurn(session, key, undefined, seats);
+  return isFull ? undefined : acquireLocalLock(session, key, undefined, seats);
 }
 
 /**
- * Waits until nobody in this process uses the key of this session, in the order of the calls. Rejects with the reason of
- * `signal` when that aborts first. With `seats` there has to be a free one first.
+ * Acquires the local lock on a session's key in FIFO order, after first taking one of the slots of `limit`, if given.
+ * Rejects with the reason of `signal` if it aborts first.
  */
-export async function takeTurn(
+export async function acquireLocalLock(
   session: Session,
   key: string,
   signal: AbortSignal | undefined,
-  seats?: Seats,
-): Promise<Turn> {
+  seats?: LocalLimit,
+): Promise<LocalLock> {
   const seat = seats && (await takeFrom(session, seats.name, signal, seats.count, undefined));
   try {
     return await takeFrom(session, key, signal, 1, seat);
@@ -128,16 +130,16 @@ async function takeFrom(
   key: string,
   signal: AbortSignal | undefined,
   capacity: number,
-  seat: Turn | undefined,
-): Promise<Turn> {
+  seat: LocalLock | undefined,
+): Promise<LocalLock> {
   const line = lineOf(session, key);
-  const turn = new Turn(session, key, line, seat);
+  const turn = new LocalLock(session, key, line, seat);
   if (line.taken < capacity) {
     line.taken += 1;
-    const { sweeper } = line;
-    line.sweeper = undefined;
-    // It must not take what this turn is about to create for a stray.
-    await sweeper?.stop();
+    const { cleaner } = line;
+    line.cleaner = undefined;
+    // Stop the cleaner first, or it would delete the key that the new holder is about to create.
+    await cleaner?.stop();
     return turn;
   }
   await new Promise<void>((resolve, reject) => {

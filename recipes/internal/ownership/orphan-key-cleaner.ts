@@ -1,11 +1,13 @@
-// Removes what a write without an answer may still create. A request that got lost on the way can be carried out late,
-// after its caller has given up and tidied up; the key then belongs to a living session and nobody would ever delete it.
-import { compare, op, type Watch } from "../../../sdk/index.ts";
-import type { Session } from "../../session/session.ts";
-import { mayPass, pauseMs, sleep } from "../waiting.ts";
+// A write with an unknown outcome can be applied after its caller has given up and cleaned up. The resulting key is
+// attached to a live session, so nothing else would ever delete it.
 
-/** Watches one key for the rest of its session's life and deletes it whenever this session turns out to have made it. */
-export class StraySweeper {
+import { compare, op, type Watch } from "../../../sdk/index.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
+import type { Session } from "../../session/session.ts";
+import { isRetryable, retryDelayMs } from "../waiting.ts";
+
+/** Watches a key until the session ends and deletes it whenever it appears under this session's lease. */
+export class OrphanKeyCleaner {
   readonly #session: Session;
   readonly #key: string;
   readonly #watch: Watch<Uint8Array>;
@@ -19,7 +21,7 @@ export class StraySweeper {
     this.#done = this.#run();
   }
 
-  /** Resolves when nothing that it has begun is under way any more. */
+  /** Stops watching and waits for any delete in flight. */
   async stop(): Promise<void> {
     await this.#watch.close();
     await this.#done;
@@ -34,7 +36,7 @@ export class StraySweeper {
         }
       }
     } catch {
-      // The session is lost, which removes the key; or the client is closed, which ends the session.
+      // Either the session is lost, which deletes the key, or the client is closed, which ends the session.
     }
   }
 
@@ -49,9 +51,9 @@ export class StraySweeper {
           .commit({ signal });
         return;
       } catch (error) {
-        // Deleting what has one create revision twice deletes it once: safe to repeat.
-        if (!mayPass(error)) throw error;
-        await sleep(pauseMs(attempt), signal, false);
+        // The delete is conditional on the create revision, so it is safe to retry.
+        if (!isRetryable(error)) throw error;
+        await sleep(retryDelayMs(attempt), signal, { ref: false });
       }
     }
   }

@@ -1,5 +1,6 @@
-// What locks and leaderships have in common once they are held: they end with their session or their key, say so through
-// a signal that is honest about the clock, and are proven to the server inside the transactions that depend on them.
+// Behavior shared by held locks and leaderships. Ownership ends with the session or the key, is exposed as a
+// deadline-aware signal, and is verified by the server in guarded transactions.
+
 import {
   type CallOptions,
   type Client,
@@ -12,6 +13,8 @@ import {
   type Txn,
   type TxnResult,
 } from "../../../sdk/index.ts";
+import { monotonicMs } from "../../../sdk/internal/abort.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
 import { ownershipChannel } from "../../diagnostics.ts";
 import {
   LeadershipLostError,
@@ -21,41 +24,42 @@ import {
   type OwnershipLostReason,
 } from "../../errors.ts";
 import type { Session, SessionState } from "../../session/session.ts";
-import { monotonicMs, pauseMs, settleMs, sleep, timeLimit, untilAborted } from "../waiting.ts";
+import { cleanupTimeoutMs, raceAbort, retryDelayMs, timeoutSignal } from "../waiting.ts";
 import type { QueueEntry } from "./queue-entry.ts";
-import { untilDeparted } from "./wait-delete.ts";
+import { waitDelete } from "./wait-delete.ts";
 
-/** `held` and `suspended` as the session; `lost` and `released` are final. */
+/** `held` and `suspended` mirror the {@link SessionState}. `lost` and `released` are final. */
 export type OwnershipState = SessionState | "released";
 
 export type ReleaseResult =
   | { readonly released: true }
-  /** It was not held any more; `lost` says why. Nothing was changed. */
+  /** Ownership had already ended, for the reason in `lost`. Nothing was changed. */
   | { readonly released: false; readonly lost: OwnershipLostError };
 
 type Ops = readonly Op<unknown>[];
 
-/** Most locks are held for a moment. Those pass on without a watch, which would cost both sides more than the lock. */
+/** Delay before watching the own key. Most locks are released sooner, and a watch costs more than the lock itself. */
 const watchDelayMs = 50;
-/** Longest pause between two tries to watch a key that is held: what may be read at all can be given and taken. */
+/**
+ * Backoff for re-watching the own key. Retries never stop, because read permission can be revoked and granted again.
+ */
 const watchPauseMaxMs = 5000;
 
-/** Something that one program in the cluster owns at a time. See {@link HeldLock} and {@link Leadership}. */
+/** Base class of {@link HeldLock}, {@link Leadership} and {@link BarrierHandle}. */
 export abstract class Ownership implements AsyncDisposable {
-  /** The name that is locked, or the election. */
+  /** Name of the lock or election. */
   readonly name: string;
-  /** The key that stands for it in the store. */
+  /** The key that represents this ownership in the store. */
   readonly key: string;
   /**
-   * Fencing token: the create revision of {@link key}. It grows with every acquisition of the name, so whatever is
-   * written with it can be told from what an earlier holder writes late.
+   * Fencing token: the create revision of {@link key}. It increases with every acquisition, so a resource can reject
+   * delayed writes from an earlier holder.
    */
   readonly token: bigint;
   readonly session: Session;
-  /** For those who extend it: the place in the queue. */
   protected readonly entry: QueueEntry;
   readonly #kind: OwnershipKind;
-  readonly #honest = createDeadlineSignal(() => this.#check());
+  readonly #deadlineSignal = createDeadlineSignal(() => this.#check());
   readonly #sinceMs = monotonicMs();
   readonly #onSessionLost = (): void => this.#check();
   #watching: AbortController | undefined;
@@ -63,7 +67,7 @@ export abstract class Ownership implements AsyncDisposable {
   #lost: OwnershipLostError | undefined;
   #releasing: Promise<ReleaseResult> | undefined;
 
-  /** @internal `revision`: where the key was seen to own the name. */
+  /** @internal `revision` is the revision at which ownership was observed. */
   constructor(kind: OwnershipKind, entry: QueueEntry, revision: bigint) {
     this.#kind = kind;
     this.entry = entry;
@@ -77,9 +81,11 @@ export abstract class Ownership implements AsyncDisposable {
     this.#check();
   }
 
-  /** Aborts, with an {@link OwnershipLostError}, when it ends. Reading `aborted` looks at the clock first. */
+  /**
+   * Aborts with an {@link OwnershipLostError} when ownership ends. Reading `aborted` checks the session deadline first.
+   */
   get signal(): AbortSignal {
-    return this.#honest.signal;
+    return this.#deadlineSignal.signal;
   }
 
   get state(): OwnershipState {
@@ -88,35 +94,34 @@ export abstract class Ownership implements AsyncDisposable {
     return this.session.state;
   }
 
-  /** Why it ended, once it has. */
+  /** Why ownership ended; `undefined` while it is held. */
   get lost(): OwnershipLostError | undefined {
     this.#check();
     return this.#lost;
   }
 
-  /** Milliseconds that it can still be relied on without a further keepalive; 0 once it has ended. */
+  /** Milliseconds for which ownership remains valid without another keepalive; 0 once it has ended. */
   remainingMs(): number {
     return this.lost === undefined ? this.session.remainingMs() : 0;
   }
 
-  /** Throws the {@link OwnershipLostError} if it has ended. */
+  /** Throws the {@link OwnershipLostError} if ownership has ended. */
   throwIfLost(): void {
     const { lost } = this;
     if (lost !== undefined) throw lost;
   }
 
-  /**
-   * The condition "it is still ours", for transactions. A key that was deleted and made anew has another create revision.
-   */
+  /** Returns a transaction condition that holds only while the key exists with its original create revision. */
   ifOwner(): Compare {
     return compare(this.key).createRevision("==", this.token);
   }
 
   /**
-   * Adds {@link ifOwner} to the conditions of a transaction on the same client: the server carries its `then` out only
-   * while this is held. That is true mutual exclusion, whatever clocks and networks do; nothing else is.
+   * Adds {@link ifOwner} to the conditions of a transaction of the same client, so that the server runs its `then`
+   * branch only while ownership is held. Unlike the lease alone, this guarantees mutual exclusion regardless of clocks
+   * and network delays.
    *
-   * @throws {OwnershipLostError} It is known to be lost already.
+   * @throws {OwnershipLostError} Ownership is already known to be lost.
    */
   guard<Then extends Ops, Else extends Ops>(txn: Txn<Then, Else>): Txn<Then, Else> {
     this.throwIfLost();
@@ -124,10 +129,10 @@ export abstract class Ownership implements AsyncDisposable {
   }
 
   /**
-   * Carries a transaction out only while this is held, and tells a lost ownership from conditions of the transaction's
-   * own that do not hold.
+   * Commits a transaction only if ownership is still held. Unlike {@link guard}, it distinguishes lost ownership, which
+   * throws, from a failed condition of `txn`, which returns `succeeded: false`.
    *
-   * @throws {OwnershipLostError} It is not held any more; nothing was written.
+   * @throws {OwnershipLostError} Ownership is no longer held; nothing was written.
    */
   async commit<Then extends Ops, Else extends Ops>(
     txn: Txn<Then, Else>,
@@ -140,23 +145,23 @@ export abstract class Ownership implements AsyncDisposable {
   }
 
   /**
-   * Gives it up. The signal aborts first; then the key is deleted, provided that it is still the one that was made for
-   * this. Resolves when the server has confirmed it. Releasing what is lost changes nothing and says that it was lost.
+   * Releases ownership: aborts `signal`, deletes the key if it still has its original create revision, and resolves
+   * once the server confirms. If ownership was already lost, changes nothing and returns `released: false`. Idempotent.
    *
-   * @throws {UnconfirmedError} The server did not answer in time. The key is still being removed in the background.
+   * @throws {UnconfirmedError} The server did not respond within 3 s. The delete is retried in the background.
    */
   release(options: Pick<CallOptions, "signal"> = {}): Promise<ReleaseResult> {
     const releasing = (this.#releasing ??= this.#release());
-    // A failure is told to each caller, and to nobody if there is none.
+    // Avoid an unhandled rejection if every caller has stopped waiting.
     releasing.catch(() => undefined);
-    return untilAborted(releasing, options.signal);
+    return raceAbort(releasing, options.signal);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
   }
 
-  /** @internal The server has shown that the key is not ours any more. */
+  /** @internal Marks ownership as lost after the server reported that the key is gone. */
   disown(): OwnershipLostError {
     return this.markLost("deleted");
   }
@@ -165,13 +170,13 @@ export abstract class Ownership implements AsyncDisposable {
     return this.session.client;
   }
 
-  /** Ends it, if it has not ended yet, and returns why it ended. The signal aborts before anything else. */
+  /** Ends ownership unless it has already ended, and returns the reason. Aborts the signal before any other effect. */
   protected markLost(reason: OwnershipLostReason, cause?: unknown): OwnershipLostError {
     if (this.#lost !== undefined) return this.#lost;
     const lost = this.#lostError(reason, cause);
     this.#lost = lost;
     this.session.signal.removeEventListener("abort", this.#onSessionLost);
-    this.#honest.abort(lost);
+    this.#deadlineSignal.abort(lost);
     clearTimeout(this.#watchTimer);
     this.#watching?.abort(lost);
     if (reason === "deleted") void this.session.doubt();
@@ -184,7 +189,7 @@ export abstract class Ownership implements AsyncDisposable {
     const before = this.lost;
     if (before !== undefined) return { released: false, lost: before };
     this.markLost("released");
-    const limit = timeLimit(settleMs);
+    const limit = timeoutSignal(cleanupTimeoutMs);
     const departure = await this.entry.leave(limit.signal).finally(() => limit.dispose());
     if (departure === "deleted") return { released: true };
     const reason = this.session.lost === undefined ? "deleted" : "session";
@@ -196,12 +201,12 @@ export abstract class Ownership implements AsyncDisposable {
     return new LostError(this.#kind, this.name, this.token, reason, { cause });
   }
 
-  /** What is lost must not stay in the queue: if its key is there after all, it goes. */
+  /** Deletes the key after a loss, in case it still exists and would block other waiters. */
   async #leaveBehind(): Promise<void> {
     try {
       await this.entry.leave(undefined);
     } catch {
-      // Refused for good, for want of a permission: the key ends with its session. The loss itself has been told.
+      // Permanent error, such as permission denied. The key expires with the session, and the loss is already reported.
     }
   }
 
@@ -210,17 +215,17 @@ export abstract class Ownership implements AsyncDisposable {
   }
 
   /**
-   * Hears of it when somebody removes the key, which the session alone would not notice. As long as the session lives this
-   * is asked again and again: a question that failed says nothing of the key, whatever it failed of.
+   * Detects deletion of the key, which the session alone would not notice. Retries on every error until ownership ends,
+   * because a failed request says nothing about the key.
    */
   async #watchKey(startRevision: bigint): Promise<void> {
-    const own = { range: this.key, ahead: new Set([this.key]), departures: 1 };
+    const own = { range: this.key, ahead: new Set([this.key]), count: 1 };
     this.#watching = new AbortController();
     const { signal } = this.#watching;
     let revision = startRevision;
     for (let attempt = 1; !signal.aborted; attempt++) {
       try {
-        const isGone = await untilDeparted(this.client, own, revision, { signal, ref: false });
+        const isGone = await waitDelete(this.client, own, revision, { signal, ref: false });
         const seen = isGone ? undefined : await this.#revisionWhereOwned(signal);
         if (seen === undefined) {
           this.markLost("deleted");
@@ -230,12 +235,12 @@ export abstract class Ownership implements AsyncDisposable {
         attempt = 1;
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;
-        await sleep(pauseMs(attempt, watchPauseMaxMs), signal, false);
+        await sleep(retryDelayMs(attempt, watchPauseMaxMs), signal, { ref: false });
       }
     }
   }
 
-  /** A revision at which the key was seen to be the one that was made for this; `undefined`: it is gone. */
+  /** Returns a revision at which the key had its original create revision, or `undefined` if it is gone. */
   async #revisionWhereOwned(signal: AbortSignal): Promise<bigint | undefined> {
     const { responses, revision } = await this.client.txn().then(op.keys(this.key)).commit({ signal });
     return responses[0]?.[0]?.createRevision === this.token ? revision : undefined;

@@ -1,38 +1,40 @@
-// A place in the queue for a name: how it is taken, how one waits in it, how one leaves it. Whatever is owned is made of
-// it; who has to be waited for is the business of its `Place`. The rules:
-// - the key is made only if it is absent, under the session's lease; its create revision is the place in the queue;
-// - one owns the name when a single linearizable read shows the own key at its own create revision and nobody before it who
-//   is in the way.
-//   To find the own key is not enough: it may have been deleted and made anew, behind others.
-// - whoever stops waiting takes the key away again and says so only when it is gone, or that it could not find out.
+// An entry in a wait queue on the server: joining, waiting and leaving. A `WaiterSpec` defines which keys block it.
+// Invariants:
+// - The key is created only if absent, under the session's lease. Its create revision is its position in the queue.
+// - The entry is the owner when a single linearizable read shows its key at the original create revision and no
+//   blocking key before it. Existence alone is not enough: the key may have been deleted and recreated behind other
+//   waiters.
+// - A waiter that gives up deletes its key, and returns only once the delete is confirmed or reported as unconfirmed.
+
 import { compare, type KeyValue, op } from "../../../sdk/index.ts";
+import { sleep } from "../../../sdk/internal/sleep.ts";
 import { RecipeError, UnconfirmedError } from "../../errors.ts";
 import type { Session } from "../../session/session.ts";
-import { followSignals, mayPass, type Patience, pauseMs, sleep, untilAborted, untilTold } from "../waiting.ts";
-import type { Turn } from "./local-queue.ts";
-import { persist } from "./session-retry.ts";
-import { untilDeparted } from "./wait-delete.ts";
-import { type KeyWithLease, lookBack, type Obstacle, obstacleAmong, type Place } from "./waiter-spec.ts";
+import { anySignal, awaitWatch, isRetryable, raceAbort, retryDelayMs, type WaitDeadline } from "../waiting.ts";
+import type { LocalLock } from "./local-queue.ts";
+import { retryInSession } from "./session-retry.ts";
+import { waitDelete } from "./wait-delete.ts";
+import { type Blockers, findBlockers, type KeyWithLease, lookBack, type WaiterSpec } from "./waiter-spec.ts";
 
 interface Position {
-  /** Revision at which the queue was seen like this. */
+  /** Revision of the read. */
   readonly revision: bigint;
-  /** `undefined`: nobody is in the way, the name is owned. */
-  readonly obstacle: Obstacle | undefined;
+  /** `undefined` if nothing blocks this entry, which is then the owner. */
+  readonly obstacle: Blockers | undefined;
 }
 
-/** How a key went: we deleted it, it was not ours any more, or it dies with its session. */
-export type Departure = "deleted" | "absent" | "session";
+/** How the key was removed: we deleted it, it was already gone, or it expires with its lost session. */
+export type RemovalOutcome = "deleted" | "absent" | "session";
 
 export class QueueEntry {
   readonly session: Session;
-  readonly #place: Place;
+  readonly #place: WaiterSpec;
   readonly #value: string;
-  readonly #turn: Turn;
+  readonly #turn: LocalLock;
   #token = 0n;
-  #leaving: Promise<Departure> | undefined;
+  #leaving: Promise<RemovalOutcome> | undefined;
 
-  constructor(session: Session, turn: Turn, place: Place, value: string) {
+  constructor(session: Session, turn: LocalLock, place: WaiterSpec, value: string) {
     this.session = session;
     this.#place = place;
     this.#value = value;
@@ -47,136 +49,140 @@ export class QueueEntry {
     return this.#place.key;
   }
 
-  /** Create revision of the key: the place in the queue, later the fencing token. */
+  /** Create revision of the key: the position in the queue, and later the fencing token. */
   get token(): bigint {
     return this.#token;
   }
 
-  /** The condition that the key is still the one that was made here. */
+  /** Returns the condition that the key still has its original create revision. */
   isOwn() {
     return compare(this.key).createRevision("==", this.#token);
   }
 
   /**
-   * Joins the queue and waits for its head. Resolves with the revision at which the name was seen to be owned. When it
-   * rejects, the place in the queue is gone again, or the error is an {@link UnconfirmedError}.
+   * Joins the queue and waits for ownership. Resolves with the revision at which ownership was observed. On rejection
+   * the key has been deleted, unless the error is an {@link UnconfirmedError}.
    */
-  async waitForTurn(patience: Patience): Promise<bigint> {
+  async waitForTurn(deadline: WaitDeadline): Promise<bigint> {
     try {
-      let position = await this.#join(patience);
+      let position = await this.#join(deadline);
       while (position.obstacle !== undefined) {
-        await this.#untilAway(position.obstacle, position.revision, patience);
-        position = await this.#look(patience);
+        await this.#untilAway(position.obstacle, position.revision, deadline);
+        position = await this.#look(deadline);
       }
       this.session.throwIfLost();
-      // Whoever gave up must not be handed something to hold; time that ran out at the last moment does no harm.
-      if (patience.isGivenUp) throw patience.error;
+      // A caller that canceled must not receive the lock. A timeout at the last moment is harmless.
+      if (deadline.isCanceled) throw deadline.error;
       return position.revision;
     } catch (error) {
-      throw await this.abandon(error, patience);
+      throw await this.abandon(error, deadline);
     }
   }
 
   /**
-   * Joins the queue only if nobody there is in the way, and tells the revision at which the name was seen to be owned;
-   * `undefined` when somebody is.
+   * Acquires ownership only if nothing blocks it. Returns the revision at which ownership was observed, or `undefined`.
    */
-  async takeIfFree(patience: Patience): Promise<bigint | undefined> {
+  async takeIfFree(deadline: WaitDeadline): Promise<bigint | undefined> {
     try {
-      const position = await this.#join(patience, true);
+      const position = await this.#join(deadline, true);
       if (position !== undefined && position.obstacle === undefined) {
         this.session.throwIfLost();
         return position.revision;
       }
     } catch (error) {
-      throw await this.abandon(error, patience);
+      throw await this.abandon(error, deadline);
     }
-    if (this.#token !== 0n) await this.leave(patience.settled);
+    if (this.#token !== 0n) await this.leave(deadline.cleanupSignal);
     else this.#turn.leave();
     return undefined;
   }
 
   /**
-   * Takes the key away, and resolves when it is gone: deleted, or left to die with a session that is lost. `patience`
-   * bounds the waiting only; the work goes on in the background. Calling it twice is fine.
+   * Deletes the key and resolves once it is gone or its session is lost. `deadline` only limits the wait; the delete
+   * continues in the background. Idempotent.
    *
-   * @throws {UnconfirmedError} `patience` ended first.
+   * @throws {UnconfirmedError} `deadline` aborted first.
    */
-  async leave(patience: AbortSignal | undefined): Promise<Departure> {
+  async leave(deadline: AbortSignal | undefined): Promise<RemovalOutcome> {
     this.#leaving ??= this.#leave();
-    if (patience === undefined) return this.#leaving;
+    if (deadline === undefined) return this.#leaving;
     try {
-      return await untilAborted(this.#leaving, patience);
+      return await raceAbort(this.#leaving, deadline);
     } catch (cause) {
-      if (!patience.aborted) throw cause;
-      throw new UnconfirmedError(`${this.key}: could not make sure that it is gone; still trying`, { cause });
+      if (!deadline.aborted) throw cause;
+      throw new UnconfirmedError(`failed to confirm the deletion of ${this.key}; retrying in the background`, {
+        cause,
+      });
     }
   }
 
   // --- joining ---
 
-  async #join(patience: Patience): Promise<Position>;
-  async #join(patience: Patience, isOnlyIfFree: true): Promise<Position | undefined>;
-  async #join(patience: Patience, isOnlyIfFree = false): Promise<Position | undefined> {
+  async #join(deadline: WaitDeadline): Promise<Position>;
+  async #join(deadline: WaitDeadline, isOnlyIfFree: true): Promise<Position | undefined>;
+  async #join(deadline: WaitDeadline, isOnlyIfFree = false): Promise<Position | undefined> {
     const { client, id: leaseId } = this.session;
-    const { rivals, capacity } = this.#place;
-    if (isOnlyIfFree && capacity > 1 && (await this.#isFull(patience))) return undefined;
-    const nearest = this.#readRivals(lookBack(this.#place));
-    // Where several may be in, the server cannot be given the condition: one joins, looks, and leaves again.
-    const condition = isOnlyIfFree && capacity === 1 ? rivals : this.key;
+    const { waiters, capacity } = this.#place;
+    if (isOnlyIfFree && capacity > 1 && (await this.#isFull(deadline))) return undefined;
+    const nearest = this.#readWaiters(lookBack(this.#place));
+    // "Fewer than N holders" cannot be expressed as a compare, so a semaphore joins, checks, and leaves if it is full.
+    const condition = isOnlyIfFree && capacity === 1 ? waiters : this.key;
     const attempt = client
       .txn()
       .if(compare(condition).missing())
       .then(op.put(this.key, this.#value, { leaseId }), nearest)
       .else(op.get(this.key, { codec: anyValue }), nearest);
-    // Not under the caller's signal: a request that was sent is waited for, so that its key is known and can be deleted.
-    const result = await persist(
+    // The caller's signal does not cancel this request: we need the response to know whether there is a key to delete.
+    const result = await retryInSession(
       this.session,
-      patience,
+      deadline,
       (signal) => attempt.commit({ signal }),
-      () => this.#turn.taint(),
+      () => this.#turn.markUnknownWrite(),
     );
     if (result.succeeded) {
       const [, { items: keys }] = result.responses;
       this.#token = result.revision;
       this.#checkOwnKey(keys);
-      return { revision: result.revision, obstacle: await this.#obstacleAmong(keys, patience) };
+      return { revision: result.revision, obstacle: await this.#findBlockers(keys, deadline) };
     }
     const [own, { items: keys }] = result.responses;
     if (own !== undefined) {
       this.#adopt(own.createRevision, own.leaseId);
-      return this.#look(patience);
+      return this.#look(deadline);
     }
-    // Only with isOnlyIfFree. Keys that are no rivals do not count.
-    return keys.some((info) => this.#place.isRival(info)) ? undefined : this.#join(patience);
+    // Reached only with `isOnlyIfFree`. If the range holds only unrelated keys, join normally.
+    return keys.some((info) => this.#place.isWaiter(info)) ? undefined : this.#join(deadline);
   }
 
-  /** Where several may be in, a look spares those who ask in vain a key of their own. */
-  async #isFull(patience: Patience): Promise<boolean> {
+  /** Reads whether a semaphore is full, which avoids creating a key for a `tryAcquire` that would fail. */
+  async #isFull(deadline: WaitDeadline): Promise<boolean> {
     const { client } = this.session;
-    const look = client.txn().then(this.#readRivals(0));
-    const { responses, revision } = await persist(this.session, patience, (signal) => look.commit({ signal }));
-    return obstacleAmong(this.#place, responses[0]!.items, revision + 1n) !== undefined;
+    const look = client.txn().then(this.#readWaiters(0));
+    const { responses, revision } = await retryInSession(this.session, deadline, (signal) => look.commit({ signal }));
+    return findBlockers(this.#place, responses[0]!.items, revision + 1n) !== undefined;
   }
 
   /**
-   * The key was there already. It is ours if a request of ours got no answer: then that one made it. Otherwise somebody
-   * else works under the same lease, and taking the key for ours would be sharing a lock without knowing.
+   * Takes over an existing key, but only if one of our own requests with an unknown outcome may have created it.
+   * Otherwise another program shares the lease, and adopting its key would silently share the lock.
    */
   #adopt(createRevision: bigint, leaseId: bigint): void {
-    if (!this.#turn.isTainted || leaseId !== this.session.id) {
-      throw new RecipeError("CONFLICT", `${this.key} exists already: another program uses the same lease for it`);
+    if (!this.#turn.hasUnknownWrite || leaseId !== this.session.id) {
+      throw new RecipeError(
+        "CONFLICT",
+        `failed to acquire ${this.name}: key ${this.key} already exists; another program is using the same lease`,
+      );
     }
     this.#token = createRevision;
   }
 
   // --- waiting ---
 
-  /** Reads, in one linearizable step, whether the own key is as it was made and who is in the way. */
-  async #look(patience: Patience): Promise<Position> {
+  /** Verifies the own key and finds the blocking keys in one linearizable read. */
+  async #look(deadline: WaitDeadline): Promise<Position> {
     const { client } = this.session;
-    const before = this.#readRivals(lookBack(this.#place), this.#token - 1n);
-    const { responses, revision } = await persist(this.session, patience, (signal) =>
+    const before = this.#readWaiters(lookBack(this.#place), this.#token - 1n);
+    const { responses, revision } = await retryInSession(this.session, deadline, (signal) =>
       client
         .txn()
         .then(op.get(this.key, { codec: anyValue }), before)
@@ -184,20 +190,20 @@ export class QueueEntry {
     );
     const [own, ahead] = responses;
     if (own?.createRevision !== this.#token) {
-      throw new RecipeError("REMOVED", `${this.key}: the place in the queue was removed while waiting for its turn`);
+      throw new RecipeError("REMOVED", `failed to acquire ${this.name}: key ${this.key} was deleted while waiting`);
     }
-    return { revision, obstacle: await this.#obstacleAmong(ahead!.items, patience) };
+    return { revision, obstacle: await this.#findBlockers(ahead!.items, deadline) };
   }
 
-  /** Reads up to `limit` keys (0: all), newest first. Only a full read returns the leases that identify rivals. */
-  #readRivals(limit: number, maxCreateRevision?: bigint) {
+  /** Reads up to `limit` keys (0: all), newest first. Only a full read returns the leases that identify waiters. */
+  #readWaiters(limit: number, maxCreateRevision?: bigint) {
     const filter = maxCreateRevision === undefined ? {} : { createRevision: { max: maxCreateRevision } };
-    return op.list(this.#place.rivals, { codec: anyValue, sort: newestFirst, limit, ...filter });
+    return op.list(this.#place.waiters, { codec: anyValue, sort: newestFirst, limit, ...filter });
   }
 
-  /** A response in which our own key looks like plain data would hide every rival too. */
+  /** Fails closed if our own key looks like plain data in a response, because every other waiter would too. */
   #checkOwnKey(keys: readonly KeyWithLease[]): void {
-    if (!keys.some((info) => info.key === this.key && !this.#place.isRival(info))) return;
+    if (!keys.some((info) => info.key === this.key && !this.#place.isWaiter(info))) return;
     throw new RecipeError(
       "CONFLICT",
       `failed to acquire ${this.name}: the server returned ${this.key} without its lease. ` +
@@ -205,12 +211,12 @@ export class QueueEntry {
     );
   }
 
-  /** Who is in the way. Looks further back as long as there are only keys that are no rivals. */
-  async #obstacleAmong(keys: readonly KeyValue<Uint8Array>[], patience: Patience): Promise<Obstacle | undefined> {
+  /** Finds the blocking keys, reading older pages as long as only unrelated keys are found. */
+  async #findBlockers(keys: readonly KeyValue<Uint8Array>[], deadline: WaitDeadline): Promise<Blockers | undefined> {
     let pageSize = lookBack(this.#place);
     for (let page = keys; ; ) {
       warnOfData(this.#place, page);
-      const found = obstacleAmong(this.#place, page, this.#token);
+      const found = findBlockers(this.#place, page, this.#token);
       const last = page.at(-1);
       const isAll = pageSize === 0 || page.length < pageSize || last === undefined || last.createRevision <= 1n;
       if (found !== undefined || isAll) return found;
@@ -218,20 +224,23 @@ export class QueueEntry {
       // Small pages grow too, because the server sorts the whole range for each one.
       const pageBytes = page.reduce((sum, { keyBytes, value }) => sum + keyBytes.length + value.length, 0);
       if (page[0]?.createRevision === last.createRevision || pageBytes < smallPageBytes) pageSize *= 2;
-      // Read as it is by now: what is older than a key that was seen may go, but no such key can come.
-      const further = this.session.client.txn().then(this.#readRivals(pageSize, last.createRevision));
-      const { responses } = await persist(this.session, patience, (signal) => further.commit({ signal }));
+      // Reading at the current revision is safe: older keys can be deleted, but no new key can have an older create
+      // revision.
+      const further = this.session.client.txn().then(this.#readWaiters(pageSize, last.createRevision));
+      const { responses } = await retryInSession(this.session, deadline, (signal) => further.commit({ signal }));
       page = responses[0]!.items;
     }
   }
 
-  /** Waits until enough of those before have gone, or until only looking can tell. */
-  async #untilAway(obstacle: Obstacle, revision: bigint, patience: Patience): Promise<void> {
+  /**
+   * Waits until enough blocking keys are deleted, or until the watch is inconclusive and the queue must be read again.
+   */
+  async #untilAway(obstacle: Blockers, revision: bigint, deadline: WaitDeadline): Promise<void> {
     const { client, signal } = this.session;
-    const scope = followSignals(signal, patience.signal);
+    const scope = anySignal(signal, deadline.signal);
     try {
-      const departure = untilDeparted(client, obstacle, revision, { signal: scope.signal, ref: true });
-      await untilTold(departure, patience, scope.signal);
+      const departure = waitDelete(client, obstacle, revision, { signal: scope.signal, ref: true });
+      await awaitWatch(departure, deadline, scope.signal);
     } finally {
       scope.stop();
     }
@@ -239,22 +248,22 @@ export class QueueEntry {
 
   // --- leaving ---
 
-  /** Takes the place in the queue away and returns what the caller of the acquisition is told. */
-  async abandon(error: unknown, patience: Patience): Promise<unknown> {
-    const isOver = patience.signal.aborted;
-    patience.end();
+  /** Leaves the queue after a failed acquisition and returns the error to report to the caller. */
+  async abandon(error: unknown, deadline: WaitDeadline): Promise<unknown> {
+    const isOver = deadline.signal.aborted;
+    deadline.end();
     try {
-      await this.leave(patience.settled);
+      await this.leave(deadline.cleanupSignal);
     } catch (unconfirmed) {
-      // The more telling of the two is that something may be left behind; why it was given up is its cause.
+      // A key that may be left behind matters more than the original error, which becomes the cause.
       return unconfirmed instanceof UnconfirmedError
-        ? new UnconfirmedError(unconfirmed.message, { cause: isOver ? patience.error : error })
+        ? new UnconfirmedError(unconfirmed.message, { cause: isOver ? deadline.error : error })
         : unconfirmed;
     }
-    return this.session.lost ?? (isOver ? patience.error : error);
+    return this.session.lost ?? (isOver ? deadline.error : error);
   }
 
-  async #leave(): Promise<Departure> {
+  async #leave(): Promise<RemovalOutcome> {
     try {
       return await this.#delete();
     } finally {
@@ -262,9 +271,11 @@ export class QueueEntry {
     }
   }
 
-  /** Deletes the key unless it is not ours. Deleting by create revision or lease is safe to repeat. */
-  async #delete(): Promise<Departure> {
-    if (this.#token === 0n && !this.#turn.isTainted) return "absent"; // Nothing was ever made.
+  /**
+   * Deletes the key if it is ours. The delete is conditional on the create revision or lease, so it is safe to retry.
+   */
+  async #delete(): Promise<RemovalOutcome> {
+    if (this.#token === 0n && !this.#turn.hasUnknownWrite) return "absent"; // The key was never created.
     const { client, id, signal } = this.session;
     const isOurs = this.#token === 0n ? compare(this.key).leaseId("==", id) : this.isOwn();
     const removal = client.txn().if(isOurs).then(op.delete(this.key));
@@ -272,13 +283,13 @@ export class QueueEntry {
     for (let attempt = 1; this.session.lost === undefined; attempt++) {
       try {
         const { succeeded } = await removal.commit({ signal });
-        // Where an earlier try got no answer, that one may have done it.
+        // An earlier attempt with an unknown outcome may have deleted it.
         return succeeded || isUnanswered ? "deleted" : "absent";
       } catch (error) {
         if (this.session.lost !== undefined) break;
-        if (!mayPass(error)) throw error;
+        if (!isRetryable(error)) throw error;
         isUnanswered ||= error.outcome === "unknown";
-        await sleep(pauseMs(attempt), signal, false);
+        await sleep(retryDelayMs(attempt), signal, { ref: false });
       }
     }
     return "session";
@@ -291,18 +302,20 @@ const newestFirst = { by: "createRevision", order: "descending" } as const;
 const warned = new Set<string>();
 const warnedMax = 100;
 
-/** Data below a lock's name does no harm here, but other languages' clients wait behind it, and nothing would tell why. */
-function warnOfData({ name, key, isRival }: Place, keys: readonly KeyWithLease[]): void {
+/**
+ * Warns about data under a lock's prefix. It does not block this client, but silently blocks etcdctl and Go clients.
+ */
+function warnOfData({ name, key, isWaiter }: WaiterSpec, keys: readonly KeyWithLease[]): void {
   const data = keys.find(({ leaseId }) => leaseId === 0n);
   if (data === undefined || warned.has(name) || warned.size >= warnedMax) return;
   warned.add(name);
-  if (isRival(data)) {
+  if (isWaiter(data)) {
     const cause = `${data.key} is named like a contender for ${name} but has no lease, so it never expires`;
     process.emitWarning(`${cause}. Delete the key if its holder is no longer running.`, "QuorateLockWarning");
     return;
   }
-  const text = `${data.key} lies where the queue for ${name} is (${key}). etcdctl and clients in Go wait behind it for ever: `;
-  process.emitWarning(`${text}keep data and the names of locks and elections apart.`, "QuorateLockWarning");
+  const text = `${data.key} is stored under the prefix of lock ${name} (${key}) and blocks etcdctl and Go clients forever. `;
+  process.emitWarning(`${text}Use separate prefixes for data and for locks or elections.`, "QuorateLockWarning");
 }
 
 /** The value is of no interest and may be anything. */

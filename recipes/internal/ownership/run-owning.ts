@@ -1,13 +1,12 @@
-// Work that is done while something is owned: one outcome of the work and of the ownership.
+// Runs a function while holding a lock or leadership.
 import type { ReleaseResult } from "./ownership.ts";
 
-/** What can be owned while something runs. */
 export interface Releasable {
   readonly name: string;
   release(): Promise<ReleaseResult>;
 }
 
-/** Runs `body` with something owned, releases it, and makes one outcome of both. */
+/** Runs `body`, releases `owned`, and rejects if either failed or ownership was lost. */
 export async function runOwning<O extends Releasable, T>(owned: O, body: (owned: O) => Promise<T> | T): Promise<T> {
   const failures: unknown[] = [];
   let value: T | undefined;
@@ -25,12 +24,14 @@ export async function runOwning<O extends Releasable, T>(owned: O, body: (owned:
   } catch (error) {
     failures.push(error);
   }
-  if (failures.length > 1) throw new AggregateError(failures, `${owned.name}: ${failures.map(String).join("; and ")}`);
+  if (failures.length > 1) throw new AggregateError(failures, `${owned.name}: ${failures.map(String).join("; ")}`);
   if (failures.length === 1) throw failures[0];
   return value as T;
 }
 
-/** Whether an error only repeats that something was lost: thrown from the aborted signal, or by a call that it ended. */
+/**
+ * Returns whether an error is only a consequence of the loss: the signal's abort reason, or a call that it canceled.
+ */
 function isEcho(error: unknown, lost: Error): boolean {
   for (let current = error; current instanceof Error; current = current.cause) {
     if (current === lost || current.name === "AbortError") return true;

@@ -1,22 +1,22 @@
-// Asking under a session until there is an answer.
+// Retries of requests that depend on a session.
 import { ClientError } from "../../../sdk/index.ts";
 import type { Session } from "../../session/session.ts";
-import { followSignals, type Patience, untilAnswered } from "../waiting.ts";
+import { anySignal, retry, type WaitDeadline } from "../waiting.ts";
 
 /**
- * Makes a call again and again until it is answered, the session is lost or `patience` ends: what passes here may be repeated,
- * since it only reads, or creates what is absent. `onUnknown` hears of each request whose outcome stays open.
+ * Retries an idempotent call until it succeeds, the session is lost or `deadline` expires. `onUnknown` is called for
+ * each attempt with an unknown outcome.
  */
-export async function persist<T>(
+export async function retryInSession<T>(
   session: Session,
-  patience: Patience,
+  deadline: WaitDeadline,
   call: (signal: AbortSignal) => Promise<T>,
   onUnknown: () => void = () => undefined,
 ): Promise<T> {
-  const scope = followSignals(session.signal, patience.settled);
+  const scope = anySignal(session.signal, deadline.cleanupSignal);
   try {
     session.throwIfLost();
-    return await untilAnswered(patience, () => call(scope.signal), {
+    return await retry(deadline, () => call(scope.signal), {
       onFailure: (error) => {
         if (error instanceof ClientError && error.outcome === "unknown") onUnknown();
         throwIfNoLease(session, error);
@@ -28,7 +28,7 @@ export async function persist<T>(
   }
 }
 
-/** "No such lease" is the end of the session, whatever the keepalive has heard so far. */
+/** Marks the session as lost on "lease not found", without waiting for the next keepalive, and throws. */
 export function throwIfNoLease(session: Session, error: unknown): void {
   if (!(error instanceof ClientError) || error.code !== "LEASE_NOT_FOUND") return;
   session.disown(error.message, error);

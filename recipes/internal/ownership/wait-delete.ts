@@ -1,28 +1,27 @@
-// Waiting for keys to go. Used by those who wait for their turn, and by those who hold something and must hear when
-// their own key is removed.
+// Waits for keys to be deleted. Waiters use it for their predecessors, and holders for their own key.
 import { type Client, CompactedError } from "../../../sdk/index.ts";
-import type { Obstacle } from "./waiter-spec.ts";
+import type { Blockers } from "./waiter-spec.ts";
 
-export interface DepartureOptions {
+export interface WaitDeleteOptions {
   readonly signal: AbortSignal;
-  /** `false`: the waiting does not keep the process alive. */
+  /** Whether the watch keeps the process alive. */
   readonly ref: boolean;
 }
 
 /**
- * Watches from `revision` on until as many keys have gone as have to. `false` when that cannot be told by watching, since
- * the server has forgotten a part of what happened or the client is closing: then one has to look.
+ * Watches from `revision + 1` until `count` of the blocking keys are deleted. Returns `false` if the watch is
+ * inconclusive because of a compaction or because the client is closing; the caller must then read the keys.
  *
- * Rejects with what ended the watch otherwise. That says nothing of the keys.
+ * Rejects with any other watch error, which says nothing about the keys.
  */
-export async function untilDeparted(
+export async function waitDelete(
   client: Client,
-  { range, ahead, departures }: Obstacle,
+  { range, ahead, count }: Blockers,
   revision: bigint,
-  { signal, ref }: DepartureOptions,
+  { signal, ref }: WaitDeleteOptions,
 ): Promise<boolean> {
   const watch = client.watch(range, { startRevision: revision + 1n, only: "delete", resync: "error", signal, ref });
-  let left = departures;
+  let left = count;
   try {
     for await (const { events } of watch) {
       for (const { key } of events) if (ahead.has(key)) left -= 1;
@@ -33,7 +32,7 @@ export async function untilDeparted(
     if (error instanceof CompactedError && !signal.aborted) return false;
     throw error;
   } finally {
-    // Whoever waited has something better to send first.
+    // Close later, so that the caller's next request is sent first.
     setImmediate(() => void watch.close());
   }
 }

@@ -1,54 +1,53 @@
-// What a contender needs to know of the queue that it stands in: where its own key lies, whose keys may come before it,
-// and how many may be in at the same time. Locks, elections, semaphores and read-write locks differ in nothing else.
+// Describes a waiter: its key, the keys that can block it, and the number of concurrent holders. Mutexes, elections,
+// semaphores and read-write locks differ only in these.
 import type { Key, KeyRange, KeyValue } from "../../../sdk/index.ts";
 
 /** Key metadata from a full read. The result of a keys-only read does not satisfy this type. */
 export type KeyWithLease = Omit<KeyValue, "value">;
 
-/** A contender's place, described before it is taken. */
-export interface Place {
-  /** The name that is contended for, as people know it. */
+export interface WaiterSpec {
+  /** Name of the lock or election. */
   readonly name: string;
-  /** The key that stands for this contender. */
+  /** The waiter's own key. */
   readonly key: string;
-  /** Where the keys of those lie that may have to be waited for. */
-  readonly rivals: KeyRange;
-  /** Whether a key that lies there belongs to a rival, or is somebody's data that only looks like one. */
-  readonly isRival: (info: KeyWithLease) => boolean;
-  /** How many may be in at a time, this contender among them. */
+  /** The range that contains the keys that can block this waiter. */
+  readonly waiters: KeyRange;
+  /** Returns whether a key in that range belongs to a holder or waiter, as opposed to unrelated data. */
+  readonly isWaiter: (info: KeyWithLease) => boolean;
+  /** Maximum number of concurrent holders, including this one. */
   readonly capacity: number;
 }
 
-/** What has to happen before it is worth looking at the queue again. */
-export interface Obstacle {
-  /** What to watch. */
+/** The deletions to wait for before reading the queue again. */
+export interface Blockers {
+  /** The range to watch. */
   readonly range: Key | KeyRange;
-  /** The keys that come before. */
+  /** The keys ahead of the waiter. */
   readonly ahead: ReadonlySet<string>;
-  /** How many of them have to go. */
-  readonly departures: number;
+  /** How many of those keys must be deleted. */
+  readonly count: number;
 }
 
-/** Keys looked at to find the one rival that matters. More are read only where other keys crowd the range. */
+/** Number of keys read to find the predecessor. More are read only if the range contains unrelated keys. */
 export const lookBackMax = 8;
 
-/** How many keys before one's own have to be read to decide. Where several may be in, all count. */
-export const lookBack = ({ capacity }: Place): number => (capacity === 1 ? lookBackMax : 0);
+/** Returns how many preceding keys to read; 0 means all, which a semaphore needs to count its holders. */
+export const lookBack = ({ capacity }: WaiterSpec): number => (capacity === 1 ? lookBackMax : 0);
 
 /**
- * Who has to leave before the contender whose key was created at `token` is in, judged by keys sorted by descending
- * create revision; `undefined` if nobody among them.
+ * Returns the keys that block the waiter created at revision `token`, or `undefined` if there are none. `keys` must be
+ * sorted by descending create revision.
  *
- * Where one is in at a time only the nearest is waited for, so that a release wakes one waiter and not all of them.
+ * With capacity 1, only the immediate predecessor is watched, so that a release wakes a single waiter.
  */
-export function obstacleAmong(place: Place, keys: readonly KeyWithLease[], token: bigint): Obstacle | undefined {
-  const ahead = keys.filter((info) => info.createRevision < token && place.isRival(info));
+export function findBlockers(place: WaiterSpec, keys: readonly KeyWithLease[], token: bigint): Blockers | undefined {
+  const ahead = keys.filter((info) => info.createRevision < token && place.isWaiter(info));
   const [nearest] = ahead;
   if (nearest === undefined || ahead.length < place.capacity) return undefined;
-  if (place.capacity === 1) return { range: nearest.keyBytes, ahead: new Set([nearest.key]), departures: 1 };
+  if (place.capacity === 1) return { range: nearest.keyBytes, ahead: new Set([nearest.key]), count: 1 };
   return {
-    range: place.rivals,
+    range: place.waiters,
     ahead: new Set(ahead.map(({ key }) => key)),
-    departures: ahead.length - place.capacity + 1,
+    count: ahead.length - place.capacity + 1,
   };
 }

@@ -125,13 +125,13 @@ function commandsOn(target: Target): void {
     for (const [args, expected] of [
       [["run", "s", ...program], /run quorate service run NAME --address HOST:PORT -- PROGRAM/],
       [["run", "s", "--address=a:1"], /and a program after --: run quorate service run/],
-      [["run", "s", "--address=0.0.0.0:80", ...program], /address: "0\.0\.0\.0:80" .*give the one under which others/],
+      [["run", "s", "--address=0.0.0.0:80", ...program], /address: "0\.0\.0\.0:80" .*use an address that clients can/],
       [["run", "s", "--address=a:1", "--metadata={", ...program], /--metadata: expected JSON/],
       [["run", "s", "--address=a:1", "--zone=z", "--metadata=1", ...program], /--metadata: expected a JSON object/],
       [["run", "s", "--address=a:1", "--weight=-1", ...program], /--weight: expected a non-negative number/],
       [["run", "s", "--address=a:1", "--check-http=x", ...program], /--check-http: expected a URL/],
       [["run", "s", "--address=a:1", "--check-tcp=a:1", "--check-command=x", ...program], /mutually exclusive/],
-      [["run", "s/", "--address=a:1", ...program], /leave out the slash at the end/],
+      [["run", "s/", "--address=a:1", ...program], /expected no trailing slash/],
       [["register", "s"], /run quorate service register NAME --address HOST:PORT\n/],
       [["show"], /run quorate service list/],
     ] as const) {

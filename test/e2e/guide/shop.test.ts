@@ -18,11 +18,13 @@ interface Instance {
 test("the shop sells, survives the death of processes, follows its configuration, and ends in order", async () => {
   const main = launchNode([program], { stderr: "inherit", cleanupSignal: "SIGTERM" });
   const instances = (): readonly Instance[] =>
-    [...main.output.matchAll(/(\w+) serves at (\S+) \(process (\d+)\)/g)].map(([, service = "", url = "", pid]) => ({
-      service,
-      url,
-      pid: Number(pid),
-    }));
+    [...main.output.matchAll(/(\w+) is listening on (\S+) \(process (\d+)\)/g)].map(
+      ([, service = "", url = "", pid]) => ({
+        service,
+        url,
+        pid: Number(pid),
+      }),
+    );
   try {
     await waitFor("all services serve", () => instances().length === 4);
     const shops = instances().filter(({ service }) => service === "shop");
@@ -40,7 +42,7 @@ test("the shop sells, survives the death of processes, follows its configuration
     assert.deepEqual(await order(shops[1]!), { number: 3, price: 102 });
     assert.deepEqual(await order(shops[1]!), { number: 4, price: 103 });
 
-    await using client = await connect(/the store is at (\S+)/.exec(main.output)![1]!);
+    await using client = await connect(/connecting to (\S+)/.exec(main.output)![1]!);
     await client.kv.put("config/shop/discountPercent", "50");
     await waitFor("the discount is given", async () => (await order(shops[1]!)).price < 100);
     await waitFor("everything sold is shipped and counted", async () => {
@@ -51,7 +53,7 @@ test("the shop sells, survives the death of processes, follows its configuration
 
     main.signal("SIGTERM");
     assert.deepEqual(await main.closed, [0, null]);
-    assert.match(main.output, /everything has ended\n$/);
+    assert.match(main.output, /shutdown complete\n$/);
   } finally {
     await main.stop();
   }

@@ -15,8 +15,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/lease-from-keys-only-read",
     description: "Rivals are judged by what a keys-only read returns on etcd 3.7, so a lock has two holders.",
     file: "recipes/internal/ownership/waiter-spec.ts",
-    line: "place.isRival(info));",
-    broken: "place.isRival({ ...info, leaseId: 0n }));",
+    line: "place.isWaiter(info));",
+    broken: "place.isWaiter({ ...info, leaseId: 0n }));",
     killedBy: ["exclusion", "a mutex has one holder"],
   },
   {
@@ -31,8 +31,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/page-skips-revision",
     description: "The search for rivals skips the remaining keys of the revision at which a page ends.",
     file: "recipes/internal/ownership/queue-entry.ts",
-    line: "this.#readRivals(pageSize, last.createRevision)",
-    broken: "this.#readRivals(pageSize, last.createRevision - 1n)",
+    line: "this.#readWaiters(pageSize, last.createRevision)",
+    broken: "this.#readWaiters(pageSize, last.createRevision - 1n)",
     killedBy: ["exclusion", "a holder is found among keys created at the same revision"],
   },
   {
@@ -64,8 +64,8 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/readers-ignore-writers",
     description: "Whoever wants to read does not wait for a writer.",
     file: "recipes/lock/read-write-lock.ts",
-    line: 'rivals: { prefix: side === "read" ? `${name}/write` : `${name}/` },',
-    broken: 'rivals: { prefix: side === "read" ? `${name}/nobody` : `${name}/` },',
+    line: 'waiters: { prefix: side === "read" ? `${name}/write` : `${name}/` },',
+    broken: 'waiters: { prefix: side === "read" ? `${name}/nobody` : `${name}/` },',
     killedBy: ["shared-locks", "readers hold together, a writer alone"],
   },
   {
@@ -145,7 +145,7 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/slot-not-written-down",
     description: "What ran is not written down, so the next instance runs it again.",
     file: "recipes/jobs/schedule.ts",
-    line: "await untilAnswered(patience, (signal) => leadership.commit(txn, { signal }));",
+    line: "await retry(deadline, (signal) => leadership.commit(txn, { signal }));",
     broken: "void txn;",
     killedBy: ["jobs", "a schedule runs each slot once in the cluster"],
   },
@@ -161,9 +161,9 @@ export const recipeMutants: readonly RecipeMutant[] = [
     name: "recipes/wishes-unheard",
     description: "An instance that is asked to leave its list does not hear it.",
     file: "recipes/registry/registration.ts",
-    line: "onAddressed: (value) => this.#follow(readEndpoint(value)?.instance?.ask),",
+    line: "onExternalWrite: (value) => this.#follow(readEndpoint(value)?.instance?.ask),",
     broken: "",
-    killedBy: ["order", "an instance that somebody else drains"],
+    killedBy: ["drain", "an instance that somebody else drains"],
   },
 ];
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: as above

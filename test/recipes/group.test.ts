@@ -66,7 +66,7 @@ eachTarget((world) => {
     assert(own.staleForMs() > 0);
     const waiting = await rejection(group.join({ id: "late", timeout: 100 }));
     assert(waiting instanceof WaitTimeoutError, String(waiting));
-    assert.match(waiting.message, /membership late of .*: the cluster gave no answer within 100 ms: .*127\.0\.0\.1/);
+    assert.match(waiting.message, /after 100 ms waiting for membership late in group .*: .*127\.0\.0\.1/);
     await cut.proxy.accept();
     await waitFor("it is back", () => ids(list.members) === "a" && membership.state === "joined");
     assert(membership.epoch >= 2);
@@ -122,7 +122,7 @@ eachTarget((world) => {
     await cut.proxy.refuse();
     const result = await membership.leave();
     assert(!result.removed);
-    assert.match(result.error.message, /still trying/);
+    assert.match(result.error.message, /retrying in the background/);
     await cut.proxy.accept();
     await waitFor("it is gone", async () => (await direct.kv.count({ prefix: name })) === 0);
   });

@@ -40,7 +40,7 @@ eachTarget((world) => {
         assert.equal(await request, "answered");
         assert.deepEqual(await instance.closed, [0, null], instance.stderr);
         const errors = instance.stderr;
-        assert.equal(/not confirmed that it is off the list/.test(errors), isAway, errors);
+        assert.equal(/no confirmation from the cluster/.test(errors), isAway, errors);
       } finally {
         child.kill("SIGKILL");
       }
@@ -71,7 +71,10 @@ test("the end begins once, names what fails, goes on with the rest, and does not
     using endless = gracefulShutdown({ servers: [() => new Promise(() => undefined)], gracePeriod: 20, exit });
     assert.equal(await endless.shutdown(), 1);
     await waitFor("both are told", () => warnings.length === 2);
-    assert.match(warnings.join("\n"), /a server failed to end: stuck\nnot everything has ended within 20 ms/);
+    assert.match(
+      warnings.join("\n"),
+      /failed to close a server: stuck\nshutdown did not finish within the grace period of 20 ms/,
+    );
   } finally {
     process.off("warning", onWarning);
   }

@@ -116,8 +116,7 @@ eachTarget((world) => {
     await waitFor("none passes", () => resolver.endpoints.length === 0);
     assert.throws(
       () => resolver.pick(),
-      (error) =>
-        error instanceof RecipeError && /no instances that `filter` lets pass; it refuses 2/.test(error.message),
+      (error) => error instanceof RecipeError && /no instances that match `filter` \(2 excluded\)/.test(error.message),
     );
     await Promise.all([old.close(), young.close()]);
   });

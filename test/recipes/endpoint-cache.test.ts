@@ -95,7 +95,7 @@ eachTarget((world) => {
     writeFileSync(file, readFileSync(file, "utf8").slice(0, -10));
     assert((await rejection(registry.resolve(service, { timeout: 100 }))) instanceof WaitTimeoutError);
     await waitFor("it is told", () =>
-      warnings.some((text) => text.startsWith(`${service}: the list in ${file} cannot be used`)),
+      warnings.some((text) => text.startsWith(`${service}: failed to read the endpoint cache ${file}`)),
     );
     await cut.proxy.accept();
     await using resolver = await registry.resolve(service);
@@ -113,7 +113,7 @@ eachTarget((world) => {
     await using resolver = await registry.resolve(service);
     assert.equal(addresses(resolver), "a:1");
     const told = (): number =>
-      warnings.filter((text) => text.includes("its list cannot be kept") && text.includes(notFolder)).length;
+      warnings.filter((text) => text.includes("failed to write the endpoint cache") && text.includes(notFolder)).length;
     await waitFor("it is told", () => told() > 0);
     await registration.update({ weight: 2 });
     await waitFor("the list has changed", () => resolver.endpoints[0]?.weight === 2);

@@ -114,7 +114,7 @@ eachTarget((world) => {
     const client = await world.connect();
     const registration = await new Registry(client).register({ service: `${world.prefix()}s`, address: "a:1" });
     const [drained] = await Promise.all([registration.drain(), registration.resume()]);
-    assert(drained.removed || /put back/.test(drained.error.message), String(drained));
+    assert(drained.removed || /resumed concurrently/.test(drained.error.message), String(drained));
     assert.notEqual(await client.kv.get(registration.key), undefined);
     const closing = registration.close();
     for (const late of [registration.resume(), registration.update({ weight: 2 })]) {
